@@ -28,20 +28,18 @@ pub struct ChainPage {
 }
 
 impl ChainPage {
+    /// Collects one page of blocks, from the height `from` downwards.
     pub(crate) fn of(pow: &Pow, from: u64) -> ChainPage {
         let (height, _, work) = pow.tip();
         let mut bytes = 0;
-        let has_room = |block: &&Block| {
-            let before = bytes;
+        let mut blocks = Vec::new();
+        for block in pow.blocks_down_from(from).take(PAGE_BLOCKS_MAX) {
+            blocks.push(block.clone());
             bytes += block.bytes();
-            before < PAGE_BYTES_MAX
-        };
-        let blocks = pow
-            .blocks_down_from(from)
-            .take(PAGE_BLOCKS_MAX)
-            .take_while(has_room)
-            .cloned()
-            .collect();
+            if bytes >= PAGE_BYTES_MAX {
+                break;
+            }
+        }
         ChainPage { height, work: work.to_f64(), options: pow.options().clone(), blocks }
     }
 

@@ -69,14 +69,16 @@ const CALLS: [Shown; 19] = [
     shown(
         Call::Users,
         "users and roles",
-        "AuthEnable, AuthDisable, UserAdd, UserGet, UserList, UserDelete, UserChangePassword, UserGrantRole, UserRevokeRole, RoleAdd, \
-         RoleGet, RoleList, RoleDelete, RoleGrantPermission, RoleRevokePermission",
+        "AuthEnable, AuthDisable, UserAdd, UserGet, UserList, UserDelete, UserChangePassword, \
+         UserGrantRole, UserRevokeRole, RoleAdd, RoleGet, RoleList, RoleDelete, \
+         RoleGrantPermission, RoleRevokePermission",
     ),
     shown(Call::HashKv, "compare replicas", "HashKV"),
     shown(
         Call::Local,
         "inspect one member",
-        "Status, Usage, QuotaList, Clients, Defragment, Hash, Snapshot, Health, AuthStatus, Authenticate",
+        "Status, Usage, QuotaList, Clients, Defragment, Hash, Snapshot, Health, AuthStatus, \
+         Authenticate",
     ),
 ];
 
@@ -203,10 +205,11 @@ fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> Stri
 fn markdown(entries: &[Entry]) -> String {
     let mut text =
         "# The contract\n\nWhat each protocol guarantees to clients, by call and consistency level \
-     (`synod-consistency`; the default is linearizable, and etcd's\n`serializable` is eventual). A call \
-     marked `no` fails with FAILED_PRECONDITION and exactly the message below the table. Calls without \
-     levels have one\ncell. `synod contract --format markdown` generates this file from the code that \
-     enforces it; a test checks that the two agree.\n\nThe calls, by their gRPC methods:\n\n"
+         (`synod-consistency`; the default is linearizable, and etcd's\n`serializable` is \
+         eventual). A call marked `no` fails with FAILED_PRECONDITION and exactly the message \
+         below the table. Calls without levels have one\ncell. `synod contract --format markdown` \
+         generates this file from the code that enforces it; a test checks that the two \
+         agree.\n\nThe calls, by their gRPC methods:\n\n"
             .to_owned();
     for shown in &CALLS {
         let _ = writeln!(text, "- {}: {}", shown.name, shown.methods);

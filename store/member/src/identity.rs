@@ -36,7 +36,8 @@ impl Membership {
         let protocol = settings.protocol.row.name;
         if found.protocol != protocol {
             return Err(DataDirError::Mismatch(format!(
-                "{} was written by --protocol={}, not {protocol}: a cluster cannot change its protocol; use another --data-dir for a new cluster",
+                "{} was written by --protocol={}, not {protocol}: a cluster cannot change its \
+                 protocol; use another --data-dir for a new cluster",
                 settings.data_dir.display(),
                 found.protocol,
             )));
@@ -48,8 +49,8 @@ impl Membership {
     /// The differences between the flags and the directory, which takes precedence: clusters
     /// change, and machines move.
     pub(crate) fn differences(&self, settings: &Settings) -> Vec<String> {
-        let said = &settings.founding;
-        let mut all: Vec<String> = said.trouble.iter().map(ToString::to_string).collect();
+        let flags = &settings.founding;
+        let mut all: Vec<String> = flags.trouble.iter().map(ToString::to_string).collect();
         let addresses = self.addresses();
         if let Some((_, name, _)) =
             self.founders.iter().find(|(id, name, _)| *id == self.member && *name != settings.name)
@@ -57,27 +58,28 @@ impl Membership {
             all.push(format!("--name={}: the member was created as {name}", settings.name));
         }
         let known = |urls: &Vec<Address>| addresses.values().any(|known| known == urls);
-        let mut advertised = said.advertised.clone();
+        let mut advertised = flags.advertised.clone();
         advertised.sort();
         let own = addresses.get(&self.member);
         if !advertised.is_empty() && own != Some(&advertised) {
             let own = own.cloned().unwrap_or_default();
-            all.push(format!("--initial-advertise-peer-urls={advertised:?}: the cluster has {own:?} (change it with `member update`)"));
+            all.push(format!(
+                "--initial-advertise-peer-urls={advertised:?}: the cluster has {own:?} (change it \
+                 with `member update`)"
+            ));
         }
-        let listed = &said.cluster.members;
-        if said.is_list_given
-            && said.trouble.is_none()
-            && (listed.len() != addresses.len() || !listed.values().all(known))
-        {
+        let listed = &flags.cluster.members;
+        let list_differs = listed.len() != addresses.len() || !listed.values().all(known);
+        if flags.is_list_given && flags.trouble.is_none() && list_differs {
             all.push(format!(
                 "--initial-cluster={listed:?}: the cluster has {:?}",
                 addresses.values()
             ));
         }
-        if said.is_token_given && !self.joined && !self.was_founded_with(&said.cluster.token) {
+        if flags.is_token_given && !self.joined && !self.was_founded_with(&flags.cluster.token) {
             all.push(format!(
                 "--initial-cluster-token={}: the cluster was created with a different token",
-                said.cluster.token
+                flags.cluster.token
             ));
         }
         all
@@ -88,7 +90,8 @@ impl Membership {
         self.began_with != 0
     }
 
-    /// This identity with command numbers beyond those of runs that it does not know of.
+    /// Skips the command numbers that runs may have used since this identity was written. With a
+    /// reused number, a new command could be mistaken for an old one.
     pub(crate) fn after_unknown_runs(self) -> Membership {
         Membership {
             first_number: first_command_number(self.first_number) + UNKNOWN_RUNS * NUMBERS_PER_RUN,
@@ -102,6 +105,7 @@ impl Membership {
             self.founders.iter().map(|(_, name, urls)| (name.clone(), urls.clone())).collect();
         let founded = InitialCluster { token: token.to_owned(), members };
         let is_own = |cluster| {
+            // A restore has mixed the snapshot's checksum into the cluster ID.
             Membership { cluster, ..self.clone() }.beginning_with(self.began_with).cluster
                 == self.cluster
         };
@@ -129,6 +133,7 @@ impl Membership {
         }
     }
 
+    /// Returns the identity that the `--initial-...` flags give a founder of a new cluster.
     pub(crate) fn from_flags(settings: &Settings) -> Membership {
         let cluster = &settings.founding.cluster;
         let founders = cluster.by_id();

@@ -20,7 +20,7 @@ use crate::error::DataDirError;
 use crate::layout::paths::Paths;
 
 const FIRST_LINE: &str = "synod-member 2";
-/// The same lines, in the flat layout of earlier releases.
+/// The first line in the flat layout of earlier releases. The other lines are the same.
 const FIRST_LINE_FLAT: &str = "synod-member 1";
 /// Bytes of the file `member/identity`; a larger one is damaged.
 const FILE_BYTES_MAX: u64 = 1 << 20;
@@ -62,7 +62,7 @@ impl Membership {
     pub(crate) fn read(paths: &Paths) -> Result<Option<Membership>, DataDirError> {
         let copy = || Membership::read_file(&paths.identity_copy()?, paths).ok()?;
         match Membership::read_file(&paths.identity, paths) {
-            // The copy is written second, and older releases do not write it.
+            // The copy may be outdated: it is written second, and older releases do not write it.
             Ok(None) | Err(DataDirError::Damaged { .. }) if let Some(copy) = copy() => {
                 Ok(Some(copy.after_unknown_runs()))
             }
@@ -98,10 +98,10 @@ impl Membership {
 
     /// The last known addresses of the members.
     pub(crate) fn addresses(&self) -> BTreeMap<NodeId, Vec<Address>> {
-        match self.peers.is_empty() {
-            true => self.founders.iter().map(|(id, _, urls)| (*id, urls.clone())).collect(),
-            false => self.peers.clone(),
+        if self.peers.is_empty() {
+            return self.founders.iter().map(|(id, _, urls)| (*id, urls.clone())).collect();
         }
+        self.peers.clone()
     }
 
     /// The addresses of this member: those known to the cluster and those advertised now.
@@ -119,9 +119,13 @@ impl Membership {
     /// If the write may have failed.
     pub(crate) fn save(&self) -> Result<(), DataDirError> {
         self.save_as(&self.paths.identity)?;
-        self.paths.identity_copy().map_or(Ok(()), |copy| self.save_as(&copy))
+        if let Some(copy) = self.paths.identity_copy() {
+            self.save_as(&copy)?;
+        }
+        Ok(())
     }
 
+    /// Replaces one file atomically: after a crash, it has either the old text or the new text.
     fn save_as(&self, path: &Path) -> Result<(), DataDirError> {
         let fresh = self.paths.identity.with_extension("new");
         let fail = |action| {
@@ -150,6 +154,8 @@ impl Membership {
             .map_err(fail("syncing the directory of"))
     }
 
+    /// Returns the content of the file. Releases refuse lines that they do not know, so a new kind
+    /// of line prevents a downgrade.
     fn text(&self) -> String {
         let mut text = format!(
             "{FIRST_LINE}\ncluster {:016x}\nmember {:016x}\nprotocol {}\nnumber {}\n",
@@ -181,6 +187,7 @@ impl Membership {
     }
 }
 
+/// Reads the file's text, or returns `None` if the file does not exist.
 fn read(path: &Path) -> Result<Option<String>, DataDirError> {
     let fail = |source| DataDirError::Io { path: path.to_owned(), action: "reading", source };
     let damaged =

@@ -3,6 +3,19 @@
 //! A [`Member`] is one thread with a single-threaded runtime. It runs the node and all connections
 //! of clients and peers, so that a put wakes no other thread than the disk's.
 //!
+//! # Reading order
+//!
+//! 1. `member.rs`: the function `serve` is a member's life, from the first check to the shutdown.
+//! 2. `layout/mod.rs` and `identity_file.rs`: what is in a data directory.
+//! 3. `node/joining.rs` and `open.rs`: when a member may start. A member that has lost its data has
+//!    forgotten its votes, so it must neither vote under its old ID nor create a second cluster.
+//! 4. `node/mod.rs`, `node/machine.rs` and `node/service.rs`: how clients and the store are
+//!    connected to the engine.
+//! 5. `replace/mod.rs`, `recover.rs` and `restore.rs`: what happens after the loss of one member,
+//!    of a majority, and of all members.
+//!
+//! # Modules
+//!
 //! | module | what |
 //! |---|---|
 //! | [`config`] | etcd's flags and variables |

@@ -10,27 +10,30 @@ use synod_net::{Listener, PeerListener, TlsPort, listen, listen_unix};
 use crate::config::Settings;
 use crate::error::MemberError;
 
+/// Binds the URLs of one flag. A port that is listed both with and without TLS is bound once, and
+/// serves both.
 pub(crate) fn listen_all(
     settings: &Settings,
     flag: &str,
     addresses: &[Address],
     tls: Option<&Arc<TlsPort>>,
 ) -> Result<Vec<Port>, MemberError> {
-    // The same port with the other of http:// and https://.
+    // Finds the URL that names the same port with the other scheme, http:// or https://.
     let twin = |address: &Address| {
         let place = address.to_bind(flag).ok()?;
         let is_twin = |other: &&Address| {
             other.scheme.is_tls() != address.scheme.is_tls()
-                && other.to_bind(flag).is_ok_and(|it| it == place)
+                && other.to_bind(flag).is_ok_and(|other_place| other_place == place)
         };
         addresses.iter().find(is_twin)
     };
     let listen = |address: &Address| {
         let listener = listen_at(settings, flag, address)?;
-        let tls = tls.filter(|_| address.scheme.is_tls()).cloned();
+        let tls = if address.scheme.is_tls() { tls.cloned() } else { None };
         if address.scheme.is_tls() && tls.is_none() {
             let why = format!(
-                "{address} (--{flag}): client TLS key/cert (--cert-file, --key-file) must be provided for {} secure url",
+                "{address} (--{flag}): client TLS key/cert (--cert-file, --key-file) must be \
+                 provided for {} secure url",
                 if flag == "listen-metrics-urls" { "metrics" } else { "client" }
             );
             return Err(MemberError::Options(why));
@@ -38,7 +41,7 @@ pub(crate) fn listen_all(
         let plain = if twin(address).is_some() { PlainText::Served } else { PlainText::Refused };
         Ok(Port { listener, tls, plain })
     };
-    // One port for both: that with TLS serves plain text as well.
+    // Of two twins, only the URL with TLS is bound.
     let own = addresses.iter().filter(|address| address.scheme.is_tls() || twin(address).is_none());
     own.map(listen).collect()
 }

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use parking_lot::Mutex;
 use synod::engine::{self, Detection, OpenedDirectory, Parts};
-use synod_core::Config;
+use synod_core::{AnyOptions, AnyRecord, Config, Recovered};
 use synod_front::backend::{self, Backend, MemberInfo};
 use synod_front::http::{Front, Scope};
 use synod_front::listener::Port;
@@ -23,29 +23,26 @@ use synod_front::values::Address;
 use synod_kv::op::MemberAttributes;
 use synod_net::{PeerSecurity, TlsPort};
 use synod_proxy::witness::signer::WitnessSigner;
-use synod_replica::Halt;
-use synod_replica::{CompactionPolicy, Limits};
-use tokio::runtime::{self, Runtime};
-use tokio::sync::{oneshot, watch};
-use tokio::task::JoinSet;
+use synod_replica::{CompactionPolicy, Halt, Limits};
+use tokio::runtime;
+use tokio::sync::{mpsc, oneshot, watch};
+use tokio::task::{JoinHandle, JoinSet};
 
 use crate::config::Settings;
-use crate::listeners::{listen_all, listen_peers};
-
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
+use crate::listeners::{listen_all, listen_peers};
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
 use crate::node::{Handle, corruption, housekeeping, joining, scrub, value_repair};
 use crate::open::{OpenedStorage, distrust_state, open, options_of};
-use crate::protocol::{self, Served};
+use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
 use crate::second_cluster::earlier_backup;
 use crate::second_cluster::listed_peers::{self, ListedPeers};
-
 use crate::{recover, remedy, take_over};
 
 /// How long requests in flight may take after the member was asked to stop.
@@ -120,6 +117,8 @@ impl Member {
     }
 }
 
+/// The body of the member's thread. It calls [`serve`], and calls it again after a loss of data
+/// that the member can overcome: by replaying its log, with a peer's state, or under a new ID.
 fn run(
     settings: &Settings,
     ready: oneshot::Sender<()>,
@@ -128,13 +127,14 @@ fn run(
     synod_front::listener::check_system_clock().map_err(MemberError::Start)?;
     let ready = Arc::new(Mutex::new(Some(ready)));
     let has_run = Cell::new(false);
+    // Each attempt has its own runtime, so that its tasks end with it.
     let attempt = |loss| {
         let runtime = runtime::Builder::new_current_thread()
             .enable_all()
             .build()
             .map_err(MemberError::Start)?;
-        let (ready, stopped) = (ready.clone(), stopped.clone());
-        let outcome = runtime.block_on(serve(settings, ready, stopped, loss, &has_run));
+        let outcome =
+            runtime.block_on(serve(settings, ready.clone(), stopped.clone(), loss, &has_run));
         // Only tasks without a result are left.
         runtime.shutdown_background();
         outcome
@@ -145,24 +145,26 @@ fn run(
         std::thread::sleep(REOPEN_AFTER);
         outcome = attempt(None);
     }
-    // A replacement that is refused ends with the same error again.
-    let mut may_apply = true;
+    // A replacement that is refused ends with the same error again. To avoid an endless loop, the
+    // member asks again only if it has run in between.
+    let mut may_ask_for_replacement = true;
     let mut unreadable_at = None;
     loop {
         let was_running = has_run.take();
-        may_apply |= was_running;
+        may_ask_for_replacement |= was_running;
         let loss = match outcome {
-            // The same command again: no peer's state can replace this member's.
+            // Try a peer's state, once for each index. If the same command fails again, no peer's
+            // state can replace this member's.
             Err(loss @ MemberError::Halted(Halt::Unreadable { at }))
                 if unreadable_at != Some(at) =>
             {
                 unreadable_at = Some(at);
                 loss
             }
-            // An operator has just removed it.
+            // The member has served clients, so an operator has just removed it. Do not undo that.
             Err(MemberError::Removed) if ready.lock().is_none() => return outcome,
-            Err(loss) if may_apply && replace::may_replace(settings, &loss) => {
-                may_apply = false;
+            Err(loss) if may_ask_for_replacement && replace::may_replace(settings, &loss) => {
+                may_ask_for_replacement = false;
                 loss
             }
             outcome => return outcome,
@@ -174,14 +176,15 @@ fn run(
     }
 }
 
-/// Taken when the member serves clients for the first time.
+/// The sender behind [`Member::take_ready`]. It is `None` once the member has served clients.
 type Ready = Arc<Mutex<Option<oneshot::Sender<()>>>>;
 
-/// The second and the third of three members write so much more log before a snapshot than the one
-/// before: then they do not all take it at once, and a majority is free for the clients.
+/// Staggers the snapshots: each of three members writes this many more bytes of log before a
+/// snapshot than the previous member. They then do not all take it at once, and a majority is free
+/// for the clients.
 const SNAPSHOT_TURN_BYTES: u64 = 16 << 20;
 
-/// `place` is this member's place among the voters, from 0.
+/// Returns the replica's limits. `place` is this member's position among the founders, from 0.
 fn limits_of(settings: &Settings, place: usize) -> Limits {
     let default = CompactionPolicy::default();
     let compaction = CompactionPolicy {
@@ -191,7 +194,7 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
             .snapshots
             .commands
             .div_ceil(Limits::default().batch_commands_max as u64),
-        // Who sets the size expects the snapshot at that size.
+        // An explicit size is not staggered: the operator expects the snapshot at that size.
         bytes_min: settings
             .snapshots
             .bytes
@@ -201,7 +204,13 @@ fn limits_of(settings: &Settings, place: usize) -> Limits {
     Limits { compaction, ..Limits::default() }
 }
 
-/// Runs a member with one protocol until it ends.
+/// Starts the member, and runs it until it fails or is asked to stop.
+///
+/// `loss` is the error that ended the previous attempt, if the member is to give up data because of
+/// it. `has_run` is set once the engine has started.
+///
+/// All guards and task sets are local to this function, and are dropped in reverse order: the
+/// tasks, then the backup's uploader, then the sealer of value files.
 async fn serve(
     settings: &Settings,
     ready: Ready,
@@ -209,6 +218,7 @@ async fn serve(
     loss: Option<MemberError>,
     has_run: &Cell<bool>,
 ) -> Result<(), MemberError> {
+    // An unreadable value costs the member only its state. Any other loss costs it its ID.
     let (unreadable, loss) = match loss {
         Some(MemberError::Halted(halt @ Halt::Unreadable { .. })) => (Some(halt), None),
         loss => (None, loss),
@@ -218,33 +228,30 @@ async fn serve(
     }
     let security = PeerSecurity::open(&settings.tls.peers).map_err(MemberError::Tls)?;
     let security = Arc::new(security);
-    let client_tls = settings.tls.clients.as_ref().map(|tls| tls.files()?.open()).transpose();
-    let client_tls =
-        client_tls.map_err(MemberError::Tls)?.map(|side| Arc::new(TlsPort::new(side, "client")));
-    // Before the client ports open: a client is better refused than kept waiting.
-    let joins = tokio::select! {
-        joins = replace::from_backup::run(settings, &security), if loss.is_none() => joins?,
+    let client_tls = open_client_tls(settings)?;
+
+    // 1. Restore a backup or wait for admission, if the flags ask for that. This can take long, so
+    //    it precedes the client ports: a client is better refused than kept waiting.
+    let joining_settings = tokio::select! {
+        joining = replace::from_backup::run(settings, &security), if loss.is_none() => joining?,
         () = std::future::ready(()), if loss.is_some() => None,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
-    let settings = joins.as_ref().unwrap_or(settings);
+    let settings = joining_settings.as_ref().unwrap_or(settings);
     let admitted = tokio::select! {
         admitted = replace::prepare(settings, &security, loss) => admitted?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
 
-    let clients =
-        listen_all(settings, "listen-client-urls", &settings.ports.clients, client_tls.as_ref())?;
-    let port = clients.iter().find_map(|client| client.listener.port()).unwrap_or_default();
-    let http =
-        listen_all(settings, "listen-client-http-urls", &settings.ports.http, client_tls.as_ref())?;
-
-    let metrics =
-        listen_all(settings, "listen-metrics-urls", &settings.ports.metrics, client_tls.as_ref())?;
+    // 2. Bind the ports.
+    let client_ports = ClientPorts::listen(settings, client_tls.as_ref())?;
+    let client_port = client_ports.tcp_port();
     if admitted.is_none() {
         joining::listen_if_only_founder(settings, &security).await?;
     }
-    let peers = listen_peers(settings)?;
+    let peer_listeners = listen_peers(settings)?;
+
+    // 3. Find out which member this is, and refuse a start that would create a second cluster.
     let lock = LayoutLock::take(&settings.data_dir)?;
     layout::settle(&settings.data_dir, &lock)?;
     take_over::restored(settings, &lock)?;
@@ -261,6 +268,8 @@ async fn serve(
     };
     listed_peers::warn_if_restored_alone(settings, &membership);
     recover::check_forced(settings, &membership).await?;
+
+    // 4. Open the data directory. From then on, the disk's own lock keeps other processes out.
     let decoding = Decoding::default();
     let OpenedStorage { membership, directory, files } = open(settings, membership, &decoding)?;
     let OpenedDirectory { mut log, applied, mut found, run } = directory;
@@ -272,94 +281,34 @@ async fn serve(
         decoding.clone(),
     );
     drop(lock);
-    tracing::info!(
-        name = settings.name,
-        release = env!("CARGO_PKG_VERSION"),
-        member_id = %membership.member,
-        cluster_id = format!("{:x}", membership.cluster),
-        data_dir = %settings.data_dir.display(),
-        protocol = membership.protocol,
-        records = found.records.len(),
-        snapshot = found.snapshot.as_ref().map_or(0, |snapshot| snapshot.at.0),
-        "starting a member"
-    );
+    log_start(settings, &membership, &found);
 
-    let founders = membership.founding_members();
-    let infos = membership.founders.iter().map(|(id, name, urls)| MemberInfo {
-        id: *id,
-        name: name.clone(),
-        peer_urls: urls.iter().map(Address::to_string).collect(),
-        client_urls: Vec::new(),
-        is_learner: false,
-    });
-    let contract = crate::contract::of(settings.protocol, &settings.protocol_flags);
-    let identity = backend::Identity { cluster: membership.cluster, member: membership.member };
-    let node = Handle::new(
-        identity,
-        settings.protocol.properties().order,
-        contract,
-        machine.store.clone(),
-        infos.collect(),
-    );
-    let options = options_of(settings, &membership, &founders, node.engine().now())?;
-    if let Some(signing) = (settings.protocol.signing)(&options) {
-        let voice = WitnessSigner::new(settings.name.clone(), membership.cluster, signing);
-        assert!(node.0.signer.set(Arc::new(voice)).is_ok(), "a member has one voice");
-        machine.store.write().keep_answers();
+    // 5. Prepare what the replica starts with.
+    let node = new_handle(settings, &membership, &machine);
+    let config = protocol_config(settings, &membership, &node)?;
+    enable_signing(settings, &config.options, &node);
+    if let Some(halt) = unreadable {
+        distrust_state(&mut found, halt)?;
     }
-    let config =
-        Config { id: membership.member, members: founders, seed: membership.first_number, options };
+    recover::continue_alone_if_forced(settings, &membership, &config, &mut log, &mut found)?;
+    check_options_against_log(settings, &config.options, &found.records)?;
+    let mut node_settings = engine_settings(settings, &membership, &config, client_port)?;
+    node_settings.run = Some(run);
 
-    unreadable.map_or(Ok(()), |halt| distrust_state(&mut found, halt))?;
-    recover::go_on_alone(settings, &membership, &mut log, &mut found)?;
-    let checked = (settings.protocol.check_found)(&config.options, &found.records);
-    checked.map_err(|wrong| {
-        MemberError::Options(format!("{}: {wrong}", settings.data_dir.display()))
-    })?;
-    let limits = limits_of(settings, config.members.voters.range(..config.id).count());
-    let timing = &settings.timing;
-    let node_settings = engine::Settings {
-        detection: if timing.is_election_timeout_set {
-            Detection::Fixed
-        } else {
-            Detection::Adaptive
-        },
-        leader_priority: protocol::leader_priority(&settings.protocol_flags)
-            .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
-        promotes_learners: settings.auto_promote,
-        scales: settings.auto_scale,
-        replaces_itself: settings.auto_replace,
-        run: Some(run),
-        token: settings.founding.cluster.token.clone(),
-        request_timeout: (settings.protocol.patience)(&settings.protocol_flags)
-            + timing.election_timeout * 2,
-        attributes: Some(attributes(settings, &membership, port)),
-        first_number: membership.first_number,
-        // At moderate rates the timer of a postponed look would cost more than the look.
-        status_interval: std::time::Duration::ZERO,
-        limits,
-        ..engine::Settings::timed(timing.heartbeat, timing.election_timeout)
-    };
+    // 6. Start the engine.
+    let properties = settings.protocol.properties();
     // Other protocols check or merge a peer's snapshot, and may not restore it.
-    let adopts_snapshots = settings.protocol.properties().has_one_order
-        && settings.protocol.properties().peers_are_honest;
-    let (pages, join_handler) =
-        (node.clone(), Arc::new(JoinHandler::new(settings, &membership, &security)));
+    let adopts_snapshots = properties.has_one_order && properties.peers_are_honest;
+    let pages = peer_pages(node.clone(), JoinHandler::new(settings, &membership, &security));
     let _uploader = crate::node::backup::start(settings, &node, &machine)?;
-    let (scrubber, (repairs, inbox)) =
-        (log.scrubber(), tokio::sync::mpsc::channel(value_repair::MESSAGES_MAX));
+    let scrubber = log.scrubber();
+    let (repairs, repair_inbox) = mpsc::channel(value_repair::MESSAGES_MAX);
     let parts = Parts {
         protocol: settings.protocol.consensus,
         name: settings.name.clone(),
-        identity: synod_net::Identity {
-            me: membership.member,
-            cluster: membership.cluster,
-            protocol: settings.protocol.row.name,
-            addresses: membership.own_addresses(&settings.founding.advertised),
-            security: security.clone(),
-        },
-        listeners: peers,
-        pages: Box::new(move |path, query| pages.page(&join_handler, path, query)),
+        identity: peer_identity(settings, &membership, &security),
+        listeners: peer_listeners,
+        pages,
         config,
         settings: node_settings,
         peers: known_peers(&membership),
@@ -379,27 +328,15 @@ async fn serve(
         ),
         slow_apply: settings.observing.slow_apply,
     };
-    let mut turning = tokio::spawn(node.engine().start(parts)?);
+    let mut event_loop = tokio::spawn(node.engine().start(parts)?);
     has_run.set(true);
-    let (check, checked) = watch::channel(!settings.upkeep.corruption.at_start);
-    let checking = async {
-        if settings.upkeep.corruption.at_start && node.opened().await {
-            corruption::check_first(&node, &security).await?;
-        }
-        check.send_replace(true);
-        std::future::pending::<Result<(), String>>().await
-    };
-    let tracer = settings
-        .observing
-        .tracing
-        .clone()
-        .map(Tracer::start)
-        .transpose()
-        .map_err(MemberError::Start)?;
-    let tracer = tracer.map(Arc::new);
-    let mut serving =
-        serve_clients(settings, &node, &checked, tracer.clone(), clients, http, metrics);
-    let mut tasks = start_tasks(settings, &node, port, ready);
+
+    // 7. Serve clients, and start the background tasks.
+    let (check_passed, checked) = watch::channel(!settings.upkeep.corruption.at_start);
+    let initial_check = check_for_corruption(settings, &node, &security, &check_passed);
+    let tracer = start_tracer(settings)?;
+    let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), client_ports);
+    let mut tasks = start_tasks(settings, &node, client_port, ready);
     tasks.spawn(space::give_back(node.clone(), files, decoding));
     tasks.spawn(scrub::run(
         node.clone(),
@@ -407,23 +344,202 @@ async fn serve(
         settings.upkeep.scrub_bytes_per_second,
         settings.upkeep.scrub_interval,
     ));
-    tasks.spawn(value_repair::run(node.clone(), settings.protocol.consensus.repair.map(|_| inbox)));
+    let peers_can_repair = settings.protocol.consensus.repair.is_some();
+    tasks.spawn(value_repair::run(node.clone(), peers_can_repair.then_some(repair_inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
     tasks.spawn(ListedPeers::new(settings, &security).watch(node.clone()));
     if let Some(pending) = backup_check {
         tasks.spawn(pending.finish(node.clone()));
     }
 
-    let told = async { drop(stopped.wait_for(|stop| *stop).await) };
+    // 8. Run until the member fails or is asked to stop.
+    let stop_requested = async { drop(stopped.wait_for(|stop| *stop).await) };
     tokio::select! {
-        outcome = &mut turning => return flatten(outcome),
-        Err(corrupt) = checking => return Err(MemberError::Join(corrupt)),
-        () = told => {}
+        outcome = &mut event_loop => return flatten(outcome),
+        Err(corrupt) = initial_check => return Err(MemberError::Join(corrupt)),
+        () = stop_requested => {}
     }
+    shut_down(settings, &node, event_loop, &mut serving, tracer.as_ref()).await
+}
+
+fn open_client_tls(settings: &Settings) -> Result<Option<Arc<TlsPort>>, MemberError> {
+    let opened = settings.tls.clients.as_ref().map(|tls| tls.files()?.open());
+    let side = opened.transpose().map_err(MemberError::Tls)?;
+    Ok(side.map(|side| Arc::new(TlsPort::new(side, "client"))))
+}
+
+/// The bound ports for clients and monitoring. Connections wait until [`serve_clients`] accepts
+/// them.
+struct ClientPorts {
+    clients: Vec<Port>,
+    http: Vec<Port>,
+    metrics: Vec<Port>,
+}
+
+impl ClientPorts {
+    fn listen(settings: &Settings, tls: Option<&Arc<TlsPort>>) -> Result<ClientPorts, MemberError> {
+        let ports = &settings.ports;
+        Ok(ClientPorts {
+            clients: listen_all(settings, "listen-client-urls", &ports.clients, tls)?,
+            http: listen_all(settings, "listen-client-http-urls", &ports.http, tls)?,
+            metrics: listen_all(settings, "listen-metrics-urls", &ports.metrics, tls)?,
+        })
+    }
+
+    /// Returns the number of the first TCP port for clients, or 0 if there is none.
+    fn tcp_port(&self) -> u16 {
+        self.clients.iter().find_map(|client| client.listener.port()).unwrap_or_default()
+    }
+}
+
+fn log_start(settings: &Settings, membership: &Membership, found: &Recovered<AnyRecord>) {
+    tracing::info!(
+        name = settings.name,
+        release = env!("CARGO_PKG_VERSION"),
+        member_id = %membership.member,
+        cluster_id = format!("{:x}", membership.cluster),
+        data_dir = %settings.data_dir.display(),
+        protocol = membership.protocol,
+        records = found.records.len(),
+        snapshot = found.snapshot.as_ref().map_or(0, |snapshot| snapshot.at.0),
+        "starting a member"
+    );
+}
+
+/// Creates the handle through which clients and tasks reach the store and the engine.
+fn new_handle(settings: &Settings, membership: &Membership, machine: &SharedMachine) -> Handle {
+    let founders = membership.founders.iter().map(|(id, name, urls)| MemberInfo {
+        id: *id,
+        name: name.clone(),
+        peer_urls: urls.iter().map(Address::to_string).collect(),
+        client_urls: Vec::new(),
+        is_learner: false,
+    });
+    Handle::new(
+        backend::Identity { cluster: membership.cluster, member: membership.member },
+        settings.protocol.properties().order,
+        crate::contract::of(settings.protocol, &settings.protocol_flags),
+        machine.store.clone(),
+        founders.collect(),
+    )
+}
+
+/// Returns the protocol's configuration. It always names the founders: later changes of the
+/// membership are in the log.
+fn protocol_config(
+    settings: &Settings,
+    membership: &Membership,
+    node: &Handle,
+) -> Result<Config<AnyOptions>, MemberError> {
+    let founders = membership.founding_members();
+    let options = options_of(settings, membership, &founders, node.engine().now())?;
+    Ok(Config { id: membership.member, members: founders, seed: membership.first_number, options })
+}
+
+/// Lets the member sign its answers to a proxy, if the protocol has keys.
+fn enable_signing(settings: &Settings, options: &AnyOptions, node: &Handle) {
+    let Some(signing) = (settings.protocol.signing)(options) else { return };
+    let signer = WitnessSigner::new(settings.name.clone(), node.identity().cluster, signing);
+    let is_first_signer = node.0.signer.set(Arc::new(signer)).is_ok();
+    assert!(is_first_signer, "a member has one voice");
+    node.store().write().keep_answers();
+}
+
+/// Refuses options that are incompatible with those under which the log was written.
+fn check_options_against_log(
+    settings: &Settings,
+    options: &AnyOptions,
+    records: &[AnyRecord],
+) -> Result<(), MemberError> {
+    (settings.protocol.check_found)(options, records)
+        .map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))
+}
+
+/// Translates the flags into the engine's settings. The caller adds the run.
+fn engine_settings(
+    settings: &Settings,
+    membership: &Membership,
+    config: &Config<AnyOptions>,
+    client_port: u16,
+) -> Result<engine::Settings, MemberError> {
+    let place = config.members.voters.range(..config.id).count();
+    let timing = &settings.timing;
+    let detection =
+        if timing.is_election_timeout_set { Detection::Fixed } else { Detection::Adaptive };
+    Ok(engine::Settings {
+        detection,
+        leader_priority: protocol::leader_priority(&settings.protocol_flags)
+            .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
+        promotes_learners: settings.auto_promote,
+        scales: settings.auto_scale,
+        replaces_itself: settings.auto_replace,
+        token: settings.founding.cluster.token.clone(),
+        request_timeout: (settings.protocol.patience)(&settings.protocol_flags)
+            + timing.election_timeout * 2,
+        attributes: Some(attributes(settings, membership, client_port)),
+        first_number: membership.first_number,
+        // At moderate rates, a timer that postpones reading the status costs more than reading it.
+        status_interval: Duration::ZERO,
+        limits: limits_of(settings, place),
+        ..engine::Settings::timed(timing.heartbeat, timing.election_timeout)
+    })
+}
+
+/// Returns the identity that this member presents to its peers.
+fn peer_identity(
+    settings: &Settings,
+    membership: &Membership,
+    security: &Arc<PeerSecurity>,
+) -> synod_net::Identity {
+    synod_net::Identity {
+        me: membership.member,
+        cluster: membership.cluster,
+        protocol: settings.protocol.row.name,
+        addresses: membership.own_addresses(&settings.founding.advertised),
+        security: security.clone(),
+    }
+}
+
+/// Returns the handler of HTTP requests on the peer port.
+fn peer_pages(node: Handle, join_handler: JoinHandler) -> engine::Pages {
+    let join_handler = Arc::new(join_handler);
+    Box::new(move |path, query| node.page(&join_handler, path, query))
+}
+
+/// Runs `--initial-corrupt-check`, if it is set, and then lets clients in through `passed`. Returns
+/// only if the check fails.
+async fn check_for_corruption(
+    settings: &Settings,
+    node: &Handle,
+    security: &PeerSecurity,
+    passed: &watch::Sender<bool>,
+) -> Result<(), String> {
+    if settings.upkeep.corruption.at_start && node.opened().await {
+        corruption::check_first(node, security).await?;
+    }
+    passed.send_replace(true);
+    std::future::pending().await
+}
+
+fn start_tracer(settings: &Settings) -> Result<Option<Arc<Tracer>>, MemberError> {
+    let Some(options) = settings.observing.tracing.clone() else { return Ok(None) };
+    let tracer = Tracer::start(options).map_err(MemberError::Start)?;
+    Ok(Some(Arc::new(tracer)))
+}
+
+/// Stops the member on request. The engine stops last, because requests in flight need it.
+async fn shut_down(
+    settings: &Settings,
+    node: &Handle,
+    event_loop: JoinHandle<Result<(), engine::Error>>,
+    serving: &mut JoinSet<()>,
+    tracer: Option<&Arc<Tracer>>,
+) -> Result<(), MemberError> {
     if settings.stops_abruptly {
         node.engine().stop();
-        return flatten(turning.await);
+        return flatten(event_loop.await);
     }
+    // Without a transfer, the cluster would have no leader until it has detected the loss.
     let hand_over =
         tokio::time::timeout(settings.timing.election_timeout * 2, node.engine().hand_over());
     if !matches!(hand_over.await, Ok(Ok(()))) {
@@ -436,23 +552,25 @@ async fn serve(
     if drained.await.is_err() {
         tracing::warn!("some requests in flight did not finish in time");
     }
-    if let Some(tracer) = &tracer {
+    if let Some(tracer) = tracer {
         tracer.flush(TRACES_MAX).await;
     }
     node.engine().stop();
-    let outcome = flatten(turning.await);
+    let outcome = flatten(event_loop.await);
     tracing::info!(name = settings.name, "the member has stopped cleanly");
     outcome
 }
 
+/// Converts the end of the event loop's task, by an error or a panic, into the member's result.
 fn flatten(
     outcome: Result<Result<(), engine::Error>, tokio::task::JoinError>,
 ) -> Result<(), MemberError> {
     Ok(outcome.map_err(|error| MemberError::Panicked(error.to_string()))??)
 }
 
-/// URLs as text. Clients learn the port that the system has chosen.
-fn texts(addresses: &[Address], client_port: u16) -> Vec<String> {
+/// Formats URLs. Port 0 becomes `client_port`, so that clients learn the port that the system has
+/// chosen.
+fn format_urls(addresses: &[Address], client_port: u16) -> Vec<String> {
     addresses.iter().map(|address| address.or_port(client_port).to_string()).collect()
 }
 
@@ -461,21 +579,22 @@ fn attributes(settings: &Settings, membership: &Membership, client_port: u16) ->
     let peer_urls = membership.addresses().remove(&membership.member).unwrap_or_default();
     MemberAttributes {
         name: settings.name.clone(),
-        client_urls: texts(&settings.ports.advertised, client_port),
-        peer_urls: texts(&peer_urls, client_port),
+        client_urls: format_urls(&settings.ports.advertised, client_port),
+        peer_urls: format_urls(&peer_urls, client_port),
     }
 }
 
+/// Starts one task for each port. Client ports are served once the node is open and `checked` is
+/// true.
 fn serve_clients(
     settings: &Settings,
     node: &Handle,
     checked: &watch::Receiver<bool>,
     tracer: Option<Arc<Tracer>>,
-    clients: Vec<Port>,
-    http: Vec<Port>,
-    metrics: Vec<Port>,
+    ports: ClientPorts,
 ) -> JoinSet<()> {
-    // Every request takes longer than a span below the clock's milliseconds.
+    let ClientPorts { clients, http, metrics } = ports;
+    // Requests are timed in whole milliseconds. With a threshold below that, every request is slow.
     let slow_unary_ms = match u32::try_from(settings.observing.slow_unary.as_millis()) {
         Ok(0) => 0,
         whole => whole.unwrap_or(u32::MAX).saturating_add(1),
@@ -494,6 +613,7 @@ fn serve_clients(
         ..ConnectionLimits::default()
     };
     let mut serving = JoinSet::new();
+    // If HTTP has ports of its own, the client ports serve only gRPC.
     let (with_clients, with_http) = match (http.is_empty(), settings.serving.has_gateway) {
         (true, true) => (Scope::Clients, Scope::Http),
         (true, false) => (Scope::Ungated, Scope::Pages),
@@ -506,17 +626,22 @@ fn serve_clients(
         let access = settings.serving.access.clone();
         let front = Arc::new(Front { service: service.clone(), access, limits, scope });
         for listener in listeners {
-            let (node, front, mut checked) = (node.clone(), front.clone(), checked.clone());
+            let node = node.clone();
+            let front = front.clone();
+            let mut checked = checked.clone();
             serving.spawn(async move {
                 // Metrics are available during the start. Clients have to wait until the state is
                 // no older than before the restart.
-                if scope == Scope::Metrics
-                    || (node.opened().await && checked.wait_for(|checked| *checked).await.is_ok())
-                {
-                    // Logins end with a restart, also those that the log has just brought back.
-                    node.store().write().tokens_mut().clear();
-                    synod_front::listener::serve_listener(front, listener, node.stopping()).await;
+                if scope != Scope::Metrics {
+                    let may_serve =
+                        node.opened().await && checked.wait_for(|checked| *checked).await.is_ok();
+                    if !may_serve {
+                        return;
+                    }
                 }
+                // Logins end with a restart, also those that the log has just brought back.
+                node.store().write().tokens_mut().clear();
+                synod_front::listener::serve_listener(front, listener, node.stopping()).await;
             });
         }
     }
@@ -526,8 +651,8 @@ fn serve_clients(
 /// Starts the background tasks of the node; they end when the set is dropped.
 fn start_tasks(settings: &Settings, node: &Handle, client_port: u16, ready: Ready) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
-    let (mut published, addresses) =
-        (node.engine().signals(), texts(&settings.ports.clients, client_port).join(","));
+    let mut published = node.engine().signals();
+    let addresses = format_urls(&settings.ports.clients, client_port).join(",");
     let name = settings.name.clone();
     tasks.spawn(async move {
         if published.wait_for(|signals| signals.is_published).await.is_ok() {
@@ -538,8 +663,10 @@ fn start_tasks(settings: &Settings, node: &Handle, client_port: u16, ready: Read
                 "enabled capabilities for version"
             );
             tracing::info!(address = addresses, "ready to serve client requests");
-            // The receiver may be gone.
-            let _ = ready.lock().take().map(|ready| ready.send(()));
+            if let Some(sender) = ready.lock().take() {
+                // The receiver may be gone.
+                let _ = sender.send(());
+            }
         }
     });
     tasks.spawn(housekeeping::keep_quota(node.clone(), settings.upkeep.quota_bytes.unwrap_or(0)));

@@ -11,9 +11,10 @@ pub(crate) fn limit() -> Option<u64> {
 fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     let of_line = |line: &str| {
         let (controllers, group) = line.split_once(':')?.1.split_once(':')?;
+        // A line is `ID:CONTROLLERS:PATH`. Version 2 of control groups names no controllers.
         let (root, files) = match controllers {
             "" => (root.to_owned(), &["memory.max", "memory.high"][..]),
-            _ if controllers.split(',').any(|it| it == "memory") => {
+            _ if controllers.split(',').any(|name| name == "memory") => {
                 (root.join(controllers), &["memory.limit_in_bytes"][..])
             }
             _ => return None,

@@ -11,7 +11,6 @@ use synod_wal::mutants::Mutant as LogMutant;
 
 use crate::error::MemberError;
 use crate::flag::Flag;
-use crate::protocol::Served;
 
 pub(crate) const FLAG: Flag = Flag::honoured(
     "mutant",
@@ -32,11 +31,9 @@ pub(crate) fn activate(
     let of_store = StoreMutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
     let of_replica = ReplicaMutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
     let of_log = LogMutant::ALL.iter().copied().find(|mutant| mutant.name() == name);
-    if of_log.is_none()
-        && of_store.is_none()
-        && of_replica.is_none()
-        && !protocol.set_option(&mut options, "mutant", name)
-    {
+    let is_outside_protocol = of_log.is_some() || of_store.is_some() || of_replica.is_some();
+    let is_known = is_outside_protocol || protocol.set_option(&mut options, "mutant", name);
+    if !is_known {
         let mut names: Vec<&str> = protocol.mutants().into_iter().map(|(name, _)| name).collect();
         names.extend(ReplicaMutant::ALL.iter().map(|mutant| mutant.name()));
         names.extend(StoreMutant::ALL.iter().map(|mutant| mutant.name()));

@@ -1,8 +1,10 @@
-//! Opens a member's data directory, and makes of it and the settings what its replica starts with.
+//! Opens a member's data directory, and prepares the log, the value files and the options that its
+//! replica starts with.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
+use synod::engine::{Directory, DirectoryError, DirectoryState, OpenedDirectory};
 use synod_core::repair::{Condition, Salvage};
 use synod_core::{AnyOptions, Members, Recovered, Time};
 use synod_kv::linked;
@@ -14,11 +16,10 @@ use synod_wal::{Identity, RealDisk, SnapshotFile};
 use crate::config::Settings;
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
-use crate::layout::{self, log_move};
+use crate::layout::{self, Paths, log_move};
 use crate::node::decoding::Decoding;
-use crate::protocol::{OptionSources, Served};
+use crate::protocol::OptionSources;
 use crate::restore::FIRST;
-use synod::engine::{Directory, DirectoryError, DirectoryState, OpenedDirectory};
 
 /// The content of the data directory.
 pub(crate) struct OpenedStorage {
@@ -37,27 +38,13 @@ pub(crate) fn open(
     decoding: &Decoding,
 ) -> Result<OpenedStorage, MemberError> {
     let paths = &membership.paths;
-    if let Some(wal_dir) = &settings.wal_dir
-        && !paths.state.is_dir()
-        && !log_move::segments(wal_dir)?.is_empty()
-    {
-        // Snapshots would go below the mount point, and the log would be truncated behind them.
-        return Err(DataDirError::Mismatch(format!(
-"{} has a member's log, but {} has no member. If the data volume is not mounted, mount it. If it is lost, create the \
-             directory {} to continue from the log alone, or move the log away to start empty",
-wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
-    }
+    check_data_volume(settings, paths)?;
     paths.create()?;
     let locked = RealDisk::open(&paths.state)?;
     let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
     log_move::run(&paths.log, log_dir)?;
     layout::warn_of_leftovers(&settings.data_dir, log_dir);
-    let state = match () {
-        () if !membership.was_known => DirectoryState::New,
-        () if membership.restored_records.is_some() => DirectoryState::Restored,
-        () if settings.force_new_cluster => DirectoryState::Forced,
-        () => DirectoryState::Used,
-    };
+    let state = directory_state(settings, &membership);
     let disk = paths.disk(locked, log_dir)?;
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
@@ -69,9 +56,10 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
         action: "opening the values in",
         source,
     };
-    // Where peers may lie, members compare their snapshots byte for byte.
-    let (cache_bytes, are_linked) =
-        (settings.upkeep.cache_bytes, settings.protocol.properties().peers_are_honest);
+    let cache_bytes = settings.upkeep.cache_bytes;
+    // Where peers may lie, members compare their snapshots byte for byte. A snapshot then cannot
+    // refer to this member's own value files.
+    let are_linked = settings.protocol.properties().peers_are_honest;
     let disk = Arc::new(disk);
     #[cfg(test)]
     let disk = crate::cold_reads::gated(disk);
@@ -93,23 +81,56 @@ wal_dir.display(), settings.data_dir.display(), paths.state.display())).into());
 
     if let Some(snapshot) = &found.snapshot {
         match linked::announce(snapshot, &files) {
-            // The replica finds it too, and gets a peer's snapshot or stops.
+            // The replica finds the damage too, and gets a peer's snapshot or stops.
             Err(error) if synod_core::repair::is_damage(&error) => {}
             announced => announced.map_err(unreadable)?,
         }
     }
-    // A backup that is restored twice gives the same IDs, so they do not tell the earlier member's
-    // log from the new one.
-    if let Some(records) = membership.restored_records.take()
-        && (found.records.len() != records
-            || found.snapshot.as_ref().map(|snapshot| snapshot.at) != Some(FIRST))
-    {
-        return Err(layout::mixed(&membership.paths.state).into());
+    // At its first start, a restored member must have exactly the log that the restore wrote. The
+    // IDs do not reveal an earlier member's log: a backup that is restored twice gives the same
+    // IDs.
+    let restored_records = membership.restored_records.take();
+    if let Some(records) = restored_records {
+        let snapshot_at = found.snapshot.as_ref().map(|snapshot| snapshot.at);
+        if found.records.len() != records || snapshot_at != Some(FIRST) {
+            return Err(layout::mixed(&membership.paths.state).into());
+        }
     }
     membership.save()?;
     Ok(OpenedStorage { membership, directory, files })
 }
 
+/// Refuses a log in `--wal-dir` without a member in the data directory, whose volume may not be
+/// mounted. Snapshots would go below the mount point, and the log would be truncated behind them.
+fn check_data_volume(settings: &Settings, paths: &Paths) -> Result<(), DataDirError> {
+    let Some(wal_dir) = &settings.wal_dir else { return Ok(()) };
+    if paths.state.is_dir() || log_move::segments(wal_dir)?.is_empty() {
+        return Ok(());
+    }
+    Err(DataDirError::Mismatch(format!(
+        "{} has a member's log, but {} has no member. If the data volume is not mounted, mount it. \
+         If it is lost, create the directory {} to continue from the log alone, or move the log \
+         away to start empty",
+        wal_dir.display(),
+        settings.data_dir.display(),
+        paths.state.display()
+    )))
+}
+
+/// Decides what kind of start this is. `--force-new-cluster` counts only for a member that has run.
+fn directory_state(settings: &Settings, membership: &Membership) -> DirectoryState {
+    if !membership.was_known {
+        DirectoryState::New
+    } else if membership.restored_records.is_some() {
+        DirectoryState::Restored
+    } else if settings.force_new_cluster {
+        DirectoryState::Forced
+    } else {
+        DirectoryState::Used
+    }
+}
+
+/// Converts the engine's error into the member's, which decides on advice and on `--auto-replace`.
 fn explain(settings: &Settings, error: DirectoryError) -> MemberError {
     match error {
         DirectoryError::LostLog => MemberError::LostLog(settings.data_dir.display().to_string()),

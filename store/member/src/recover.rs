@@ -10,9 +10,10 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
+use synod::engine::{self, AppliedFile, recovered};
 use synod_core::{
     AnyOptions, AnyRecord, CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order,
-    Protocol, ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
+    ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
 };
 use synod_etcd_files::image;
 use synod_front::values::Address;
@@ -33,9 +34,7 @@ use crate::node::cluster_page;
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::open::options_of;
-use crate::protocol::Served;
 use crate::salvage::{self, Entries};
-use synod::engine::{AppliedFile, recovered};
 
 /// A cluster of one commits its whole log in far fewer iterations than this, or never.
 const TURNS_MAX: usize = 1_000_000;
@@ -78,10 +77,12 @@ pub struct State {
 
 impl State {
     fn of(store: &Store) -> State {
-        let (revision, keys) = (store.revision(), store.keys_held() as u64);
+        let revision = store.revision();
+        let keys = store.keys_held() as u64;
         State { revision, keys, lost_values: Vec::new(), frozen: store.freeze() }
     }
 
+    /// Freezes the store without the versions whose values cannot be read.
     fn salvaged(store: &Store) -> io::Result<State> {
         let (frozen, keys, lost_values) = without_lost_values(store)?;
         Ok(State { revision: store.revision(), keys: keys as u64, lost_values, frozen })
@@ -113,6 +114,7 @@ pub fn examine_or_salvage(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Hol
     read(data_dir, wal_dir, OnDamage::Salvage)
 }
 
+/// Reads a directory with the default settings of the protocol that its identity file names.
 fn read(
     data_dir: &Path,
     wal_dir: Option<&Path>,
@@ -138,7 +140,8 @@ fn read(
     examine_files(&settings, membership, wal_dir, on_damage)
 }
 
-/// Reads the files of this member.
+/// Reads the member's files as if they were intact. If they are not, salvages them where
+/// `on_damage` and the protocol allow it.
 fn examine_files(
     settings: &Settings,
     membership: Membership,
@@ -169,6 +172,7 @@ fn examine_files(
     if on_damage == OnDamage::Refuse || settings.protocol.properties().order != Order::Total {
         return intact;
     }
+    // A replay need not read the value files, so its success does not show that they are intact.
     let damage = match intact {
         Ok(holding) => match holding.decided.frozen.verify_values() {
             Ok(()) => return Ok(holding),
@@ -208,6 +212,8 @@ impl StoppedMember<'_> {
         }
     }
 
+    /// Replays the log twice: up to the known commit index, and as a cluster of one. Fails at any
+    /// damage that it meets.
     fn read_intact(&self) -> Result<Holding, MemberError> {
         let directory = &self.membership.paths.state;
         let (recovery, sequence) = Log::examine(self.disk.clone(), self.identity)?;
@@ -229,23 +235,26 @@ impl StoppedMember<'_> {
                 }
                 None => decided.clone(),
             };
+        // The file `applied` records how far the log was synced, which reveals a truncated log.
         let lost = AppliedFile::synced_before(directory).saturating_sub(sequence);
-        let losses = (lost > 0)
-            .then(|| format!("records at the end of the log: {lost}"))
-            .into_iter()
-            .collect();
+        let mut losses = Vec::new();
+        if lost > 0 {
+            losses.push(format!("records at the end of the log: {lost}"));
+        }
         Ok(Holding { losses, ..self.holding(voters, decided, everything) })
     }
 
+    /// Builds the states from the readable parts of the snapshot and the log, and lists what is
+    /// missing.
     fn salvage(&self, damage: String) -> Result<Holding, MemberError> {
-        let (directory, mut losses) = (&self.membership.paths.state, Vec::new());
+        let directory = &self.membership.paths.state;
+        let mut losses = Vec::new();
         let mut log =
             ReadableLog::read(&*self.disk, self.identity, AppliedFile::synced_before(directory))?;
         let mut store = salvage::snapshot_state(&self.disk, self.identity, &log, &mut losses)
             .map_err(failed)?;
-        if self.protocol.properties.is_repairable
-            || log.consistent == log.records.len() && !log.is_end_lost
-        {
+        let is_log_complete = log.consistent == log.records.len() && !log.is_end_lost;
+        if self.protocol.properties.is_repairable || is_log_complete {
             log.applied = log.applied.max(AppliedFile::read(directory, u64::MAX));
         }
         let mut found = recovered(
@@ -262,21 +271,26 @@ impl StoppedMember<'_> {
         } else {
             // Only the protocol knows what its records mean, and it cannot skip one.
             let unused = found.records.drain(log.consistent..).count();
-            losses.extend(
-                (unused > 0)
-                    .then(|| format!("readable records of the log after its first gap: {unused}")),
-            );
+            if unused > 0 {
+                losses.push(format!("readable records of the log after its first gap: {unused}"));
+            }
             if log.consistent > 0 {
-                let halt = self.replay_on(&mut store, log.snapshot, found).err();
-                losses.extend(halt.map(|halt| format!("the rest of the log: {halt}")));
+                let replayed = self.replay_on(&mut store, log.snapshot, found);
+                if let Err(halt) = replayed {
+                    losses.push(format!("the rest of the log: {halt}"));
+                }
             }
         }
         let decided = State::salvaged(&store).map_err(failed)?;
-        let everything =
-            match rest.is_some_and(|entries| entries.apply_rest(&mut store, &mut losses)) {
-                true => State::salvaged(&store).map_err(failed)?,
-                false => decided.clone(),
-            };
+        let has_applied_more = match rest {
+            Some(entries) => entries.apply_rest(&mut store, &mut losses),
+            None => false,
+        };
+        let everything = if has_applied_more {
+            State::salvaged(&store).map_err(failed)?
+        } else {
+            decided.clone()
+        };
         let holding = self.holding(self.membership.addresses().len(), decided, everything);
         Ok(Holding { damage: Some(damage), losses, ..holding })
     }
@@ -288,6 +302,8 @@ impl StoppedMember<'_> {
         at: Index,
         found: Recovered<AnyRecord>,
     ) -> Result<(), Halt> {
+        // The real snapshot may be damaged. So the replica opens on an empty snapshot at the same
+        // index, and borrows the salvaged store for the replay.
         let empty = || {
             SnapshotRef::in_memory(at, synod_core::Frozen::into_bytes(Store::new().freeze()).into())
         };
@@ -333,35 +349,30 @@ pub(crate) async fn check_forced(
     }
     // As in etcd, where scripts set the flag at the first start too.
     if !membership.was_known {
-        tracing::warn!(data_dir = %settings.data_dir.display(), "--force-new-cluster: the directory has no member, so the cluster starts empty; if its volume is not mounted, stop this member and mount it");
+        tracing::warn!(
+            data_dir = %settings.data_dir.display(),
+            "--force-new-cluster: the directory has no member, so the cluster starts empty; if its \
+             volume is not mounted, stop this member and mount it"
+        );
         return Ok(());
     }
     let refuse = |why: String| Err(MemberError::Founding(format!("--force-new-cluster: {why}")));
-    if settings
-        .protocol
-        .consensus
-        .alone(membership.member, &membership.founding_members(), &[])
-        .is_none()
-    {
+    let founders = membership.founding_members();
+    if !engine::can_continue_alone(settings.protocol.consensus, membership.member, &founders) {
         return refuse(format!(
-            "--protocol={} does not let a member continue alone; save its data with `synod recover {} \
-             --save FILE`, then create a new cluster with `synod snapshot restore`",
+            "--protocol={} does not let a member continue alone; save its data with `synod recover \
+             {} --save FILE`, then create a new cluster with `synod snapshot restore`",
             settings.protocol.properties().name,
             settings.data_dir.display()
         ));
     }
     let others = membership.addresses().into_iter().filter(|(id, _)| *id != membership.member);
     let others: Vec<Address> = others.flat_map(|(_, urls)| urls).collect();
-    if let Some(address) = cluster_page::anybody_of(
-        membership.cluster,
-        &others,
-        &PeerSecurity::dialling(&settings.tls.peers),
-    )
-    .await
-    {
+    let security = PeerSecurity::dialling(&settings.tls.peers);
+    if let Some(address) = cluster_page::anybody_of(membership.cluster, &others, &security).await {
         return refuse(format!(
-            "another member of this cluster is running at {address} and would continue without this one: \
-             stop the others permanently first, or start without this flag"
+            "another member of this cluster is running at {address} and would continue without \
+             this one: stop the others permanently first, or start without this flag"
         ));
     }
     Ok(())
@@ -372,44 +383,39 @@ pub(crate) async fn check_forced(
 ///
 /// # Errors
 /// If the log cannot be written.
-pub(crate) fn go_on_alone(
+pub(crate) fn continue_alone_if_forced(
     settings: &Settings,
     membership: &Membership,
+    config: &Config<AnyOptions>,
     log: &mut Log,
     found: &mut Recovered<AnyRecord>,
 ) -> Result<(), MemberError> {
     if !settings.force_new_cluster || !membership.was_known || found.records.is_empty() {
         return Ok(());
     }
-    let more = settings
-        .protocol
-        .consensus
-        .alone(membership.member, &membership.founding_members(), &found.records)
-        .expect("the protocol was checked");
-    if more.is_empty() {
+    let has_changed = engine::continue_alone(settings.protocol.consensus, config, log, found)?;
+    if !has_changed {
         tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
         return Ok(());
     }
-    for record in &more {
-        log.append(record)?;
-    }
-    log.sync()?;
-    found.records.extend(more);
     tracing::warn!(
-        "--force-new-cluster: this member continues alone with every entry in its log; wipe the other \
-         members before adding them again, and remove the flag"
+        "--force-new-cluster: this member continues alone with every entry in its log; wipe the \
+         other members before adding them again, and remove the flag"
     );
     Ok(())
 }
 
-/// Applies the entries known to be committed; or more, until the replica is up to date.
+/// Drives a replica without peers, on a simulated clock. With `Opening::Alone`, it applies the
+/// entries known to be committed. With `Opening::UpToDate`, it continues until the replica, as a
+/// cluster of one, has committed its whole log.
 fn replay(replica: &mut Replica<SharedMachine>, until: Opening) -> Result<(), Halt> {
     let mut now = Time(1);
     let mut nowhere = IsolatedWorld { written: Lsn::ZERO };
     for _ in 0..TURNS_MAX {
         replica.flush(now, &mut nowhere)?;
         let has_more = replica.deadline() == Some(Time::ZERO);
-        if !has_more && (until == Opening::Alone || replica.opening() == until) {
+        let has_reached_goal = until == Opening::Alone || replica.opening() == until;
+        if !has_more && has_reached_goal {
             break;
         }
         replica.durable(now, nowhere.written);

@@ -6,7 +6,6 @@ use synod_node::{Exclusion, manages_members};
 use crate::config::Settings;
 use crate::error::MemberError;
 use crate::layout::Paths;
-use crate::protocol::Served;
 
 /// Adds the remedy to the error that has ended a member.
 pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberError {
@@ -20,6 +19,7 @@ pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberErro
     } else if cause.damage().is_none() {
         return cause;
     }
+    // `synod recover` salvages only under protocols with a total order.
     if settings.protocol.properties().order != Order::Total {
         return cause;
     }
@@ -28,16 +28,24 @@ pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberErro
     MemberError::Unrepaired { cause: Box::new(cause), command }
 }
 
+/// Returns the advice for a member whose data conflicts with its peers'.
 fn after_exclusion(settings: &Settings, why: Exclusion) -> String {
     match why {
-Exclusion::OldClusterServes(_) => "To use the restored state, stop all old members, and start this one once with \
-             --force-new-cluster. To rejoin them, move this directory away, and replace the member".to_owned(),
-Exclusion::Superseded(_) => "Restore the same backup here, or add this member to the restored cluster with an empty data directory. \
-             If the restore was a mistake, put that member's old directory back, or stop it and start this one with --force-new-cluster"
-.to_owned(),
-_ => format!("If its volume or a peer's is not mounted, mount it and start them again. If it has the history that you \
-             want, stop the others and recover from it. {}", replacement(settings, "ID")),
-}
+        Exclusion::OldClusterServes(_) => String::from(
+            "To use the restored state, stop all old members, and start this one once with \
+             --force-new-cluster. To rejoin them, move this directory away, and replace the member",
+        ),
+        Exclusion::Superseded(_) => String::from(
+            "Restore the same backup here, or add this member to the restored cluster with an \
+             empty data directory. If the restore was a mistake, put that member's old directory \
+             back, or stop it and start this one with --force-new-cluster",
+        ),
+        _ => format!(
+            "If its volume or a peer's is not mounted, mount it and start them again. If it has \
+             the history that you want, stop the others and recover from it. {}",
+            replacement(settings, "ID")
+        ),
+    }
 }
 
 /// The sentence on replacing the member with this ID.
@@ -45,7 +53,8 @@ pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
     let name = &settings.name;
     if !settings.protocol.properties().changes_members {
         return format!(
-            "Under --protocol={} a member cannot be replaced: continue without it, or copy the keys to a new cluster",
+            "Under --protocol={} a member cannot be replaced: continue without it, or copy the \
+             keys to a new cluster",
             settings.protocol.properties().name
         );
     }
@@ -55,7 +64,8 @@ pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
         ""
     };
     format!(
-        "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} --peer-urls=...), and start it \
-             on an empty directory with --initial-cluster-state=existing{automatic}"
+        "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} \
+         --peer-urls=...), and start it on an empty directory with \
+         --initial-cluster-state=existing{automatic}"
     )
 }

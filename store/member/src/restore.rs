@@ -19,6 +19,7 @@ use synod_etcd_files::bolt::Db;
 use synod_etcd_files::contents::Contents;
 pub use synod_etcd_files::image::Hash;
 use synod_etcd_files::{Error, image};
+use synod_front::service::SECTOR_BYTES;
 use synod_kv::Store;
 use synod_kv::values::Files;
 use synod_wal::{Identity, Log, LogOptions, RealDisk};
@@ -27,12 +28,10 @@ use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock, Paths, Staging, log_move};
-use crate::protocol::Served;
 
 /// The index of a restored state in the new cluster's log.
 pub(crate) const FIRST: Index = Index(1);
-/// The state is padded with zeros to a multiple of this.
-use synod_front::service::SECTOR_BYTES;
+/// The length of the SHA-256 at the end of a file of version 0.1.
 const HASH_BYTES: u64 = 32;
 /// The state ends with the CRC-32C of the rest.
 const SUM_BYTES: usize = 4;
@@ -83,9 +82,10 @@ impl Image {
         let file = File::open(path).map_err(io)?;
         let mut first = [0; SECTOR_BYTES as usize];
         let read = file.read_at(&mut first, 0).map_err(io)?;
-        let state = match image::is_etcd(&first[..read]) {
-            true => State::Etcd(image::open(path, hash)?),
-            false => State::Own(open_own(path, file, hash)?),
+        let state = if image::is_etcd(&first[..read]) {
+            State::Etcd(image::open(path, hash)?)
+        } else {
+            State::Own(open_own(path, file, hash)?)
         };
         Ok(Image { path: path.to_owned(), state })
     }
@@ -128,13 +128,15 @@ impl Image {
     }
 }
 
+/// Opens a file in the format of version 0.1.
 fn open_own(path: &Path, file: File, hash: Hash) -> Result<SnapshotRef, ImageError> {
     let io = |source| ImageError::Io { path: path.to_owned(), source };
     let wrong = |what: &str| ImageError::Wrong { path: path.to_owned(), what: what.to_owned() };
     let length = file.metadata().map_err(io)?.len();
     if length <= HASH_BYTES || length % SECTOR_BYTES != HASH_BYTES {
         return Err(wrong(
-            "not a snapshot, or truncated: its length is wrong (save one with `synod snapshot save`)",
+            "not a snapshot, or truncated: its length is wrong (save one with `synod snapshot \
+             save`)",
         ));
     }
     let padded = length - HASH_BYTES;
@@ -156,12 +158,15 @@ impl SnapshotSource for Source {
     }
 }
 
-/// The length of the state that was padded to `padded` bytes, and the hash of all of them.
+/// Returns the length of the state within the first `padded` bytes, and the SHA-256 of those bytes.
+///
+/// The file does not store the length. The state ends where four bytes are the CRC-32C of all
+/// earlier bytes, and only zeros follow. The length is `None` if there is no such place.
 fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES as usize])> {
     let mut hash = Sha256::new();
     let mut sum = 0;
     let mut reader = BufReader::with_capacity(1 << 20, file.take(padded));
-    // The last read covers the end of the state with its checksum.
+    // The last bytes are held back from `sum`, because the state may end anywhere among them.
     let mut last = Vec::new();
     let last_bytes = SECTOR_BYTES as usize + SUM_BYTES;
     let mut buffer = vec![0; 1 << 20];
@@ -220,7 +225,8 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
     let refuse = |why: String| Err(MemberError::Founding(why));
     if settings.founding.state == ClusterState::Existing {
         return refuse(
-            "--initial-cluster-state=existing: a snapshot creates a new cluster; a member that joins a running cluster gets its data from there"
+            "--initial-cluster-state=existing: a snapshot creates a new cluster; a member that \
+             joins a running cluster gets its data from there"
                 .to_owned(),
         );
     }
@@ -302,6 +308,7 @@ pub(crate) fn lay_out(
     log.checkpoint(FIRST, &records)?.remove()?;
     log.mark()?;
     drop(log);
+    // The identity file is written last, because it marks the staging directory as complete.
     Membership { paths, restored_records: Some(records.len()), ..membership }.save()?;
     Ok(staging.commit()?)
 }

@@ -11,13 +11,13 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_core::outline::{Entry, Fact, Layout};
 use synod_core::repair::Repairable;
-use synod_core::{AnyRecord, AnyRepairable, Audience, Index, Machine, Protocol, Value};
+use synod_core::{AnyRecord, AnyRepairable, Audience, Index, Machine, Value};
 use synod_kv::Store;
 use synod_kv::salvage::SalvagedStore;
 use synod_kv::values::Files;
 use synod_wal::{Disk, Identity, ReadableLog};
 
-/// The state of the log's snapshot. Adds to `losses` what is missing from either.
+/// Reads what is left of the log's snapshot. Adds to `losses` what the snapshot and the log lack.
 pub(crate) fn snapshot_state(
     disk: &Arc<dyn Disk>,
     identity: Identity,
@@ -45,10 +45,12 @@ pub(crate) fn snapshot_state(
             "changes between revision {start} and {end}; their keys are absent or outdated"
         ));
     }
-    losses.extend((log.lost > 0).then(|| format!("records of the log: {}", log.lost)));
-    losses.extend(
-        log.is_end_lost.then(|| "the end of the log, with any writes that it held".to_owned()),
-    );
+    if log.lost > 0 {
+        losses.push(format!("records of the log: {}", log.lost));
+    }
+    if log.is_end_lost {
+        losses.push("the end of the log, with any writes that it held".to_owned());
+    }
     Ok(store)
 }
 
@@ -72,6 +74,8 @@ impl Entries {
         for record in records {
             match (protocol.fact)(record, &Bytes::new()) {
                 Fact::Entry(entry) => {
+                    // In a log like Raft's, an entry that is written again truncates all later
+                    // entries.
                     if protocol.rules.layout == Layout::Chain {
                         entries.split_off(&entry.at);
                     }
@@ -94,14 +98,16 @@ impl Entries {
         }
     }
 
-    /// Applies all others, and returns whether there were any.
+    /// Applies the remaining entries, even uncommitted ones and those after a gap. Returns whether
+    /// there were any.
     pub(crate) fn apply_rest(mut self, store: &mut Store, losses: &mut Vec<String>) -> bool {
         let before = self.applied;
         while let Some((at, entry)) = self.entries.pop_first() {
             if at > self.applied.next() {
                 losses.push(format!(
                     "{}, after revision {}; later writes are applied without them, so their \
-                     revisions and the outcome of transactions may differ (--decided leaves them out)",
+                     revisions and the outcome of transactions may differ (--decided leaves them \
+                     out)",
                     name_entries(self.applied.next(), at.previous()),
                     store.revision()
                 ));
@@ -116,10 +122,8 @@ impl Entries {
     }
 
     fn apply(&mut self, entry: &Entry, store: &mut Store, losses: &mut Vec<String>) {
-        assert!(
-            std::mem::replace(&mut self.applied, entry.at) < entry.at,
-            "each entry is applied once, in order"
-        );
+        assert!(self.applied < entry.at, "each entry is applied once, in order");
+        self.applied = entry.at;
         let Value::Batch(batch) = &entry.value else { return };
         for command in batch.iter() {
             let reply = store.apply(entry.at, command, Audience::None);

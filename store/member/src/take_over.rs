@@ -14,7 +14,6 @@ use crate::config::Settings;
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock};
-use crate::protocol::Served;
 use crate::restore;
 
 /// Takes over a restored directory; does nothing with one that has no files of etcd.
@@ -47,10 +46,15 @@ pub(crate) fn restored(settings: &Settings, lock: &LayoutLock) -> Result<(), Mem
     }
     founders.sort();
     let holding = found.read(Until::Committed).map_err(refuse)?;
-    let (cluster, member, revision) =
-        (holding.cluster, NodeId(holding.member), holding.store.revision());
+    let cluster = holding.cluster;
+    let member = NodeId(holding.member);
+    let revision = holding.store.revision();
     let membership = Membership { cluster, member, founders, ..Membership::from_flags(settings) };
     restore::lay_out(settings, lock, membership, holding.store, 0)?;
-    tracing::info!(data_dir = %settings.data_dir.display(), revision, "loaded a snapshot restored by etcd's tools");
+    tracing::info!(
+        data_dir = %settings.data_dir.display(),
+        revision,
+        "loaded a snapshot restored by etcd's tools"
+    );
     Ok(())
 }

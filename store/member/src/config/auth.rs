@@ -25,7 +25,8 @@ pub(super) fn options(values: &Values) -> Result<AuthOptions, ConfigError> {
             ("jwt", options) => TokenKind::Jwt(Arc::new(Jwt::from_options(options)?)),
             (kind, _) => {
                 return Err(ConfigError::new(format!(
-                    "--auth-token={kind}: expected simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION"
+                    "--auth-token={kind}: expected simple, or \
+                     jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION"
                 )));
             }
         },

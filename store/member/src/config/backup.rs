@@ -9,7 +9,7 @@ use synod_front::values::{self, ConfigError};
 
 use super::values::Values;
 use crate::layout::{has_member, is_vacant};
-use crate::protocol::{Chosen, Served, ServedProtocol};
+use crate::protocol::{Chosen, ServedProtocol};
 
 /// The longest `--backup-interval`.
 const INTERVAL_MAX: Duration = Duration::from_secs(3600);
@@ -40,12 +40,12 @@ pub struct RestoreOptions {
     pub(crate) cluster: String,
     pub(crate) branch: Option<String>,
     pub(crate) bump: u64,
-    /// Of the flags that all members must share; never zero.
+    /// A hash of the flags that all members must share; never zero.
     pub(crate) digest: u64,
 }
 
-/// `None` without `--backup-url`. A member with data starts despite invalid flags, and reports a
-/// failing backup.
+/// Reads the `--backup-...` flags; `None` without `--backup-url`. A member with data starts despite
+/// invalid flags, and reports a failing backup.
 pub(super) fn read(
     values: &Values,
     data_dir: &Path,
@@ -74,12 +74,13 @@ fn read_backup(
         )));
     }
     let interval = parsed(values, "backup-interval", |text| {
-        let interval = age(text).ok().filter(|it| (INTERVAL_MIN..=INTERVAL_MAX).contains(it));
+        let interval =
+            age(text).ok().filter(|interval| (INTERVAL_MIN..=INTERVAL_MAX).contains(interval));
         interval.ok_or_else(|| "expected a duration from 100ms to 1h, such as 1s".to_owned())
     })?;
-    let retention = Some(parsed(values, "backup-retention", age)?)
-        .filter(|it| !it.is_zero())
-        .unwrap_or(Duration::MAX);
+    let retention = parsed(values, "backup-retention", age)?;
+    // A retention of zero keeps everything.
+    let retention = if retention.is_zero() { Duration::MAX } else { retention };
     let options = Options {
         url: location.to_string(),
         interval,
@@ -89,18 +90,22 @@ fn read_backup(
     Ok(Some(BackupOptions { location, options }))
 }
 
-/// `None` without `--restore-url`, and for a member that has data or joins a cluster.
+/// Reads the `--restore-...` flags. Returns `None` without `--restore-url`, and for a member that
+/// has data or joins a cluster.
 pub(super) fn read_restore(
     values: &Values,
     data_dir: &Path,
     remarks: &mut Vec<String>,
 ) -> Result<Option<RestoreOptions>, ConfigError> {
-    // What an interrupted restore has left is no data.
-    if has_member(data_dir) && !is_vacant(data_dir)
-        || values.get("initial-cluster-state") == "existing"
-    {
-        let remark = "ignoring --restore-url: it needs an empty data directory and --initial-cluster-state=new";
-        remarks.extend((!values.get("restore-url").is_empty()).then(|| remark.to_owned()));
+    // The remains of an interrupted restore do not count as data.
+    let has_data = has_member(data_dir) && !is_vacant(data_dir);
+    if has_data || values.get("initial-cluster-state") == "existing" {
+        if !values.get("restore-url").is_empty() {
+            remarks.push(String::from(
+                "ignoring --restore-url: it needs an empty data directory and \
+                 --initial-cluster-state=new",
+            ));
+        }
         return Ok(None);
     }
     let dependents = SELECTORS.into_iter().chain(["restore-key-file"]);
@@ -136,18 +141,19 @@ pub(super) fn read_restore(
     }))
 }
 
+/// Reads the URL in `flag`. If it is empty, refuses the `dependents`, which would have no effect.
 fn location(
     values: &Values,
     flag: &str,
     mut dependents: impl Iterator<Item = &'static str>,
 ) -> Result<Option<Location>, ConfigError> {
     if values.get(flag).is_empty() {
-        return match dependents.find(|it| values.is_set(it) && !values.get(it).is_empty()) {
+        return match dependents.find(|name| values.is_set(name) && !values.get(name).is_empty()) {
             Some(dependent) => Err(ConfigError::new(format!("--{dependent} needs --{flag}"))),
             None => Ok(None),
         };
     }
-    // Without the value, which may hold a password.
+    // The message omits the URL, which may hold a password.
     let wrong = |why: String| ConfigError::new(format!("--{flag}: {why}"));
     let location: Location = values.get(flag).parse().map_err(wrong)?;
     location.open().map_err(|why| wrong(why.to_string()))?;

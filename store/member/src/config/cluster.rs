@@ -42,7 +42,8 @@ impl InitialCluster {
                     format!("--{FLAG}: '{part}' is listed twice")
                 } else {
                     format!(
-                        "--{FLAG}: both '{owner}' and '{name}' claim {address}: each URL belongs to one member"
+                        "--{FLAG}: both '{owner}' and '{name}' claim {address}: each URL belongs \
+                         to one member"
                     )
                 }));
             }

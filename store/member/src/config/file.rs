@@ -57,6 +57,7 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
     let mut values = Values::default();
     let all = documents(DuplicateKeyPolicy::LastWins)
         .map_err(|error| ConfigError::new(error.to_string()))?;
+    // A second, strict pass only serves to warn of repeated keys.
     if let Some(place) =
         documents(DuplicateKeyPolicy::Error).err().and_then(|error| error.location())
     {
@@ -87,6 +88,8 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
     Ok(values)
 }
 
+/// Applies the keys of one section. `prefix` is the section's path with a final dot, or empty at
+/// the top level.
 fn set_all(
     values: &mut Values,
     prefix: &str,
@@ -119,7 +122,8 @@ fn set_all(
             }
             (Meaning::Unenforced, _) => {
                 return Err(ConfigError::new(format!(
-                    "{path}: Synod cannot enforce this key, and ignoring it could weaken security; correct or remove it"
+                    "{path}: Synod cannot enforce this key, and ignoring it could weaken security; \
+                     correct or remove it"
                 )));
             }
         }
@@ -139,6 +143,7 @@ fn is_unset(value: &Value) -> bool {
     }
 }
 
+/// Sets one flag from a YAML value. For most flags, an empty value leaves the default.
 fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), ConfigError> {
     let wrong = || ConfigError::new("expected a string, a number, true, false or a list of these");
     let keeps_default = match value {

@@ -122,13 +122,15 @@ fn members(
     let Some(ours) = cluster.members.get(name) else {
         let names: Vec<_> = cluster.members.keys().map(String::as_str).collect();
         return Err(ConfigError::new(format!(
-            "couldn't find local name \"{name}\" in the initial cluster configuration: --initial-cluster names {}",
+            "couldn't find local name \"{name}\" in the initial cluster configuration: \
+             --initial-cluster names {}",
             names.join(", ")
         )));
     };
     if !Address::resolve_alike(ours, &advertised) {
         return Err(ConfigError::new(format!(
-            "--initial-cluster says {ours:?} for \"{name}\" but --initial-advertise-peer-urls says {advertised:?}: the two must be the same"
+            "--initial-cluster says {ours:?} for \"{name}\" but --initial-advertise-peer-urls says \
+             {advertised:?}: the two must be the same"
         )));
     }
     Ok(cluster)

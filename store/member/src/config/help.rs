@@ -27,8 +27,8 @@ pub fn usage(name: &str) -> String {
         }
     }
     text.push_str(
-        "\nAll other flags of etcd 3.4 to 3.7 are recognized: a value that changes nothing is accepted, \
-         any\nother is refused with a reason. --version prints the version.\n",
+        "\nAll other flags of etcd 3.4 to 3.7 are recognized: a value that changes nothing is \
+         accepted, any\nother is refused with a reason. --version prints the version.\n",
     );
     text
 }

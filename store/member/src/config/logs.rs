@@ -126,7 +126,8 @@ fn outputs(values: &Values) -> Result<LogOutputs, ConfigError> {
 fn rotation(text: &str) -> Result<Rotation, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(
-            "--{ROTATION}={text}: {why}; expected {{\"maxsize\": MEGABYTES, \"maxage\": DAYS, \"maxbackups\": NUMBER}}"
+            "--{ROTATION}={text}: {why}; expected {{\"maxsize\": MEGABYTES, \"maxage\": DAYS, \
+             \"maxbackups\": NUMBER}}"
         ))
     };
     let read: Value = serde_json::from_str(text).map_err(|error| wrong(&error.to_string()))?;
@@ -137,7 +138,9 @@ fn rotation(text: &str) -> Result<Rotation, ConfigError> {
             value.as_u64().ok_or_else(|| wrong(&format!("{key} is not a non-negative integer")))
         }
     };
-    let (megabytes, days, files) = (number("maxsize")?, number("maxage")?, number("maxbackups")?);
+    let megabytes = number("maxsize")?;
+    let days = number("maxage")?;
+    let files = number("maxbackups")?;
     // Without a size it is the default one, as in etcd.
     let megabytes = if megabytes == 0 { 100 } else { megabytes.min(1 << 20) };
     Ok(Rotation {

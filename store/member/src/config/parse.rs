@@ -60,30 +60,51 @@ pub fn parse(
         values.put(flag, value, ValueSource::CommandLine)?;
     }
     let environment: BTreeMap<String, String> = environment.collect();
-    let beside_file = |name: &str| match values.is_set(name) {
-        true => values.get(name),
-        false => environment.get(&flags::variable(name)).map_or("", String::as_str),
-    };
-    let path = beside_file("config-file");
+    let path = flag_or_variable(&values, &environment, "config-file");
     if path.is_empty() {
         read_environment(&mut values, environment.into_iter())?;
         return Ok(Invocation::Run(values));
     }
     let from_file = file::read(path)?;
+    check_restrictions_kept(&values, &environment, &from_file, path)?;
+    Ok(Invocation::Run(from_file))
+}
+
+/// Returns a flag's value from the command line, or else from its variable; empty if neither sets
+/// it.
+fn flag_or_variable<'a>(
+    values: &'a Values,
+    environment: &'a BTreeMap<String, String>,
+    name: &str,
+) -> &'a str {
+    if values.is_set(name) {
+        return values.get(name);
+    }
+    environment.get(&flags::variable(name)).map_or("", String::as_str)
+}
+
+/// Refuses a configuration file that lacks a restriction of access which a flag or variable sets.
+/// The file replaces both, so the member would be more open than its operator expects.
+fn check_restrictions_kept(
+    values: &Values,
+    environment: &BTreeMap<String, String>,
+    from_file: &Values,
+    path: &str,
+) -> Result<(), ConfigError> {
     let restricts = |name: &str, value: &str| {
         !matches!(value, "" | "*") && synod_front::values::boolean(name, value) != Ok(false)
     };
     let drops_empty_token =
         values.get("auth-token").is_empty() && !from_file.get("auth-token").is_empty();
-    match RESTRICTING
-        .iter()
-        .find(|name| restricts(name, beside_file(name)) && !restricts(name, from_file.get(name)))
-        .or(drops_empty_token.then_some(&"auth-token"))
-    {
-        None => Ok(Invocation::Run(from_file)),
+    let dropped = RESTRICTING.iter().find(|name| {
+        restricts(name, flag_or_variable(values, environment, name))
+            && !restricts(name, from_file.get(name))
+    });
+    match dropped.or(drops_empty_token.then_some(&"auth-token")) {
+        None => Ok(()),
         Some(name) => Err(ConfigError::new(format!(
-            "--{name} (or {}) would not be enforced, because --config-file={path} replaces all flags and variables: move it into \
-             the file, or remove it",
+            "--{name} (or {}) would not be enforced, because --config-file={path} replaces all \
+             flags and variables: move it into the file, or remove it",
             flags::variable(name)
         ))),
     }
@@ -130,20 +151,19 @@ fn read_environment(
         }
         let Some(flag) = by_variable.get(&variable) else {
             if !FOREIGN_VARIABLES.contains(&variable.as_str()) {
-                // Not its value: start scripts keep passwords in such variables.
+                // The value is not logged: start scripts keep passwords in such variables.
                 values.warn(format!("unrecognized environment variable {variable}"));
             }
             continue;
         };
         let (target, source) = values.source(flag);
-        let is_overridden = source == Some(ValueSource::CommandLine) && prefers_environment;
-        let conflict = match source.filter(|_| !is_overridden) {
-            Some(ValueSource::CommandLine) => {
+        let conflict = match source {
+            Some(ValueSource::CommandLine) if !prefers_environment => {
                 format!("is shadowed by the command-line flag --{target}")
             }
-            // Only a twin can conflict with another variable.
+            // Two variables conflict only if they are different names of one flag.
             Some(ValueSource::Environment) => format!("sets --{target} a second time"),
-            None => {
+            Some(ValueSource::CommandLine) | None => {
                 values
                     .put(flag, value, ValueSource::Environment)
                     .map_err(|wrong| wrong.through(&variable))?;

@@ -56,8 +56,11 @@ impl Ports {
             for address in addresses {
                 let socket = match address.to_listen(flag)? {
                     Place::Tcp(socket) => socket,
-                    Place::Unix(path) if paths.insert(path.clone()) => continue,
-                    Place::Unix(_) => {
+                    Place::Unix(path) => {
+                        let is_new = paths.insert(path);
+                        if is_new {
+                            continue;
+                        }
                         return Err(ConfigError::new(format!(
                             "--{flag}: '{address}' is already in use"
                         )));
@@ -66,18 +69,21 @@ impl Ports {
                 let is_tls = address.scheme.is_tls();
                 let clash = seen.iter().find(|(other, theirs, other_tls)| {
                     // Clients may speak plain text and TLS on one port.
-                    let share =
-                        flag != "listen-peer-urls" && flag == *theirs && is_tls != *other_tls;
-                    other.port() == socket.port()
-                        && socket.port() != 0
-                        && !(share && *other == socket)
-                        && (other.ip() == socket.ip()
-                            || other.ip().is_unspecified()
-                            || socket.ip().is_unspecified())
+                    let may_share = flag != "listen-peer-urls"
+                        && flag == *theirs
+                        && is_tls != *other_tls
+                        && *other == socket;
+                    // For port 0, the system chooses a free port each time.
+                    let is_same_port = other.port() == socket.port() && socket.port() != 0;
+                    let hosts_overlap = other.ip() == socket.ip()
+                        || other.ip().is_unspecified()
+                        || socket.ip().is_unspecified();
+                    is_same_port && hosts_overlap && !may_share
                 });
                 if let Some((_, other, _)) = clash {
                     return Err(ConfigError::new(format!(
-                        "--{flag}: '{address}': port {} is already used by --{other}; each needs its own",
+                        "--{flag}: '{address}': port {} is already used by --{other}; each needs \
+                         its own",
                         socket.port()
                     )));
                 }
@@ -88,11 +94,13 @@ impl Ports {
     }
 }
 
+/// Returns the URLs to listen on for clients, and the URLs to advertise to them.
 fn client_addresses(values: &Values) -> Result<(Vec<Address>, Vec<Address>), ConfigError> {
     let listen = values.bind_list("listen-client-urls")?;
     if values.is_set("listen-client-urls") && !values.is_set("advertise-client-urls") {
         return Err(ConfigError::new(
-            "--advertise-client-urls is required when --listen-client-urls is set: it gives clients the address of this member",
+            "--advertise-client-urls is required when --listen-client-urls is set: it gives \
+             clients the address of this member",
         ));
     }
     let advertise = values.list("advertise-client-urls")?;

@@ -1,4 +1,4 @@
-//! What a member does for clients, and what it tells of their calls.
+//! The flags for serving clients, and for metrics and traces of their calls.
 
 use std::time::Duration;
 
@@ -14,10 +14,10 @@ use super::values::{Values, one_of};
 /// The largest `--max-request-bytes`: the request must fit into a message to a peer.
 const REQUEST_BYTES_MAX: i64 = 64 << 20;
 
-/// What a member does for clients.
+/// The limits and access rules for clients.
 #[derive(Clone, Debug)]
 pub struct Serving {
-    /// The limits and manners of the calls.
+    /// The limits of calls, and their authentication.
     pub calls: service::Options,
     /// The hosts and origins that may use the gateway.
     pub access: Access,
@@ -25,7 +25,7 @@ pub struct Serving {
     pub has_gateway: bool,
 }
 
-/// What a member tells of its work.
+/// The settings of metrics, traces, and warnings about slow work.
 #[derive(Clone, Debug)]
 pub struct Observability {
     /// The level of detail of `/metrics`.
@@ -86,6 +86,7 @@ impl Observability {
     }
 }
 
+/// Reads a list of allowed names. An empty list allows all names.
 fn words(values: &Values, flag: &str) -> Vec<String> {
     let words = values.words(flag);
     if words.is_empty() { vec!["*".to_owned()] } else { words }

@@ -51,17 +51,17 @@ pub struct Settings {
     pub timing: Timing,
     /// When snapshots are taken.
     pub snapshots: SnapshotSpacing,
-    /// Where it listens.
+    /// The URLs that the member listens on and advertises.
     pub ports: Ports,
     /// TLS with clients and members.
     pub tls: Tls,
-    /// What it does for clients.
+    /// The limits and access rules for clients.
     pub serving: Serving,
-    /// What keeps its store small and sound.
+    /// The quota, compaction, and checks for damage.
     pub upkeep: Upkeep,
     /// Metrics, traces and remarks on slowness.
     pub observing: Observability,
-    /// The log of what happens.
+    /// The level, format and outputs of log messages.
     pub logging: Logging,
     /// Remarks about the flags, for the log.
     pub remarks: Vec<String>,
@@ -103,15 +103,18 @@ impl Settings {
         let name = values.get("name").to_owned();
         if name.is_empty() || name.contains([',', '=']) || name.chars().any(char::is_control) {
             return Err(ConfigError::new(format!(
-                "--name='{name}': expected a non-empty name without commas, equals signs and control characters"
+                "--name='{name}': expected a non-empty name without commas, equals signs and \
+                 control characters"
             )));
         }
         let ports = Ports::read(values)?;
         let mut remarks = tls::remarks(values, &ports.clients, &ports.peers);
         let data_dir = values.path("data-dir").unwrap_or_else(|| format!("{name}.{suffix}").into());
-        let founding = match has_member(&data_dir) {
-            true => Founding::read_beside_data(values, &name),
-            false => Founding::read(values, &name)?,
+        // A member with data ignores the `--initial-...` flags, so errors in them must not stop it.
+        let founding = if has_member(&data_dir) {
+            Founding::read_beside_data(values, &name)
+        } else {
+            Founding::read(values, &name)?
         };
         let restore = backup::read_restore(values, &data_dir, &mut remarks)?;
         let tls = Tls::read(values, &data_dir, &ports)?;
@@ -152,7 +155,8 @@ impl Timing {
         let election = values.integer("election-timeout", 1, ELECTION_MS_MAX)?;
         if election < 5 * heartbeat {
             return Err(ConfigError::new(format!(
-                "--election-timeout[{election}ms] should be at least as 5 times as --heartbeat-interval[{heartbeat}ms]"
+                "--election-timeout[{election}ms] should be at least as 5 times as \
+                 --heartbeat-interval[{heartbeat}ms]"
             )));
         }
         let span = |ms: i64| Duration::from_millis(ms.unsigned_abs());
@@ -168,7 +172,8 @@ impl SnapshotSpacing {
     fn read(values: &Values) -> Result<SnapshotSpacing, ConfigError> {
         if values.integer("max-snapshots", 0, i64::MAX)? == 1 {
             return Err(ConfigError::new(
-                "--max-snapshots=1: expected 0 (unlimited) or at least 2, because one may be in progress",
+                "--max-snapshots=1: expected 0 (unlimited) or at least 2, because one may be in \
+                 progress",
             ));
         }
         let commands = values.integer("snapshot-count", 1, i64::MAX)?.unsigned_abs();

@@ -101,7 +101,8 @@ const PEERS: Names = Names {
 };
 
 impl Names {
-    /// The first flag that is set of those that admit only some of the valid certificates.
+    /// Returns the first flag in use that rejects some valid certificates: a list of allowed names,
+    /// or a revocation list.
     fn narrowing(&self, values: &Values) -> Option<&'static str> {
         self.allowed.iter().copied().chain([self.revoked]).find(|flag| !values.get(flag).is_empty())
     }
@@ -121,13 +122,15 @@ impl Names {
             self.certificate == PEERS.certificate && !values.get(self.certificate).is_empty();
         if !is_moving && !addresses.iter().any(|address| address.scheme.is_tls()) {
             return Err(ConfigError::new(format!(
-                "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen on https://, or remove it",
+                "--{flag} needs TLS, and would restrict nothing: set --{} and --{} and listen on \
+                 https://, or remove it",
                 self.certificate, self.key
             )));
         }
         if demand.is_none() && values.path(self.authorities).is_none() {
             return Err(ConfigError::new(format!(
-                "--{flag} would restrict nothing, because no certificate is required: set --{}, or remove it",
+                "--{flag} would restrict nothing, because no certificate is required: set --{}, or \
+                 remove it",
                 self.authorities
             )));
         }
@@ -149,6 +152,8 @@ fn has_generated_peers(values: &Values) -> bool {
     values.boolean(PEERS.automatic).unwrap_or(false) && values.get(PEERS.certificate).is_empty()
 }
 
+/// Reads the certificate and the rules of one port. Returns `None` if it has no certificate, given
+/// or generated.
 fn port(
     values: &Values,
     flags: &Names,
@@ -220,7 +225,8 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
     };
     if !allowed.common_names.is_empty() && !allowed.hosts.is_empty() {
         return Err(ConfigError::new(
-            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive: choose one",
+            "--peer-cert-allowed-cn and --peer-cert-allowed-hostname are mutually exclusive: \
+             choose one",
         ));
     }
     // --peer-trusted-ca-file alone is no demand here: a member that listens in plain text needs it
@@ -243,8 +249,10 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
     };
     let is_generated = has_generated_peers(values);
     if is_generated && let Some(port) = &mut port {
-        let authorities =
-            values.path(PEERS.authorities).filter(|_| shown.is_none()).map(|_| PEERS.authorities);
+        // No CA has signed a generated certificate, so members that must satisfy a CA need another
+        // certificate to dial with.
+        let is_ca_unenforceable = values.path(PEERS.authorities).is_some() && shown.is_none();
+        let authorities = is_ca_unenforceable.then_some(PEERS.authorities);
         if let Some(flag) = authorities.or(PEERS.narrowing(values)) {
             return Err(ConfigError::new(format!(
                 "--{flag} cannot be enforced with the generated certificates of --peer-auto-tls: \
@@ -292,6 +300,7 @@ fn local(values: &Values) -> Result<Option<IpAddr>, ConfigError> {
     Ok(addresses.into_iter().find(|ip| !ip.is_loopback() && !ip.is_unspecified()))
 }
 
+/// Refuses a URL with TLS on a port without a certificate. `needed` names the flags to set.
 fn check_schemes(
     flag: &str,
     addresses: &[Address],
@@ -314,11 +323,15 @@ pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -
     {
         let is_set = |flag: &&str| !values.get(flag).is_empty();
         if let Some(file) = [flags.certificate, flags.authorities].into_iter().find(is_set) {
-            for address in addresses.iter().filter(|address| {
-                address.scheme == Scheme::Http
-                    || (address.scheme == Scheme::Unix && file == PEERS.certificate)
-            }) {
-                remarks.push(format!("--{listen}: {address} is plain text, although --{file} is set: whoever reaches it needs no certificate"));
+            for address in addresses {
+                let is_plain_peer_socket =
+                    address.scheme == Scheme::Unix && file == PEERS.certificate;
+                if address.scheme == Scheme::Http || is_plain_peer_socket {
+                    remarks.push(format!(
+                        "--{listen}: {address} is plain text, although --{file} is set: whoever \
+                         reaches it needs no certificate"
+                    ));
+                }
             }
         }
         if !values.boolean(flags.asks_clients).unwrap_or(false) || is_set(&flags.authorities) {
@@ -327,10 +340,17 @@ pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -
         let is_dropped = flags.automatic == PEERS.automatic
             && has_generated_peers(values)
             && !is_set(&"peer-client-cert-file");
-        remarks.push(match is_dropped {
-            true => "--peer-client-cert-auth has no effect with --peer-auto-tls: anybody who reaches the peer port can act as a member".to_owned(),
-            false => format!("--{} without --{} admits certificates of every CA that this machine trusts", flags.asks_clients, flags.authorities),
-        });
+        if is_dropped {
+            remarks.push(String::from(
+                "--peer-client-cert-auth has no effect with --peer-auto-tls: anybody who reaches \
+                 the peer port can act as a member",
+            ));
+        } else {
+            remarks.push(format!(
+                "--{} without --{} admits certificates of every CA that this machine trusts",
+                flags.asks_clients, flags.authorities
+            ));
+        }
     }
     if let Ok(choices) = choices(values)
         && !choices.left_out.is_empty()

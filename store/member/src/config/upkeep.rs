@@ -71,9 +71,10 @@ impl Upkeep {
         let corruption = CorruptionChecks {
             at_start: values.boolean("initial-corrupt-check")?,
             every: values.duration("corrupt-check-time")?,
-            after_compactions: match values.boolean("compact-hash-check-enabled")? {
-                true => values.duration("compact-hash-check-time")?.max(Duration::from_millis(100)),
-                false => Duration::ZERO,
+            after_compactions: if values.boolean("compact-hash-check-enabled")? {
+                values.duration("compact-hash-check-time")?.max(Duration::from_millis(100))
+            } else {
+                Duration::ZERO
             },
         };
         let cache_bytes = match values.get("value-cache-bytes") {
@@ -112,7 +113,8 @@ fn auto_compaction(values: &Values) -> Result<AutoCompaction, ConfigError> {
                 }
                 Ok(_) => {
                     return Err(ConfigError::new(format!(
-                        "--{FLAG}={text}: expected a non-negative number of hours, or a duration such as 5m"
+                        "--{FLAG}={text}: expected a non-negative number of hours, or a duration \
+                         such as 5m"
                     )));
                 }
                 Err(_) => values::duration(FLAG, text)?,

@@ -9,8 +9,6 @@ use crate::error::DataDirError;
 
 /// Creates the data directory if it is missing.
 pub(crate) fn create_data_dir(data_dir: &Path) -> Result<(), DataDirError> {
-    let fail =
-        |action| move |source| DataDirError::Io { path: data_dir.to_owned(), action, source };
     match fs::metadata(data_dir) {
         Ok(found) if !found.is_dir() => Err(DataDirError::Mismatch(format!(
             "--data-dir={}: not a directory",
@@ -19,7 +17,11 @@ pub(crate) fn create_data_dir(data_dir: &Path) -> Result<(), DataDirError> {
         Ok(found) => {
             let mode = found.permissions().mode() & 0o777;
             if mode & 0o022 != 0 {
-                tracing::warn!(folder = %data_dir.display(), mode = format!("{mode:o}"), "other users can write to the data directory: it should have mode 700");
+                tracing::warn!(
+                    folder = %data_dir.display(),
+                    mode = format!("{mode:o}"),
+                    "other users can write to the data directory: it should have mode 700"
+                );
             }
             Ok(())
         }
@@ -27,8 +29,8 @@ pub(crate) fn create_data_dir(data_dir: &Path) -> Result<(), DataDirError> {
             .recursive(true)
             .mode(0o700)
             .create(data_dir)
-            .map_err(fail("creating the data directory")),
-        Err(error) => Err(fail("inspecting the data directory")(error)),
+            .map_err(failed("creating the data directory", data_dir)),
+        Err(error) => Err(failed("inspecting the data directory", data_dir)(error)),
     }
 }
 
@@ -37,9 +39,12 @@ pub(super) fn failed(action: &'static str, path: &Path) -> impl FnOnce(io::Error
     move |source| DataDirError::Io { path: path.to_owned(), action, source }
 }
 
+/// Returns whether two paths name the same place, also through symbolic links.
 pub(super) fn is_same(one: &Path, other: &Path) -> bool {
-    one == other
-        || matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
+    if one == other {
+        return true;
+    }
+    matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
 /// The names in a directory that start with one of the prefixes, in order.

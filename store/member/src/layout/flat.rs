@@ -43,11 +43,12 @@ pub(super) fn upgrade(data_dir: &Path) -> Result<(), MemberError> {
 /// Shuts out older releases, creates the staging directory, and returns the renames that remain, in
 /// order.
 fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
-    let (old, staged) = (paths(data_dir), Paths::within(data_dir.join(UPGRADING)));
+    let old = paths(data_dir);
+    let staged = Paths::within(data_dir.join(UPGRADING));
     if staged.identity.exists() {
         return Err(DataDirError::Mismatch(format!(
-            "{} and {} each hold a member: an older release was started during an upgrade; keep the second one, and move \
-             everything else out of the data directory",
+            "{} and {} each hold a member: an older release was started during an upgrade; keep \
+             the second one, and move everything else out of the data directory",
             old.identity.display(),
             staged.state.display()
         )));
@@ -65,6 +66,7 @@ fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
     }
     let others = OTHERS.iter().map(|(from, to)| (data_dir.join(from), staged.state.join(to)));
     renames.extend(others.filter(|(from, _)| from.exists()));
+    // Moving the identity file frees the name `member` for the directory.
     renames.push((old.identity.clone(), staged.identity));
     renames.push((staged.state, old.identity));
     Ok(renames)
@@ -78,8 +80,14 @@ pub(crate) fn warn_of_leftovers(data_dir: &Path, log_dir: &Path) {
         if is_same(data_dir, log_dir) { &["snapshot-0"] } else { &["log-0", "snapshot-0"] };
     let files = names(data_dir, prefixes).unwrap_or_default();
     if !files.is_empty() {
-        let (data_dir, files) = (data_dir.display(), files.join(", "));
-        tracing::warn!(%data_dir, files, "ignoring files outside member/: an earlier member has left them, or --data-dir or --wal-dir is wrong");
+        let data_dir = data_dir.display();
+        let files = files.join(", ");
+        tracing::warn!(
+            %data_dir,
+            files,
+            "ignoring files outside member/: an earlier member has left them, or --data-dir or \
+             --wal-dir is wrong"
+        );
     }
 }
 

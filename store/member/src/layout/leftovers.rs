@@ -14,7 +14,7 @@ use crate::error::{DataDirError, MemberError};
 
 /// The directory with the files of the last member that was replaced here.
 const LOST: &str = "member.lost";
-/// More than the header of a log segment.
+/// The bytes to read from the start of a log segment, enough for its header.
 const START_BYTES: u64 = 4096;
 
 fn log_dir(settings: &Settings) -> PathBuf {
@@ -47,30 +47,37 @@ pub(crate) fn set_aside(settings: &Settings, _: &LayoutLock) -> Result<(), Membe
     // Another process may run on these files.
     let _locked = RealDisk::open(&state)?;
     let dir = log_dir(settings);
-    let (lost, lost_log) = (settings.data_dir.join(LOST), dir.join(LOST));
+    let lost = settings.data_dir.join(LOST);
+    let lost_log = dir.join(LOST);
     keep_earlier([&lost, &lost_log])?;
     rename(&state, &lost)?;
     let segments = names(&dir, &["log-"])?;
     if !segments.is_empty() {
         create_dir(&lost_log)?;
-        segments.iter().try_for_each(|name| rename(&dir.join(name), &lost_log.join(name)))?;
+        for name in &segments {
+            rename(&dir.join(name), &lost_log.join(name))?;
+        }
     }
     tracing::warn!(
         directory = %lost.display(),
         wal_dir = (!segments.is_empty()).then(|| lost_log.display().to_string()),
-        "set the old member's files aside; they may hold writes that the cluster lacks, which `synod recover` saves"
+        "set the old member's files aside; they may hold writes that the cluster lacks, which \
+         `synod recover` saves"
     );
     Ok(())
 }
 
-/// Appends one free number to those of the directories that exist: they may have the last copy of a
-/// write.
+/// Renames the directories of an earlier replacement to `member.lost.N`, both with the same N. They
+/// are kept because they may have the last copy of a write.
 fn keep_earlier(dirs: [&Path; 2]) -> Result<(), DataDirError> {
     let mut names = (1..u64::MAX).map(|number| format!("{LOST}.{number}"));
     let name = names
         .find(|name| dirs.iter().all(|dir| !dir.with_file_name(name).exists()))
         .expect("a number is free");
-    dirs.iter()
-        .filter(|dir| dir.exists())
-        .try_for_each(|dir| rename(dir, &dir.with_file_name(&name)))
+    for dir in dirs {
+        if dir.exists() {
+            rename(dir, &dir.with_file_name(&name))?;
+        }
+    }
+    Ok(())
 }

@@ -29,7 +29,11 @@ pub(crate) fn run(from: &Path, to: &Path) -> Result<(), DataDirError> {
     }
     let there = segments(to)?;
     let (common, missing): (Vec<_>, Vec<_>) = moving.iter().partition(|name| there.contains(name));
-    let mut is_one_log = missing.is_empty() || common.len() == there.len();
+    // A crash while copying leaves a subset in `to`; a crash while removing leaves a subset in
+    // `from`.
+    let source_is_subset = missing.is_empty();
+    let target_is_subset = common.len() == there.len();
+    let mut is_one_log = source_is_subset || target_is_subset;
     for name in common {
         is_one_log &= are_equal(&from.join(name), &to.join(name))
             .map_err(failed("comparing", &to.join(name)))?;
@@ -56,11 +60,13 @@ pub(crate) fn run(from: &Path, to: &Path) -> Result<(), DataDirError> {
     Ok(())
 }
 
+/// Compares two files byte for byte.
 fn are_equal(one: &Path, other: &Path) -> io::Result<bool> {
-    let (mut one, mut other) =
-        (BufReader::new(File::open(one)?), BufReader::new(File::open(other)?));
+    let mut one = BufReader::new(File::open(one)?);
+    let mut other = BufReader::new(File::open(other)?);
     loop {
-        let (left, right) = (one.fill_buf()?, other.fill_buf()?);
+        let left = one.fill_buf()?;
+        let right = other.fill_buf()?;
         let length = left.len().min(right.len());
         if length == 0 || left[..length] != right[..length] {
             return Ok(left.is_empty() && right.is_empty());

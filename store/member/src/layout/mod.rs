@@ -39,7 +39,8 @@ impl Paths {
         let paths = Paths::of(dir);
         if dir.join(UPGRADING).exists() && !paths.state.is_dir() {
             return Err(DataDirError::Mismatch(format!(
-                "{}: an upgrade of the layout was interrupted; start the member once to complete it",
+                "{}: an upgrade of the layout was interrupted; start the member once to complete \
+                 it",
                 dir.display()
             )));
         }
@@ -49,7 +50,10 @@ impl Paths {
         if !paths.identity.exists() && dir.join(IDENTITY).exists() {
             return Ok(Paths::within(dir.to_owned()));
         }
-        etcd::MemberDirectory::find(dir).map_or(Ok(paths), |_| Err(belongs_to_etcd(dir)))
+        if etcd::MemberDirectory::find(dir).is_some() {
+            return Err(belongs_to_etcd(dir));
+        }
+        Ok(paths)
     }
 }
 
@@ -76,8 +80,8 @@ pub(crate) fn etcd_files(data_dir: &Path) -> Option<etcd::MemberDirectory> {
 pub(crate) fn belongs_to_etcd(data_dir: &Path) -> DataDirError {
     let dir = data_dir.display();
     DataDirError::Mismatch(format!(
-        "{dir} is a data directory of etcd, not of Synod: `synod migrate --from-dir {dir}` creates a new cluster from it, in \
-         another --data-dir"
+        "{dir} is a data directory of etcd, not of Synod: `synod migrate --from-dir {dir}` creates \
+         a new cluster from it, in another --data-dir"
     ))
 }
 
@@ -114,18 +118,22 @@ pub(crate) fn settle(data_dir: &Path, _: &LayoutLock) -> Result<(), MemberError>
     if fs::symlink_metadata(&paths.state).is_err() {
         if paths::is_member_directory(data_dir) {
             return Err(DataDirError::Mismatch(format!(
-                "{} holds the files of a member/ directory: --data-dir must name the directory that contains member/",
+                "{} holds the files of a member/ directory: --data-dir must name the directory \
+                 that contains member/",
                 data_dir.display()
             ))
             .into());
         }
+        // The identity file arrives last. If it is there, only the final rename is missing. If not,
+        // starting empty would hide that data was meant to be here.
         for staged in [UPGRADING, RESTORING].map(|name| Paths::within(data_dir.join(name))) {
             if staged.identity.exists() {
                 return Ok(rename(&staged.state, &paths.state)?);
             }
             if staged.state.exists() {
                 return Err(DataDirError::Mismatch(format!(
-                    "{} was left by an interrupted restore or upgrade: delete it, and restore the snapshot again",
+                    "{} was left by an interrupted restore or upgrade: delete it, and restore the \
+                     snapshot again",
                     staged.state.display()
                 ))
                 .into());
@@ -143,8 +151,8 @@ pub(crate) fn settle(data_dir: &Path, _: &LayoutLock) -> Result<(), MemberError>
 /// The error for a restored member whose files were copied over those of an earlier one.
 pub(crate) fn mixed(state: &Path) -> DataDirError {
     DataDirError::Mismatch(format!(
-        "{} mixes restored files with those of an earlier member: restore the snapshot again, replace the whole directory, and \
-         empty --wal-dir if it is set",
+        "{} mixes restored files with those of an earlier member: restore the snapshot again, \
+         replace the whole directory, and empty --wal-dir if it is set",
         state.display()
     ))
 }

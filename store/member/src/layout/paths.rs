@@ -24,7 +24,8 @@ pub(super) const UPGRADING: &str = "member.upgrade";
 /// Whether this is a `member/` directory of Synod or etcd, under any name.
 pub(super) fn is_member_directory(dir: &Path) -> bool {
     let snap = dir.join(ETCD_BARRIER);
-    snap.is_file() && dir.join(IDENTITY).is_file() || snap.join("db").is_file()
+    let belongs_to_synod = snap.is_file() && dir.join(IDENTITY).is_file();
+    belongs_to_synod || snap.join("db").is_file()
 }
 
 /// The places of one member's files.
@@ -71,9 +72,6 @@ impl Paths {
 
     /// The disk of the locked state, with the log in `log_dir`.
     pub(crate) fn disk(&self, locked: RealDisk, log_dir: &Path) -> Result<RealDisk, LogError> {
-        match is_same(&self.state, log_dir) {
-            true => Ok(locked),
-            false => locked.with_log_in(log_dir),
-        }
+        if is_same(&self.state, log_dir) { Ok(locked) } else { locked.with_log_in(log_dir) }
     }
 }

@@ -19,7 +19,7 @@ use crate::config::{BackupOptions, Settings};
 use crate::error::MemberError;
 use crate::memory;
 
-/// The journal takes at most this part of a container's memory.
+/// The journal takes at most a container's memory divided by this number.
 const MEMORY_SHARE: u64 = 8;
 
 /// Starts the backup, if there is one, before the machine applies its first command.
@@ -31,11 +31,20 @@ pub(crate) fn start(
     let (options, storage) = match settings.backup.clone() {
         None => return Ok(None),
         Some(Ok(BackupOptions { location, options })) => {
-            tracing::info!(url = %location, encrypted = options.key.is_some(), "continuous backup is enabled");
+            tracing::info!(
+                url = %location,
+                encrypted = options.key.is_some(),
+                "continuous backup is enabled"
+            );
             (options, location.open())
         }
+        // Invalid backup flags must not keep a member with data from serving. The backup reports
+        // the error instead.
         Some(Err(error)) => {
-            tracing::error!(%error, "this member cannot upload the backup; fix its configuration, and restart it");
+            tracing::error!(
+                %error,
+                "this member cannot upload the backup; fix its configuration, and restart it"
+            );
             (
                 Options::default(),
                 Err(Error::Other(format!("member {} cannot upload: {error}", settings.name))),
@@ -44,7 +53,8 @@ pub(crate) fn start(
     };
     if options.key.as_ref().is_some_and(|key| key.is_text) {
         tracing::warn!(
-            "--backup-key-file holds a password, which can be guessed; create a key with `openssl rand -hex 32`"
+            "--backup-key-file holds a password, which can be guessed; create a key with `openssl \
+             rand -hex 32`"
         );
     }
     let bytes_max =
@@ -59,12 +69,15 @@ pub(crate) fn start(
     if settings.force_new_cluster {
         backup.leave_directory();
     }
-    assert!(machine.journal.set(backup.journal.clone()).is_ok(), "a member has one journal");
-    assert!(node.0.backup.set(backup.clone()).is_ok(), "a member has one backup");
+    let is_first_journal = machine.journal.set(backup.journal.clone()).is_ok();
+    assert!(is_first_journal, "a member has one journal");
+    let is_first_backup = node.0.backup.set(backup.clone()).is_ok();
+    assert!(is_first_backup, "a member has one backup");
     let uploader = Uploader::start(backup, MemberSource(node.clone()));
     uploader.map(Some).map_err(|why| MemberError::Start(std::io::Error::other(why)))
 }
 
+/// The uploader's access to the member.
 struct MemberSource(Handle);
 
 fn unavailable(failure: Failure) -> Error {
@@ -107,7 +120,8 @@ impl Source for MemberSource {
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,
     ) -> Result<T, Error> {
-        let ((answer, answered), store) = (oneshot::channel(), self.0.store().clone());
+        let (answer, answered) = oneshot::channel();
+        let store = self.0.store().clone();
         self.0.engine().between_batches(move || drop(answer.send(work(&store.read()))));
         answered.await.map_err(|_| Error::Other("the member has stopped".to_owned()))
     }

@@ -67,13 +67,17 @@ impl Page {
 
     /// The identity of the member `id` of this cluster, for a new data directory.
     pub(crate) fn membership(&self, settings: &Settings, id: NodeId) -> Membership {
-        let founders =
-            self.founders.iter().map(|it| (it.id, it.name.clone(), it.urls.clone())).collect();
+        let founders = self
+            .founders
+            .iter()
+            .map(|member| (member.id, member.name.clone(), member.urls.clone()))
+            .collect();
         let peers = self.members.iter().map(|member| (member.id, member.urls.clone())).collect();
         Membership::of_joined(settings, self.cluster, id, founders, peers)
     }
 
-    /// What this description means for a process without data, in the place of this member.
+    /// Returns what this page means for a process without data. `member` is the listed member whose
+    /// place the process would take, if there is one.
     pub(crate) fn report_on(&self, member: Option<&ListedMember>) -> PeerReport {
         let report = PeerReport::of(member.map(|member| Listing {
             has_run: member.started || member.is_claimed,
@@ -89,7 +93,8 @@ impl Page {
             return Ok(());
         }
         Err(MemberError::Join(format!(
-            "--protocol={protocol}, but the cluster that answers at the addresses of --initial-cluster runs {}",
+            "--protocol={protocol}, but the cluster that answers at the addresses of \
+             --initial-cluster runs {}",
             self.protocol
         )))
     }
@@ -123,6 +128,8 @@ pub(crate) async fn anybody_of(
     None
 }
 
+/// Requests the description of the cluster. If the server lacks that page, checks whether it is
+/// etcd, for a better error.
 pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Result<Page, PageError> {
     let why = match fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
         Ok(body) => {

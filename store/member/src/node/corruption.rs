@@ -86,8 +86,11 @@ fn outliers(hashes: &BTreeMap<NodeId, Hash>) -> Vec<NodeId> {
     }
     let most = counts.values().copied().max().unwrap_or(0);
     let mut common = counts.iter().filter(|(_, count)| **count == most).map(|(hash, _)| *hash);
-    let right = common.next().filter(|_| common.next().is_none());
-    hashes.iter().filter(|(_, hash)| Some(hash.hash) != right).map(|(id, _)| *id).collect()
+    let prevailing = match (common.next(), common.next()) {
+        (Some(hash), None) => Some(hash),
+        _ => None,
+    };
+    hashes.iter().filter(|(_, hash)| Some(hash.hash) != prevailing).map(|(id, _)| *id).collect()
 }
 
 /// Compares the members' histories up to a revision. Members that do not answer, or are not there
@@ -129,8 +132,8 @@ fn is_comparable(node: &Handle) -> bool {
 pub(crate) async fn check_first(node: &Handle, security: &PeerSecurity) -> Result<(), String> {
     if is_comparable(node) && compare(node, security, 0).await.contains(&node.identity().member) {
         return Err(
-            "--initial-corrupt-check: this member's data differs from the other members': remove it from \
-             the cluster, and add it again with an empty data directory"
+            "--initial-corrupt-check: this member's data differs from the other members': remove \
+             it from the cluster, and add it again with an empty data directory"
                 .to_owned(),
         );
     }
@@ -162,6 +165,8 @@ pub(crate) async fn watch(node: Handle, checks: CorruptionChecks, security: Arc<
     tokio::join!(periodic, compactions);
 }
 
+/// On the coordinator, compares the members up to `revision`, and raises the CORRUPT alarm for each
+/// member that differs.
 async fn raise(node: &Handle, security: &PeerSecurity, revision: i64) {
     if node.status().coordinator != Some(node.identity().member) {
         return;

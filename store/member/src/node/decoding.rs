@@ -58,7 +58,7 @@ impl Decoding {
         state.is_of(snapshot).then_some(state)
     }
 
-    /// Drops a state that the member has passed without it.
+    /// Drops the decoded state if its index is at most `applied`: it will never be restored.
     pub(crate) fn forget_before(&self, applied: Index) {
         let _freed_without_the_lock = self.0.lock().take_if(|(at, _)| *at <= applied);
     }
@@ -69,7 +69,7 @@ pub(crate) struct PeerSnapshot {
     at: Index,
     bytes: u64,
     files: Arc<Files>,
-    /// Takes the state, if the protocol restores it as it is.
+    /// Where the decoded state goes, if the protocol restores a peer's snapshot unchanged.
     decoding: Option<Decoding>,
     running: Option<(SyncSender<Bytes>, Decoder)>,
 }
@@ -96,16 +96,27 @@ impl Intake for PeerSnapshot {
     fn append(&mut self, data: Bytes) -> io::Result<()> {
         let (pieces, _) = match &mut self.running {
             Some(running) => running,
-            // Not earlier: the decoder of the previous transfer has ended only now.
+            // The decoder starts with the first piece, because the decoder of the previous transfer
+            // has ended only now.
             none => {
-                self.decoding.iter().for_each(|decoding| decoding.forget_before(self.at));
-                let ((sender, pieces), files) = (sync_channel(PIECES_MAX), self.files.clone());
+                if let Some(decoding) = &self.decoding {
+                    decoding.forget_before(self.at);
+                }
+                let (sender, pieces) = sync_channel(PIECES_MAX);
+                let files = self.files.clone();
                 let source = Arc::new(PieceReader(Mutex::new((pieces, Bytes::new()))));
                 let snapshot = SnapshotRef { at: self.at, bytes: self.bytes, source };
                 none.insert((sender, spawn(move || State::receive(&snapshot, &files))?))
             }
         };
-        pieces.send(data).or_else(|_| self.end().and(Err(io::ErrorKind::InvalidData.into())))
+        let sent = pieces.send(data);
+        if sent.is_err() {
+            // The decoder has ended early. Report its error; if it has none, the snapshot has
+            // surplus bytes.
+            self.end()?;
+            return Err(io::ErrorKind::InvalidData.into());
+        }
+        Ok(())
     }
 
     fn finish(mut self: Box<Self>, out: &mut dyn io::Write) -> io::Result<FileGuard> {

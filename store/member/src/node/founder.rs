@@ -33,7 +33,7 @@ pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> b
     // lost its data.
     let listed = settings.founding.cluster.members.iter();
     let asked: Vec<_> = listed
-        .filter(|(name, _)| (*name == founder) != is_founder)
+        .filter(|(name, _)| if is_founder { *name != founder } else { *name == founder })
         .flat_map(|(_, urls)| urls)
         .collect();
     let mut report_at = Instant::now() + RETRY;
@@ -47,7 +47,8 @@ pub(super) async fn must_join(settings: &Settings, security: &PeerSecurity) -> b
         if Instant::now() >= report_at {
             tracing::warn!(
                 founder,
-                "waiting for the founder; if it no longer exists, start with --initial-cluster-state=existing"
+                "waiting for the founder; if it no longer exists, start with \
+                 --initial-cluster-state=existing"
             );
             report_at = Instant::now() + REPORT;
         }

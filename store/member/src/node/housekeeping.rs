@@ -30,9 +30,12 @@ pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
                 continue;
             }
         };
-        if in_force != bytes && node.propose(Op::SetQuota { bytes }).await.is_err() {
-            sleep(RETRY).await;
-            continue;
+        if in_force != bytes {
+            let has_failed = node.propose(Op::SetQuota { bytes }).await.is_err();
+            if has_failed {
+                sleep(RETRY).await;
+                continue;
+            }
         }
         if coordinator.wait_for(|coordinator| *coordinator != Some(me)).await.is_err() {
             return;
@@ -142,11 +145,13 @@ impl Window {
     }
 }
 
+/// Proposes a compaction up to `revision`, if this member is the coordinator and there is something
+/// to compact.
 async fn compact_to(node: &Handle, revision: i64) {
-    let keeps_house = node.status().coordinator == Some(node.identity().member)
+    let is_coordinator = node.status().coordinator == Some(node.identity().member)
         && node.identity().member != NodeId(0);
     let compacted = node.store().read().compacted();
-    if !keeps_house || revision <= compacted.max(0) {
+    if !is_coordinator || revision <= compacted.max(0) {
         return;
     }
     tracing::info!(revision, "starting auto compaction");

@@ -43,8 +43,10 @@ pub(crate) fn stream_for_etcd(store: FrozenStore, term: u64, answer: Answer<Imag
             }
         };
         let make = move |out: &mut dyn io::Write| {
-            std::iter::from_fn(|| writer.piece().transpose())
-                .try_for_each(|piece| out.write_all(&piece?))
+            while let Some(piece) = writer.piece()? {
+                out.write_all(&piece)?;
+            }
+            io::Result::Ok(())
         };
         Ok((bytes, Box::new(make)))
     });
@@ -87,6 +89,7 @@ fn send(answer: Answer<Image>, plan: impl FnOnce() -> io::Result<(u64, Make)> + 
     }
 }
 
+/// A writer that only counts its bytes.
 struct Counter {
     bytes: u64,
 }
@@ -101,6 +104,7 @@ impl io::Write for Counter {
     }
 }
 
+/// A writer that sends its bytes to the client in pieces, at a limited rate.
 struct Pieces {
     sender: mpsc::Sender<io::Result<Bytes>>,
     buffer: BytesMut,

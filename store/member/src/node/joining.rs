@@ -26,6 +26,7 @@ use crate::listeners::listen_peers;
 use crate::protocol::DiskLoss;
 use crate::remedy;
 
+/// How often a joining member asks all other members, before it gives up.
 const ROUNDS: usize = 5;
 
 /// The advice for a founder that a running cluster expects.
@@ -120,8 +121,9 @@ fn may_found(reports: &[PeerReport]) -> bool {
 /// The error for a member that lost its data.
 fn lost(settings: &Settings, id: NodeId) -> MemberError {
     MemberError::Join(format!(
-        "{} is empty, but member {id} has run before, and its promises and votes were lost with its \
-         data: it must not vote again under its old ID. If its volume is not mounted, mount it. {}",
+        "{} is empty, but member {id} has run before, and its promises and votes were lost with \
+         its data: it must not vote again under its old ID. If its volume is not mounted, mount \
+         it. {}",
         settings.data_dir.display(),
         remedy::replacement(settings, &id.to_string())
     ))
@@ -192,17 +194,20 @@ fn check_other_cluster(
     let advice = if listed.is_some() {
         "That cluster lists this member: start it with --initial-cluster-state=existing"
     } else {
-        "That cluster was restored without this member: add it (etcdctl member add), and start it with the flags that the \
-         command prints"
+        "That cluster was restored without this member: add it (etcdctl member add), and start it \
+         with the flags that the command prints"
     };
     Err(MemberError::Join(format!(
-        "{} is empty, and the member at {address} already belongs to cluster {:x}, so this member does not create a second \
-         cluster. {advice}. To create a new cluster on purpose, stop the old members first",
+        "{} is empty, and the member at {address} already belongs to cluster {:x}, so this member \
+         does not create a second cluster. {advice}. To create a new cluster on purpose, stop the \
+         old members first",
         settings.data_dir.display(),
         page.cluster
     )))
 }
 
+/// Takes the identity that `member add` has created for this member's peer URLs, unless a member
+/// has run under it already.
 async fn join(
     settings: &Settings,
     others: &[&Address],
@@ -219,7 +224,8 @@ async fn join(
     let Some(known) = known else {
         let urls: Vec<String> = ours.iter().map(Address::to_string).collect();
         return Err(MemberError::Join(format!(
-            "the cluster does not know a member at {}: add it first (etcdctl member add {} --peer-urls={})",
+            "the cluster does not know a member at {}: add it first (etcdctl member add {} \
+             --peer-urls={})",
             urls.join(","),
             settings.name,
             urls.join(",")
@@ -228,7 +234,11 @@ async fn join(
     if known.started {
         return Err(lost(settings, known.id));
     }
-    tracing::info!(member_id = %known.id, cluster_id = format!("{:x}", page.cluster), "joining a running cluster");
+    tracing::info!(
+        member_id = %known.id,
+        cluster_id = format!("{:x}", page.cluster),
+        "joining a running cluster"
+    );
     Ok(page.membership(settings, known.id))
 }
 
@@ -236,7 +246,8 @@ async fn join(
 async fn any_page(others: &[&Address], security: &PeerSecurity) -> Result<Page, MemberError> {
     if others.is_empty() {
         return Err(MemberError::Join(
-            "--initial-cluster-state=existing: --initial-cluster lists no other member; it must also list the running members"
+            "--initial-cluster-state=existing: --initial-cluster lists no other member; it must \
+             also list the running members"
                 .to_owned(),
         ));
     }
@@ -269,8 +280,9 @@ async fn any_page(others: &[&Address], security: &PeerSecurity) -> Result<Page, 
 
 fn runs_etcd(address: &Address, version: &str) -> String {
     format!(
-        "the member at {address} runs etcd {version}: etcd and Synod cannot be mixed in one cluster, because their peer protocols \
-         differ. If this member was added to the etcd cluster, remove it there (etcdctl member remove); then move the data to a \
-         new cluster with `synod migrate`"
+        "the member at {address} runs etcd {version}: etcd and Synod cannot be mixed in one \
+         cluster, because their peer protocols differ. If this member was added to the etcd \
+         cluster, remove it there (etcdctl member remove); then move the data to a new cluster \
+         with `synod migrate`"
     )
 }

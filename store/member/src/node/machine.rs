@@ -76,8 +76,12 @@ impl Machine for SharedMachine {
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
         let files = self.store.read().files().cloned();
-        let state =
-            self.decoding.take(source).map_or_else(|| State::read(source, files.as_ref()), Ok)?;
+        // Decoding here blocks the event loop, so a state that another thread has decoded is
+        // preferred.
+        let state = match self.decoding.take(source) {
+            Some(state) => state,
+            None => State::read(source, files.as_ref())?,
+        };
         self.store.write().become_state(state)?;
         if let Some(journal) = self.journal.get() {
             journal.restart(&self.store.read());

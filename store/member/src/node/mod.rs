@@ -25,7 +25,6 @@ pub(crate) mod value_repair;
 
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
 
 use synod::engine::{self, Engine, Failure, MemberChange, MemberReply, MemberRequest};
 use synod_api::Method;
@@ -43,7 +42,6 @@ use synod_front::fairness::{ClientId, Flow};
 use synod_front::metrics::Page;
 use synod_front::options::Options;
 use synod_kv::op::Op;
-
 use synod_proxy::witness;
 use tokio::sync::{Notify, oneshot, watch};
 
@@ -84,9 +82,10 @@ impl Handle {
         &self.0.engine
     }
 
-    async fn ask_leader(&self, ask: MemberRequest) -> Result<Option<(Duration, i64)>, Failure> {
+    /// Sends a request about a lease to the leader. Returns `None` if the lease does not exist.
+    async fn ask_leader(&self, ask: MemberRequest) -> Result<Option<LeaseTime>, Failure> {
         match self.engine().request(ask).await? {
-            MemberReply::Lives { remaining, granted } => Ok(Some((remaining, granted))),
+            MemberReply::Lives { remaining, granted } => Ok(Some(LeaseTime { remaining, granted })),
             MemberReply::NoLease => Ok(None),
             MemberReply::NotLeader => Err(Failure::NotLeader),
             // Responses to other requests.
@@ -96,7 +95,8 @@ impl Handle {
 
     /// Waits until the client port may open; false if the member stops first.
     pub(crate) async fn opened(&self) -> bool {
-        let (mut opened, mut stopping) = (self.engine().signals(), self.0.stopping.subscribe());
+        let mut opened = self.engine().signals();
+        let mut stopping = self.0.stopping.subscribe();
         tokio::select! {
             biased;
             _ = stopping.wait_for(|stop| *stop) => false,
@@ -168,7 +168,9 @@ impl Backend for Handle {
             let mut scrubbed = self.0.scrubbed.subscribe();
             let mut stopping = self.0.stopping.subscribe();
             tokio::select! {
-                done = scrubbed.wait_for(|done| *done >= revision) => done.map(|_| ()).map_err(|_| Failure::Stopped),
+                done = scrubbed.wait_for(|done| *done >= revision) => {
+                    done.map(|_| ()).map_err(|_| Failure::Stopped)
+                }
                 _ = stopping.wait_for(|stop| *stop) => Err(Failure::Stopped),
             }
         })
@@ -176,21 +178,21 @@ impl Backend for Handle {
 
     fn renew_lease(&self, id: i64) -> BoxFuture<'_, Result<Option<i64>, Failure>> {
         Box::pin(async move {
-            Ok(self.ask_leader(MemberRequest::Renew(id)).await?.map(|(_, granted)| granted))
+            Ok(self.ask_leader(MemberRequest::Renew(id)).await?.map(|time| time.granted))
         })
     }
 
     fn lease_time(&self, id: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>> {
-        Box::pin(async move {
-            let told = self.ask_leader(MemberRequest::TimeLeft(id)).await?;
-            Ok(told.map(|(remaining, granted)| LeaseTime { remaining, granted }))
-        })
+        Box::pin(self.ask_leader(MemberRequest::TimeLeft(id)))
     }
 
     fn leases(&self) -> BoxFuture<'_, Result<Vec<i64>, Failure>> {
         Box::pin(async move {
             let now = self.engine().now();
-            let (mut timed, mut last) = (Vec::new(), i64::MIN);
+            // The leases are collected in portions, because the event loop shares this thread. They
+            // are returned in the order of their remaining time.
+            let mut timed = Vec::new();
+            let mut last = i64::MIN;
             loop {
                 let before = timed.len();
                 {
@@ -266,7 +268,8 @@ impl Backend for Handle {
 
     fn snapshot(&self) -> BoxFuture<'_, Result<Image, Failure>> {
         Box::pin(async move {
-            let ((answer, answered), shared) = (oneshot::channel(), self.0.clone());
+            let (answer, answered) = oneshot::channel();
+            let shared = self.0.clone();
             self.engine().between_batches(move || {
                 let store = shared.store.read().freeze();
                 match shared.order {
@@ -304,11 +307,11 @@ impl Backend for Handle {
             return Err(inbox);
         }
         Ok(match self.0.signer.get() {
-            Some(voice) => {
+            Some(signer) => {
                 let node = Arc::new(self.clone());
                 Box::pin(witness::testify(
                     node,
-                    voice.clone(),
+                    signer.clone(),
                     options.clone(),
                     inbox,
                     outbox.clone(),

@@ -15,7 +15,9 @@ type Read = fn(&PeerNumbers) -> u64;
 /// Writes all of these metrics.
 pub(super) fn write(shared: &Shared, page: &mut Page) {
     let engine = &shared.engine;
-    let (status, counters, disk) = (engine.status(), engine.counters(), engine.disk_numbers());
+    let status = engine.status();
+    let counters = engine.counters();
+    let disk = engine.disk_numbers();
     let flag = u8::from;
     let leads = status.leader == Some(shared.identity.member);
     let learner = engine.members().learners.contains(&shared.identity.member);

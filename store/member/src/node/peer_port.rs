@@ -14,6 +14,7 @@ use super::{Handle, cluster_page, corruption};
 use crate::replace::join_handler::JoinHandler;
 
 impl Handle {
+    /// Answers an HTTP request on the peer port. Returns `None` if there is no such page.
     pub(crate) fn page(
         &self,
         join_handler: &Arc<JoinHandler>,
@@ -25,8 +26,8 @@ impl Handle {
             static WARNED: Once = Once::new();
             WARNED.call_once(|| {
             tracing::warn!(
-                "a member of etcd is connecting to the peer port: etcd and Synod cannot be mixed in one cluster; \
-                 move the data with `synod migrate`"
+                "a member of etcd is connecting to the peer port: etcd and Synod cannot be mixed \
+                 in one cluster; move the data with `synod migrate`"
             );
         });
         }
@@ -63,6 +64,8 @@ impl Handle {
         format!("{{\"etcdserver\":\"{ETCD_VERSION}\",\"etcdcluster\":\"{minor}.0\"}}")
     }
 
+    /// Describes the cluster for a process without data, which decides from it whether it may
+    /// start. `cluster_page` parses this text.
     fn cluster_json(&self, join_handler: &JoinHandler) -> String {
         let history = self.history();
         let mut members = self.members();
@@ -97,6 +100,7 @@ impl Handle {
         page.to_string() + "\n"
     }
 
+    /// Lists the members in the format of etcd's `/members`.
     fn members_json(&self) -> String {
         let members: Vec<_> = self
             .members()

@@ -32,6 +32,7 @@ pub(crate) struct Proposals {
 }
 
 impl Proposals {
+    /// Returns whether admission refuses a write of this flow now, and counts the refusal.
     pub(super) fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
         let refuses = self.admission.lock().refuses(flow);
         if refuses {
@@ -40,6 +41,7 @@ impl Proposals {
         refuses
     }
 
+    /// Proposes a write, or queues it for admission. `waiter` gets the outcome.
     pub(super) fn submit(
         &self,
         engine: &Engine<Proposal>,
@@ -53,7 +55,8 @@ impl Proposals {
         // Refused payloads would fill the blocks that accepted ones keep in memory.
         let payload = if is_admitted { payloads::encode(op) } else { op.to_bytes() };
         if payload.len() > PAYLOAD_BYTES_MAX {
-            return waiter.complete(Err(Failure::TooLarge));
+            waiter.complete(Err(Failure::TooLarge));
+            return;
         }
         let cost = Cost::of(op, payload.len());
         if is_admitted {
@@ -73,6 +76,7 @@ impl Proposals {
         self.dispatch(engine, &mut admission);
     }
 
+    /// Proposes or refuses queued writes, until admission has no further decision.
     fn dispatch(&self, engine: &Engine<Proposal>, admission: &mut Admission<(Bytes, Waiter)>) {
         while let Some(decision) = admission.decide(|(_, waiter)| waiter.is_gone()) {
             match decision {
@@ -92,6 +96,8 @@ fn sync_time(engine: &Engine<Proposal>) -> Duration {
     Duration::from_micros(engine.disk_numbers().sync_micros.load(Relaxed))
 }
 
+/// Passes an admitted write to the engine. If the engine has stopped, releases the write's room and
+/// fails the write.
 fn propose(
     engine: &Engine<Proposal>,
     admission: &mut Admission<(Bytes, Waiter)>,

@@ -84,7 +84,7 @@ impl Service for StoreService {
     }
 
     fn received(&mut self, from: NodeId, message: Bytes) {
-        // The peer asks again.
+        // A full queue drops the message. That is safe, because the repair repeats its requests.
         let _ = self.repairs.try_send((from, message));
     }
 

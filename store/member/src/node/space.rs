@@ -27,20 +27,21 @@ impl Sealer {
     /// Starts the thread. It has the event loop's priority, because the loop takes over its work if
     /// it falls behind.
     pub(crate) fn start(name: &str, files: &Arc<Files>) -> std::io::Result<Sealer> {
-        let (thread, theirs) =
-            (std::thread::Builder::new().name(format!("seal-{name}")), files.clone());
-        Ok(Sealer {
-            thread: Some(thread.spawn(move || theirs.keep_sealing())?),
-            files: files.clone(),
-        })
+        let builder = std::thread::Builder::new().name(format!("seal-{name}"));
+        let to_seal = files.clone();
+        let thread = builder.spawn(move || to_seal.keep_sealing())?;
+        Ok(Sealer { thread: Some(thread), files: files.clone() })
     }
 }
 
 impl Drop for Sealer {
     fn drop(&mut self) {
         self.files.close();
-        // The files keep the data directory locked. The panic hook has reported a panic already.
-        let _ = self.thread.take().map(JoinHandle::join);
+        // Wait for the thread, because its files keep the data directory locked.
+        if let Some(thread) = self.thread.take() {
+            // The panic hook has reported a panic already.
+            let _ = thread.join();
+        }
     }
 }
 
@@ -64,21 +65,29 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
             // The store may want a snapshot now.
             node.nudge();
         }
-        let (swept, decoding, applied) =
-            (files.clone(), decoding.clone(), Index(node.status().applied));
+        let swept = files.clone();
+        let decoding = decoding.clone();
+        let applied = Index(node.status().applied);
         let may_sweep = node.store().read().may_sweep();
+        // Freeing memory and deleting files can take long, so both happen on another thread.
         let sweeping = run_long(move || {
             decoding.forget_before(applied);
-            if reclaimed.map(drop).is_some() {
+            if let Some(reclaimed) = reclaimed {
+                drop(reclaimed);
                 memory::give_back();
             }
             swept.refresh_space();
             if may_sweep { swept.sweep() } else { Ok(0) }
         });
         if let Ok(Err(error)) = sweeping.await {
-            tracing::warn!(%error, "cannot delete old files of values; they remain until the next start");
+            tracing::warn!(
+                %error,
+                "cannot delete old files of values; they remain until the next start"
+            );
         }
-        if std::mem::replace(&mut space, files.space()) != space {
+        let new_space = files.space();
+        if new_space != space {
+            space = new_space;
             node.nudge();
         }
     }

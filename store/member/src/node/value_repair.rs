@@ -22,9 +22,12 @@ pub(crate) const MESSAGES_MAX: usize = 16;
 /// Runs until the member stops. Without an inbox peers are not asked: their revisions may differ,
 /// or they may lie.
 pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, Bytes)>>) {
-    let (engine, values_lost, asks_peers) = (node.engine(), &node.0.values_lost, inbox.is_some());
-    let (mut repair, mut jobs, mut ticks) =
-        (ValueRepair::new(EVERY), JoinSet::new(), tokio::time::interval(EVERY));
+    let engine = node.engine();
+    let values_lost = &node.0.values_lost;
+    let asks_peers = inbox.is_some();
+    let mut repair = ValueRepair::new(EVERY);
+    let mut jobs = JoinSet::new();
+    let mut ticks = tokio::time::interval(EVERY);
     ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
         tokio::select! {
@@ -34,14 +37,23 @@ pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, 
                 repair.tick(engine.now(), &node.store().read(), &peers);
             }
             Some((from, bytes)) = async { inbox.as_mut()?.recv().await } => {
-                if let Err(error) = repair.receive(engine.now(), &mut node.store().write(), from, bytes) {
-                    tracing::warn!(peer = %from, %error, "ignoring a peer's message that cannot be decoded");
+                let received = repair.receive(engine.now(), &mut node.store().write(), from, bytes);
+                if let Err(error) = received {
+                    tracing::warn!(
+                        peer = %from,
+                        %error,
+                        "ignoring a peer's message that cannot be decoded"
+                    );
                 }
             }
             Some(ended) = jobs.join_next() => match ended {
                 Ok(Ok(result)) => repair.finished(engine.now(), &mut node.store().write(), result),
-                // The panic hook has reported it.
-                _ => (repair, jobs) = (ValueRepair::new(EVERY), JoinSet::new()),
+                // A job has panicked, which the panic hook has reported. Its result will never
+                // arrive, so the repair starts again.
+                _ => {
+                    repair = ValueRepair::new(EVERY);
+                    jobs = JoinSet::new();
+                }
             },
         }
         while let Some(effect) = repair.next_effect() {
@@ -79,8 +91,8 @@ fn log(report: &RepairReport) {
             values = named.collect::<Vec<_>>().join(", "),
             no_answer_from =
                 report.silent.iter().map(NodeId::to_string).collect::<Vec<_>>().join(", "),
-            "no member has supplied an intact copy of these values, so reading them fails; put the file back from a \
-             copy, overwrite or delete the keys and compact, or restore a backup"
+            "no member has supplied an intact copy of these values, so reading them fails; put the \
+             file back from a copy, overwrite or delete the keys and compact, or restore a backup"
         );
     }
 }

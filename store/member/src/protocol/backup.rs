@@ -19,17 +19,20 @@ impl Served for PrimaryBackup {
         Flag::honoured(
             "replication",
             "sync",
-            "When a write is acknowledged: sync, once every backup has it on disk; async, once the primary has",
+            "When a write is acknowledged: sync, once every backup has it on disk; async, once the \
+             primary has",
         ),
         Flag::honoured(
             "backup-timeout",
             "auto",
-            "How long an unresponsive backup blocks writes (sync) before a view change removes it; auto: the election timeout",
+            "How long an unresponsive backup blocks writes (sync) before a view change removes it; \
+             auto: the election timeout",
         ),
         Flag::honoured(
             "after-loss",
             "refuse",
-            "Linearizable reads after a failover that may have lost writes (async): refuse or serve",
+            "Linearizable reads after a failover that may have lost writes (async): refuse or \
+             serve",
         ),
         LEADER_PRIORITY,
     ];
@@ -61,10 +64,12 @@ impl Served for PrimaryBackup {
         if !matches!(flags.word("replication", REPLICATION), Ok(Replication::Async)) {
             return Offer::EVERYTHING;
         }
-        const LOST: &str = "after a failover that may have lost acknowledged writes: refused, unless after-loss=serve";
+        const LOST: &str = "after a failover that may have lost acknowledged writes: refused, \
+                            unless after-loss=serve";
         Offer {
             writes: Cell::Noted(
-                "acknowledged once the primary has them on disk: a failover loses writes that no backup has received",
+                "acknowledged once the primary has them on disk: a failover loses writes that no \
+                 backup has received",
             ),
             linearizable: Cell::Noted(LOST),
             revisions: Cell::Noted("a failover may roll back revisions: watches are then canceled"),

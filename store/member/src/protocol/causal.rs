@@ -21,7 +21,8 @@ impl Served for Causal {
             "writes have no total order, so a read cannot be up to date with all of them";
         Offer {
             writes: Cell::Noted(
-                "acknowledged once this member has them on disk; of two concurrent writes, the same one wins on all members",
+                "acknowledged once this member has them on disk; of two concurrent writes, the \
+                 same one wins on all members",
             ),
             linearizable: Cell::No(NO_ORDER),
             sequential: Cell::No(NO_ORDER),
@@ -31,14 +32,17 @@ impl Served for Causal {
                 "there is no leader to expire a lease, and no total order for the expiry",
             ),
             reconfigure: Cell::Noted(
-                "there are no learners: a new member is a full member at once, and catches up by itself",
+                "there are no learners: a new member is a full member at once, and catches up by \
+                 itself",
             ),
             transfer: Cell::No("all members are equal; there is no leader"),
             alarms: Cell::Noted(
-                "the list is empty: each member enforces its own quota, and alarms cannot be raised or disarmed",
+                "the list is empty: each member enforces its own quota, and alarms cannot be \
+                 raised or disarmed",
             ),
             users: Cell::No(
-                "writes have no total order, so members would disagree on which preceded the revocation of a permission",
+                "writes have no total order, so members would disagree on which preceded the \
+                 revocation of a permission",
             ),
             ..Offer::EVERYTHING
         }

@@ -113,10 +113,10 @@ const LEADER_PRIORITY: Flag = Flag::honoured(
 
 /// The value of `--leader-priority`; 0 for a protocol without it.
 pub(crate) fn leader_priority(flags: &Chosen) -> Result<u64, ConfigError> {
-    match flags.has(LEADER_PRIORITY.name) {
-        true => flags.integer(LEADER_PRIORITY.name, 0, 1_000_000).map(i64::unsigned_abs),
-        false => Ok(0),
+    if !flags.has(LEADER_PRIORITY.name) {
+        return Ok(0);
     }
+    flags.integer(LEADER_PRIORITY.name, 0, 1_000_000).map(i64::unsigned_abs)
 }
 
 /// A setting of a protocol's flags that changes its guarantees.
@@ -181,7 +181,8 @@ pub struct OptionSources<'a> {
     pub zero: Duration,
 }
 
-/// An entry in the table of protocols.
+/// An entry in the table of protocols: the items of [`Served`] as values, so that the rest of the
+/// member is compiled once for all protocols.
 #[derive(Clone, Copy)]
 pub struct ServedProtocol {
     /// The protocol's description.

@@ -49,7 +49,8 @@ impl Served for Pbft {
         for (id, name, _) in from.founding {
             let Some(key) = by_name.get(name) else {
                 return Err(ConfigError::new(format!(
-                    "{}: no key for member {name}; every member of --initial-cluster needs a line NAME KEY",
+                    "{}: no key for member {name}; every member of --initial-cluster needs a line \
+                     NAME KEY",
                     file.display()
                 )));
             };
@@ -95,7 +96,8 @@ impl Served for Pbft {
     fn offer(_: &Chosen) -> Offer {
         Offer {
             reconfigure: Cell::No(
-                "pbft does not support membership changes: every member must hold every other member's key from the start",
+                "pbft does not support membership changes: every member must hold every other \
+                 member's key from the start",
             ),
             transfer: Cell::Noted("only to the next member in the fixed order of primaries"),
             ..Offer::EVERYTHING

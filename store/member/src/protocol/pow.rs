@@ -41,12 +41,14 @@ impl Served for Pow {
         Flag::honoured(
             "confirmations",
             "3",
-            "Confirmations (blocks, including its own) that a write needs before it is acknowledged",
+            "Confirmations (blocks, including its own) that a write needs before it is \
+             acknowledged",
         ),
         Flag::honoured(
             "block-spacing",
             "2s",
-            "Target time between blocks; must be the same on all members, and cannot be changed later",
+            "Target time between blocks; must be the same on all members, and cannot be changed \
+             later",
         ),
         Flag::honoured(
             "mining-hashes",
@@ -65,7 +67,8 @@ impl Served for Pow {
     }
 
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
-        let (flags, spacing) = (from.flags, spacing(from.flags)?);
+        let flags = from.flags;
+        let spacing = spacing(flags)?;
         let miners = u32::try_from(from.founders.voters.len()).unwrap_or(u32::MAX);
         let mut options = Options::paced(spacing, miners, HASHES, SLICE_EVERY);
         options.mining = match hashes(flags)? {
@@ -89,16 +92,16 @@ impl Served for Pow {
     }
 
     fn patience(flags: &Chosen) -> Duration {
-        let expected =
-            spacing(flags).unwrap_or_default() * confirmations(flags).map_or(1, |it| it as u32);
+        let expected = spacing(flags).unwrap_or_default()
+            * confirmations(flags).map_or(1, |blocks| blocks as u32);
         (expected * PATIENCE_TIMES).max(super::PATIENCE)
     }
 
     fn offer(flags: &Chosen) -> Offer {
         const WRITES: Cell = Cell::Noted(
             "acknowledged once its block has the confirmations reported in the response's \
-             synod-confirmations, all on this member's disk; a chain with more work may still roll it \
-             back, and it is then mined again",
+             synod-confirmations, all on this member's disk; a chain with more work may still roll \
+             it back, and it is then mined again",
         );
         const TAKEN_BACK: &str =
             "a reorganisation may roll back what a session has seen; use an eventual read";
@@ -106,10 +109,12 @@ impl Served for Pow {
             writes: WRITES,
             groups: WRITES,
             compares: Cell::Noted(
-                "compared at its block's position in the chain; a reorganisation rolls back both steps, and may change the result",
+                "compared at its block's position in the chain; a reorganisation rolls back both \
+                 steps, and may change the result",
             ),
             linearizable: Cell::No(
-                "finality is probabilistic, and a chain with more work may still arrive; use an eventual read",
+                "finality is probabilistic, and a chain with more work may still arrive; use an \
+                 eventual read",
             ),
             sequential: Cell::No(TAKEN_BACK),
             causal: Cell::No(TAKEN_BACK),
@@ -117,11 +122,12 @@ impl Served for Pow {
                 "a reorganisation rolls back revisions: watches are then canceled",
             ),
             leases: Cell::No(
-                "there is no leader to expire a lease, and a block's timestamp is chosen by its miner",
+                "there is no leader to expire a lease, and a block's timestamp is chosen by its \
+                 miner",
             ),
             reconfigure: Cell::No(
-                "there is no membership to vote on; a member that has lost its disk restarts with its \
-                 old flags and an empty data directory, and catches up by itself",
+                "there is no membership to vote on; a member that has lost its disk restarts with \
+                 its old flags and an empty data directory, and catches up by itself",
             ),
             transfer: Cell::No("all members mine; there is no leader"),
             users: Cell::No("a reorganisation may roll back the revocation of a permission"),

@@ -32,11 +32,13 @@ pub(super) fn others(settings: &Settings) -> Vec<Vec<Address>> {
     listed.filter(|(name, _)| **name != settings.name).map(|(_, urls)| urls.clone()).collect()
 }
 
+/// This process, while it is not a member yet.
 struct Process<'a> {
     settings: &'a Settings,
     security: &'a PeerSecurity,
     past: Past,
-    /// New at each start, so that it has never voted or acknowledged anything.
+    /// The ID that the process applies with. It is new at each start, so it has never voted or
+    /// acknowledged anything.
     id: NodeId,
     urls: Vec<Address>,
     /// The cluster that the flags describe.
@@ -44,8 +46,11 @@ struct Process<'a> {
     since: Instant,
 }
 
+/// The outcome of one round of asking the other members.
 enum Progress {
+    /// The process may start with this identity.
     Member(Box<Membership>),
+    /// The process must ask again, for this reason.
     Waiting(String),
 }
 
@@ -64,8 +69,8 @@ pub(super) async fn arrive(
     }
     let since = Instant::now();
     let id = NodeId(RandomState::new().hash_one(since).max(1));
-    let (urls, cluster) =
-        (founding.cluster.members[&settings.name].clone(), founding.cluster.cluster_id());
+    let urls = founding.cluster.members[&settings.name].clone();
+    let cluster = founding.cluster.cluster_id();
     let process = Process { settings, security, past, id, urls, cluster, since };
     let mut known: BTreeSet<_> = others(settings).into_iter().collect();
     if let Ok(Some(old)) = Membership::read(&Paths::of(&settings.data_dir)) {
@@ -83,6 +88,8 @@ pub(super) async fn arrive(
         let has_listened = since.elapsed() >= LISTEN_FIRST;
         let survey = survey(&known, &port, &process.urls, security).await;
         let reports: Vec<_> = survey.0.iter().map(|(_, answer)| process.report(answer)).collect();
+        // Deciding early could create a second cluster beside members that the flags do not list.
+        // Once a peer knows of an earlier run, that is ruled out.
         if has_listened || reports.contains(&PeerReport::HasRun) {
             match process.advance(&survey, &reports).await? {
                 Progress::Member(membership) => {
@@ -127,8 +134,9 @@ pub(super) async fn survey(
     survey
 }
 
-/// The peer port tells the others that this process has no data, and the cluster that it would
-/// create; and it shows the leader who holds the address.
+/// Opens the peer port of a process without data. The port reports which cluster the process would
+/// create, and shows the leader who holds the address. Once `restores` is set, it also reports
+/// which state of a backup is being restored.
 pub(super) fn open_port(
     settings: &Settings,
     security: &Arc<PeerSecurity>,
@@ -163,6 +171,8 @@ impl Process<'_> {
         page.members.iter().find(|member| member.urls == self.urls)
     }
 
+    /// Classifies a peer's answer. A waiting peer counts as empty only if it would create the same
+    /// cluster.
     fn report(&self, answer: &Answer) -> PeerReport {
         match answer {
             Answer::Waiting { creates, .. } if *creates == Some(self.cluster) => PeerReport::Empty,
@@ -184,6 +194,8 @@ impl Process<'_> {
         }
     }
 
+    /// Acts on one round of answers: creates the cluster, takes a place that awaits this process,
+    /// or applies for a new ID.
     async fn advance(
         &self,
         survey: &Survey,
@@ -207,6 +219,8 @@ impl Process<'_> {
         Ok(Progress::Member(Box::new(membership)))
     }
 
+    /// Asks the leader to admit this process. It is admitted only once the leader's page lists its
+    /// ID.
     async fn apply(&self, survey: &Survey) -> Result<Progress, MemberError> {
         let Some((leader, page)) = survey.leaders().next() else {
             return self.without_leader(survey);
@@ -216,29 +230,28 @@ impl Process<'_> {
         let urls = peer_urls.join(",");
         let applicant =
             Applicant { id: self.id, name: name.clone(), peer_urls, is_verified: false };
-        let reason = match remote::post(
-            leader,
-            token,
-            &MemberRequest::Join(applicant),
-            self.security,
-        )
-        .await
-        {
+        let request = MemberRequest::Join(applicant);
+        let reason = match remote::post(leader, token, &request, self.security).await {
             Ok(MemberReply::Changed) if page.members.iter().any(|member| member.id == self.id) => {
                 let waited_ms = self.since.elapsed().as_millis() as u64;
-                tracing::info!(member_id = %self.id, waited_ms, "admitted to the cluster under a new ID");
+                tracing::info!(
+                    member_id = %self.id,
+                    waited_ms,
+                    "admitted to the cluster under a new ID"
+                );
                 return Ok(Progress::Member(Box::new(page.membership(self.settings, self.id))));
             }
             Ok(MemberReply::Declined(Decline::UrlTaken)) => {
                 format!("the member at {urls} is still alive, and is not replaced")
             }
             Ok(MemberReply::Declined(Decline::NoMember)) if self.settings.auto_scale => format!(
-                "the cluster does not want a member {name} at {urls}: list it in `synod scale`, and set --auto-scale on all members"
+                "the cluster does not want a member {name} at {urls}: list it in `synod scale`, \
+                 and set --auto-scale on all members"
             ),
             Ok(MemberReply::Declined(Decline::NoMember)) => {
                 return Err(MemberError::Join(format!(
-                    "--auto-replace: the cluster has no member {name} at {urls} to replace: add it first \
-                     (etcdctl member add {name} --peer-urls={urls})"
+                    "--auto-replace: the cluster has no member {name} at {urls} to replace: add it \
+                     first (etcdctl member add {name} --peer-urls={urls})"
                 )));
             }
             Ok(MemberReply::Declined(Decline::TooManyMembers)) => {
@@ -253,23 +266,27 @@ impl Process<'_> {
         Ok(Progress::Waiting(reason))
     }
 
+    /// Explains why the process waits while no leader answers. Fails if there is nobody to wait
+    /// for.
     fn without_leader(&self, survey: &Survey) -> Result<Progress, MemberError> {
         if survey.0.is_empty() {
             return Err(MemberError::Join(format!(
-                "--auto-replace: {} has no usable data, and --initial-cluster lists no other member to copy it from: \
-                 list the running members, or restore a backup",
+                "--auto-replace: {} has no usable data, and --initial-cluster lists no other \
+                 member to copy it from: list the running members, or restore a backup",
                 self.settings.data_dir.display()
             )));
         }
         let reason = if self.past == Past::MayCreate && survey.pages().next().is_none() {
-            "with --auto-replace, a new cluster is created only when all members of --initial-cluster run with the same \
-             list and token and an empty data directory, because any other one may have the data: start the missing members"
+            "with --auto-replace, a new cluster is created only when all members of \
+             --initial-cluster run with the same list and token and an empty data directory, \
+             because any other one may have the data: start the missing members"
         } else if survey.pages().next().is_none() {
-            "no member with data answers: start them, and check --initial-cluster and the peer certificates. If all have \
-             lost their data, restore a backup"
+            "no member with data answers: start them, and check --initial-cluster and the peer \
+             certificates. If all have lost their data, restore a backup"
         } else {
-            "no leader can admit it: start the members that have data. If a majority has lost its data, there is no \
-             quorum: use `synod recover` or --force-new-cluster on a remaining member, or restore a backup"
+            "no leader can admit it: start the members that have data. If a majority has lost its \
+             data, there is no quorum: use `synod recover` or --force-new-cluster on a remaining \
+             member, or restore a backup"
         };
         Ok(Progress::Waiting(reason.to_owned()))
     }

@@ -28,7 +28,6 @@ use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
 use crate::layout::{LayoutLock, Paths, leftovers};
 use crate::node::cluster_page::{self, ANSWER_MAX, RESTORE_FILE, RESTORE_PAGE};
-use crate::protocol::Served;
 use crate::restore;
 
 /// The state that all members restore.
@@ -39,7 +38,8 @@ struct Choice {
 }
 
 impl Choice {
-    /// It begins with the digest of the flags that it was made for.
+    /// Formats the choice for peers. The text begins with the digest of the flags, so that a peer
+    /// with other flags ignores it.
     fn text(&self, options: &RestoreOptions) -> String {
         format!("{:x} {} {}\n", options.digest, self.cluster, self.point)
     }
@@ -85,13 +85,22 @@ pub(crate) async fn run(
         joining.founding.state = ClusterState::Existing;
         return Ok(Some(joining));
     };
-    let (text, revision) = (published.get_or_init(|| choice.text(options)), choice.point.revision);
-    tracing::info!(url = %options.location, cluster = choice.cluster, revision, "restoring the backup");
+    let text = published.get_or_init(|| choice.text(options));
+    let revision = choice.point.revision;
+    tracing::info!(
+        url = %options.location,
+        cluster = choice.cluster,
+        revision,
+        "restoring the backup"
+    );
     let Restored { store, time, warnings } =
         download(options, choice, settings.data_dir.clone()).await?;
-    warnings.iter().for_each(|warning| tracing::warn!("{warning}"));
+    for warning in &warnings {
+        tracing::warn!("{warning}");
+    }
     restore::lay_out(settings, &lock, Membership::find(settings)?, store, options.bump)?;
-    // For peers that restart before their download is complete.
+    // The running member keeps serving the choice, for peers that restart before their download is
+    // complete.
     let path = Paths::of(&settings.data_dir).state.join(RESTORE_FILE);
     let written = std::fs::write(&path, text).and_then(|()| std::fs::File::open(&path)?.sync_all());
     written.map_err(|source| DataDirError::Io { path, action: "writing", source })?;
@@ -100,8 +109,8 @@ pub(crate) async fn run(
     Ok(None)
 }
 
-/// Waits for an answer of every other member. `None` if this one is not a founder, or has run
-/// before.
+/// Waits until every other member has answered and the state to restore is chosen. Returns `None`
+/// if the cluster exists already: this member has run in it, or is not one of its founders.
 async fn agree(
     settings: &Settings,
     options: &RestoreOptions,
@@ -110,8 +119,8 @@ async fn agree(
     creates: u64,
 ) -> Result<Option<Choice>, MemberError> {
     let members = &settings.founding.cluster.members;
-    let (urls, known) =
-        (&members[&settings.name], BTreeSet::from_iter(applicant::others(settings)));
+    let urls = &members[&settings.name];
+    let known = BTreeSet::from_iter(applicant::others(settings));
     let report = |answer: &Answer| match answer {
         Answer::Waiting { creates: theirs, .. } if *theirs == Some(creates) => PeerReport::Empty,
         Answer::Member(page) => {
@@ -124,20 +133,20 @@ async fn agree(
     loop {
         let survey = applicant::survey(&known, port, urls, security).await;
         let reports: Vec<_> = survey.0.iter().map(|(_, answer)| report(answer)).collect();
-        if reports.iter().any(|it| {
-            matches!(it, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded)
-        }) {
+        let cluster_exists = reports.iter().any(|report| {
+            matches!(report, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded)
+        });
+        if cluster_exists {
             tracing::warn!(
                 members = survey.summary(),
-                "the cluster exists already; ignoring --restore-url. If it has no quorum, use `synod recover` on a member \
-                 with data, or move the data of all members away to restore the backup"
+                "the cluster exists already; ignoring --restore-url. If it has no quorum, use \
+                 `synod recover` on a member with data, or move the data of all members away to \
+                 restore the backup"
             );
             return Ok(None);
         }
-        let reason = match (
-            Arrival::choose(Past::MayCreate, &reports),
-            peers_choice(&survey, options, security).await,
-        ) {
+        let arrival = Arrival::choose(Past::MayCreate, &reports);
+        let reason = match (arrival, peers_choice(&survey, options, security).await) {
             (Arrival::Create | Arrival::Enter, Some(choice)) => return Ok(Some(choice)),
             (Arrival::Create, None) if members.keys().next() == Some(&settings.name) => {
                 return choose(options).await.map(Some);
@@ -147,13 +156,17 @@ async fn agree(
                 "other members have started without these --restore flags: delete their data"
             }
             (Arrival::Apply | Arrival::Refuse, _) => {
-                "all members of --initial-cluster must run, with the same list, token and --restore flags"
+                "all members of --initial-cluster must run, with the same list, token and \
+                 --restore flags"
             }
         };
         if Instant::now() >= report_at {
-            let differs = |it: &Answer| matches!(it, Answer::Waiting { creates: theirs, .. } if *theirs != Some(creates));
+            let differs = |answer: &Answer| match answer {
+                Answer::Waiting { creates: theirs, .. } => *theirs != Some(creates),
+                Answer::Member(_) | Answer::Failed(_) => false,
+            };
             let other_flags =
-                survey.0.iter().find(|(_, it)| differs(it)).map(|(at, _)| at.to_string());
+                survey.0.iter().find(|(_, answer)| differs(answer)).map(|(at, _)| at.to_string());
             tracing::warn!(
                 reason,
                 other_flags,
@@ -166,6 +179,7 @@ async fn agree(
     }
 }
 
+/// Returns the choice that a peer with the same flags has published, if there is one.
 async fn peers_choice(
     survey: &Survey,
     options: &RestoreOptions,
@@ -180,8 +194,10 @@ async fn peers_choice(
         .find_map(|text| Choice::parse(text, options))
 }
 
+/// Reads the bucket to decide which state the flags mean.
 async fn choose(options: &RestoreOptions) -> Result<Choice, MemberError> {
-    let (target, branch) = (options.target, options.branch.clone());
+    let target = options.target;
+    let branch = options.branch.clone();
     let work = async move |bucket: &Bucket, progress: Progress<'_>| {
         let point =
             Restore { bucket, target, branch: branch.as_deref(), progress }.choose().await?;
@@ -202,14 +218,16 @@ async fn download(
     with_bucket(options, choice.cluster, work).await
 }
 
-/// Works on another thread, so that the peer port and signals are served meanwhile.
+/// Opens the backup and runs `work` on another thread, so that the peer port and signals are served
+/// meanwhile. Dropping the future cancels the work.
 async fn with_bucket<T: Send + 'static>(
     options: &RestoreOptions,
     cluster: String,
     work: impl AsyncFnOnce(&Bucket, Progress<'_>) -> Result<T, Error> + Send + 'static,
 ) -> Result<T, MemberError> {
-    let (location, key, (mut sender, outcome)) =
-        (options.location.clone(), options.key.clone(), oneshot::channel());
+    let location = options.location.clone();
+    let key = options.key.clone();
+    let (mut sender, outcome) = oneshot::channel();
     let read = async move || {
         let client = Client::new(location.open()?, Arc::new(System));
         let client =
@@ -232,7 +250,12 @@ async fn with_bucket<T: Send + 'static>(
         let text = ["revision", "branch", "key-file"].into_iter().fold(error.to_string(), rename);
         MemberError::Founding(format!("--restore-url={}: {text}", options.location))
     };
-    let until_cancelled = async move || tokio::select! { it = read() => drop(sender.send(it)), () = sender.closed() => {} };
+    let until_cancelled = async move || {
+        tokio::select! {
+            result = read() => drop(sender.send(result)),
+            () = sender.closed() => {}
+        }
+    };
     System::start("restore", until_cancelled).map_err(failed)?;
     outcome.await.unwrap_or(Err(Error::Panicked)).map_err(failed)
 }

@@ -19,6 +19,7 @@ use crate::identity_file::Membership;
 use crate::node::Handle;
 use crate::node::cluster_page::RESTORE_FILE;
 
+/// Checks requests to join or to scale, and passes them to the engine.
 pub(crate) struct JoinHandler {
     /// The identity as of this start.
     membership: Membership,
@@ -57,6 +58,8 @@ impl JoinHandler {
                 .any(|(peer, numbers)| *peer == id && numbers.received_bytes.load(Relaxed) > 0)
     }
 
+    /// Returns whether this member is still catching up after a restart, so that its list of
+    /// members may be outdated.
     pub(crate) fn is_replaying(&self, node: &Handle) -> bool {
         self.membership.was_known && !node.engine().signals().borrow().is_open
     }
@@ -98,6 +101,7 @@ impl JoinHandler {
         }
     }
 
+    /// Verifies that the applicant itself answers at each URL that it claims.
     async fn call_back(&self, applicant: &Applicant) -> Result<(), String> {
         for url in &applicant.peer_urls {
             let address = Address::parse("peer-urls", url).map_err(|wrong| wrong.to_string())?;

@@ -27,7 +27,6 @@ use crate::config::{ClusterState, Settings};
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock, Paths, leftovers};
-use crate::protocol::Served;
 
 /// Whether a member that has ended with this error should try to replace itself.
 pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
@@ -66,16 +65,25 @@ pub(crate) async fn prepare(
     let paths = Paths::of(&settings.data_dir);
     let has_identity = !is_unusable(&Membership::read_file(&paths.identity, &paths));
     let is_new = !settings.auto_replace && !paths.state.is_dir();
-    if loss.is_none()
-        && (has_identity || is_new || layout::etcd_files(&settings.data_dir).is_some())
-    {
-        return Ok(None);
+    if loss.is_none() {
+        let starts_normally =
+            has_identity || is_new || layout::etcd_files(&settings.data_dir).is_some();
+        if starts_normally {
+            return Ok(None);
+        }
     }
     let lock = LayoutLock::take(&settings.data_dir)?;
     layout::settle(&settings.data_dir, &lock)?;
-    if loss.is_none() && recover_identity(settings, security).await? || !settings.auto_replace {
+    if loss.is_none() {
+        let is_recovered = recover_identity(settings, security).await?;
+        if is_recovered {
+            return Ok(None);
+        }
+    }
+    if !settings.auto_replace {
         return Ok(None);
     }
+    // Any trace of an earlier run overrides the flags: such a member must not create a cluster.
     let past = match settings.founding.state {
         _ if loss.is_some() || leftovers::exist(settings)? => Past::HasRun,
         ClusterState::New => Past::MayCreate,
@@ -95,7 +103,8 @@ pub(crate) async fn prepare(
         }
         (outcome, _) => outcome?,
     };
-    // Only now: without a working cluster, they may be all that there is to recover from.
+    // The old files move only after the admission: without a working cluster, they may be all that
+    // there is to recover from.
     if past == Past::HasRun {
         leftovers::set_aside(settings, &lock)?;
     }
@@ -111,8 +120,8 @@ fn check_flags(settings: &Settings) -> Result<(), MemberError> {
     match flags.into_iter().find(|(_, is_set)| *is_set) {
         Some((flag, _)) if !manages_members(settings.protocol.properties()) => {
             Err(MemberError::Options(format!(
-                "--auto-{flag} needs a leader that can change the members, which --protocol={} does not have: \
-             remove the flag, or use raft, multipaxos or primary-backup",
+                "--auto-{flag} needs a leader that can change the members, which --protocol={} \
+                 does not have: remove the flag, or use raft, multipaxos or primary-backup",
                 settings.protocol.row.name
             )))
         }
@@ -123,6 +132,8 @@ fn check_flags(settings: &Settings) -> Result<(), MemberError> {
     }
 }
 
+/// Returns whether an identity file is missing or damaged. Other errors, such as a later release's
+/// format, must not lead to a repair.
 fn is_unusable(found: &Result<Option<Membership>, DataDirError>) -> bool {
     matches!(found, Ok(None) | Err(DataDirError::Damaged { .. }))
 }
@@ -137,13 +148,18 @@ async fn recover_identity(
     let file = paths.identity.display();
     if !is_unusable(&Membership::read(&paths)) {
         if is_unusable(&Membership::read_file(&paths.identity, &paths)) {
-            tracing::warn!(%file, "the identity file is damaged or missing; restoring it from its copy");
+            tracing::warn!(
+                %file,
+                "the identity file is damaged or missing; restoring it from its copy"
+            );
         }
         return Ok(true);
     }
-    let Some(owner) = leftovers::owner(settings).filter(|_| paths.state.is_dir()) else {
+    let Some(owner) = leftovers::owner(settings) else { return Ok(false) };
+    // A log without `member/` may mean that the data volume is not mounted.
+    if !paths.state.is_dir() {
         return Ok(false);
-    };
+    }
     let survey = Survey::take(&applicant::others(settings), security).await;
     let configured = Membership::from_flags(settings);
     let rebuilt = match survey.pages().find(|page| page.cluster == owner.cluster) {
@@ -157,6 +173,9 @@ async fn recover_identity(
     };
     let _locked = synod_wal::RealDisk::open(&paths.state)?;
     rebuilt.after_unknown_runs().save()?;
-    tracing::warn!(%file, "the identity file and its copy are damaged or missing; rebuilt them from the log");
+    tracing::warn!(
+        %file,
+        "the identity file and its copy are damaged or missing; rebuilt them from the log"
+    );
     Ok(true)
 }

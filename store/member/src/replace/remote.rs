@@ -44,6 +44,7 @@ pub(super) enum Answer {
     Failed(String),
 }
 
+/// Asks one peer URL whether a member or a process without data is there.
 pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
     let waiting = |body: &str| {
         let value: Value = serde_json::from_str(body).ok()?;
@@ -52,13 +53,15 @@ pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
             creates: value["creates"].as_u64(),
         })
     };
-    match cluster_page::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
-        Ok(body) => (cluster_page::parse(&body).map(Answer::Member).or_else(|| waiting(&body)))
-            .unwrap_or_else(|| {
-                Answer::Failed("its description of the cluster is invalid".to_owned())
-            }),
-        Err(why) => Answer::Failed(why),
+    let body = match cluster_page::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
+        Ok(body) => body,
+        Err(why) => return Answer::Failed(why),
+    };
+    if let Some(page) = cluster_page::parse(&body) {
+        return Answer::Member(page);
     }
+    waiting(&body)
+        .unwrap_or_else(|| Answer::Failed("its description of the cluster is invalid".to_owned()))
 }
 
 /// One answer from each member.
@@ -68,6 +71,7 @@ impl Survey {
     /// Asks the members with these peer URLs, and then those that they name: the leader may have
     /// joined later.
     pub(super) async fn take(listed: &[Vec<Address>], security: &PeerSecurity) -> Survey {
+        // Of a member's URLs, the first that answers counts.
         let ask_member = async |urls: &Vec<Address>| {
             let answers = join_all(urls.iter().map(|url| ask(url, security))).await;
             urls.iter()
@@ -78,8 +82,11 @@ impl Survey {
         let mut survey =
             Survey(join_all(listed.iter().map(ask_member)).await.into_iter().flatten().collect());
         if survey.leaders().next().is_none() {
-            let mut named: Vec<_> =
-                survey.pages().flat_map(|page| &page.members).map(|it| it.urls.clone()).collect();
+            let mut named: Vec<_> = survey
+                .pages()
+                .flat_map(|page| &page.members)
+                .map(|member| member.urls.clone())
+                .collect();
             named.retain(|urls| !listed.contains(urls));
             named.sort();
             named.dedup();
@@ -109,7 +116,8 @@ impl Survey {
         let describe = |(address, answer): &(Address, Answer)| match answer {
             Answer::Member(page) if page.leads.is_none() => {
                 format!(
-                    "{address} runs an older release (if it is the leader, upgrade it or use `move-leader`)"
+                    "{address} runs an older release (if it is the leader, upgrade it or use \
+                     `move-leader`)"
                 )
             }
             Answer::Member(_) => format!("{address} has data"),

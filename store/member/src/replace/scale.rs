@@ -39,14 +39,19 @@ pub async fn scale(
     let urls = listed.concat();
     listed.extend(also_asked.iter().map(|url| vec![url.clone()]));
     let request = MemberRequest::Scale(urls.iter().map(Address::to_string).collect());
-    let (since, mut surplus) = (Instant::now(), String::new());
+    let since = Instant::now();
+    // The members that remain to be removed, as text for the user.
+    let mut surplus = String::new();
     loop {
         let survey = Survey::take(&listed, &security).await;
         let leader = survey.leaders().next();
         if let Some(page) = leader.map(|(_, page)| page).or(survey.pages().next()) {
-            let outside =
-                page.members.iter().filter(|it| !it.urls.iter().any(|url| urls.contains(url)));
-            let names: BTreeSet<_> = outside.map(|it| format!("{} ({})", it.name, it.id)).collect();
+            let outside = page
+                .members
+                .iter()
+                .filter(|member| !member.urls.iter().any(|url| urls.contains(url)));
+            let names: BTreeSet<_> =
+                outside.map(|member| format!("{} ({})", member.name, member.id)).collect();
             let before = std::mem::replace(&mut surplus, Vec::from_iter(names).join(", "));
             if before != surplus && !surplus.is_empty() {
                 progress(&format!("to remove: {surplus}"));

@@ -69,7 +69,8 @@ pub(crate) async fn check(
     let Ok(Ok(directories)) = timeout(LISTING_WAIT_MAX, &mut listing).await else {
         tracing::warn!(
             url = %backup.location,
-            "cannot check whether --backup-url holds an earlier backup of this cluster; starting, and checking again later"
+            "cannot check whether --backup-url holds an earlier backup of this cluster; starting, \
+             and checking again later"
         );
         return Ok(Some(PendingCheck { listing, cluster_ids }));
     };
@@ -105,8 +106,9 @@ impl PendingCheck {
         node.count_history_conflict();
         tracing::error!(
             directories = names(&found),
-            "this cluster was created empty, but --backup-url holds an earlier backup of it. If its data was lost, stop all \
-             members, move their data directories away, and start them with --restore-url and --restore-cluster"
+            "this cluster was created empty, but --backup-url holds an earlier backup of it. If \
+             its data was lost, stop all members, move their data directories away, and start them \
+             with --restore-url and --restore-cluster"
         );
     }
 }
@@ -209,10 +211,12 @@ async fn is_founded_by_peers(settings: &Settings, cluster: u64, security: &PeerS
 fn refusal(settings: &Settings, location: &Location, found: &[DirectoryName]) -> MemberError {
     let data_dir = settings.data_dir.display();
     MemberError::Founding(format!(
-        "{data_dir} is empty, but --backup-url holds a backup of this cluster ({}), so this member does not create an empty \
-         one. If its volume is not mounted, mount it. If other members have the data, start them first. If all data is lost, \
-         start all members with --restore-url={location} (`synod backup list` shows the values for --restore-cluster). To \
-         create a new cluster on purpose, use another --backup-url or another --initial-cluster-token",
+        "{data_dir} is empty, but --backup-url holds a backup of this cluster ({}), so this member \
+         does not create an empty one. If its volume is not mounted, mount it. If other members \
+         have the data, start them first. If all data is lost, start all members with \
+         --restore-url={location} (`synod backup list` shows the values for --restore-cluster). To \
+         create a new cluster on purpose, use another --backup-url or another \
+         --initial-cluster-token",
         names(found)
     ))
 }

@@ -57,8 +57,9 @@ impl ListedPeers {
             }
         }
         let remedy = format!(
-            "keep one of the clusters, and add the other members to it with empty data directories; or {}. If the clusters are \
-             separate on purpose, remove the peer from --initial-cluster",
+            "keep one of the clusters, and add the other members to it with empty data \
+             directories; or {}. If the clusters are separate on purpose, remove the peer from \
+             --initial-cluster",
             restore_everywhere(settings)
         );
         ListedPeers { peers, security: security.clone(), remedy }
@@ -84,7 +85,8 @@ impl ListedPeers {
                     peer = peer.name,
                     addresses = join(&peer.urls),
                     remedy = self.remedy,
-                    "a peer is on another history: --initial-cluster lists it, but it serves a cluster of its own"
+                    "a peer is on another history: --initial-cluster lists it, but it serves a \
+                     cluster of its own"
                 );
             }
         }
@@ -157,9 +159,10 @@ pub(crate) fn warn_if_restored_alone(settings: &Settings, membership: &Membershi
         }
     }
     tracing::warn!(
-        "--initial-cluster lists {} members, but the restored data lists only this one, so it serves as a cluster of one. Do \
-         not start the others from restores of their own. To grow this cluster, run {}; after each `member add`, start that \
-         member on an empty data directory with the flags that the command prints. Or {}",
+        "--initial-cluster lists {} members, but the restored data lists only this one, so it \
+         serves as a cluster of one. Do not start the others from restores of their own. To grow \
+         this cluster, run {}; after each `member add`, start that member on an empty data \
+         directory with the flags that the command prints. Or {}",
         listed.len(),
         commands.join(", then "),
         restore_everywhere(settings)
@@ -177,9 +180,9 @@ fn restore_everywhere(settings: &Settings) -> String {
     // The token admits new members, so it stays out of the log.
     let token = if founding.is_token_given { " --initial-cluster-token TOKEN" } else { "" };
     format!(
-        "stop all members, move their data directories away, and restore one snapshot on each with its own name and URLs, \
-         here `synod snapshot restore FILE --name {name} --data-dir {} --initial-cluster {} \
-         --initial-advertise-peer-urls {own_urls}{token}`",
+        "stop all members, move their data directories away, and restore one snapshot on each with \
+         its own name and URLs, here `synod snapshot restore FILE --name {name} --data-dir {} \
+         --initial-cluster {} --initial-advertise-peer-urls {own_urls}{token}`",
         data_dir.display(),
         entries.join(","),
     )
