@@ -14,11 +14,13 @@ use crate::BoxError;
 use crate::engine::entropy;
 use crate::running::long_file::{create_private, write_long};
 use crate::state::jobs::{Capture, Jobs};
-use crate::state::snapshot::{ClusterPart, Head};
+use crate::state::snapshot::{ClusterPart, SnapshotHead};
 
 const MAGIC: &[u8; 15] = b"synod-backup 1\n";
 const SUM_BYTES: u64 = 4;
 
+/// Writes a backup. It gets its name only when it is complete and synced, so that a crash cannot
+/// destroy an earlier backup at `path`.
 pub(crate) fn write(
     path: &Path,
     Capture { applied, view }: Capture,
@@ -29,7 +31,7 @@ pub(crate) fn write(
     let mut lineage = Lineage::default();
     lineage.add_mark(at, entropy(), 0);
     let lineage = lineage.saved().map(|saved| saved.to_bytes().to_vec());
-    let head = Head {
+    let head = SnapshotHead {
         cluster: ClusterPart { lineage, members: Vec::new(), is_named: true },
         applied,
         has_state: true,
@@ -48,7 +50,11 @@ pub(crate) fn write(
     });
     let named =
         written.and_then(|()| file.sync_all()).and_then(|()| fs::rename(&unfinished, &path));
-    named.inspect_err(|_| _ = fs::remove_file(&unfinished))?;
+    if let Err(error) = named {
+        let _ = fs::remove_file(&unfinished);
+        return Err(error);
+    }
+    // The rename is durable only after a sync of the directory.
     File::open(path.parent().unwrap_or(&path))?.sync_all()
 }
 
@@ -74,15 +80,18 @@ pub(crate) fn restore(
         .ok_or("only Raft can found a cluster from a backup")?;
 
     let (mut log, found) = Log::open(disk, identity, LogOptions::default())?;
-    // These few may be from a restore that was interrupted.
+    // An interrupted restore may have left the founding records. Any further record is data that
+    // must not be overwritten.
     if found.records.len() > records.len() {
         return Err("the data directory has a log, and must be empty".into());
     }
     let mut snapshot = log.snapshots().create(at)?;
     io::copy(&mut content, &mut snapshot)?;
-    let (found, mut stored) = (content.crc32c(), [0; SUM_BYTES as usize]);
+    // The checksum is verified before `finish`, so that a damaged backup never becomes a snapshot.
+    let computed = content.crc32c();
+    let mut stored = [0; SUM_BYTES as usize];
     file.read_exact(&mut stored)?;
-    if found.to_le_bytes() != stored {
+    if computed.to_le_bytes() != stored {
         return Err("it does not match its checksum: it is damaged or incomplete".into());
     }
     snapshot.finish()?;

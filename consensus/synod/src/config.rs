@@ -148,6 +148,7 @@ impl Config {
         Config { scrub_bytes_per_second: bytes_per_second, scrub_interval: interval, ..self }
     }
 
+    /// The parsed addresses of [`Config::moved`].
     pub(crate) fn new_addresses(&self) -> Result<BTreeMap<u64, Address>, Error> {
         self.moved
             .iter()
@@ -167,13 +168,12 @@ impl Config {
         let mut founders = BTreeMap::new();
         for (id, address) in &self.founders {
             let address = self.url(address).map_err(Error::Start)?;
-            if founders.values().any(|other| *other == address)
-                || founders.insert(*id, address).is_some()
-            {
+            if founders.contains_key(id) || founders.values().any(|other| *other == address) {
                 return Err(Error::start(format!(
                     "founder {id} has the ID or the address of another founder"
                 )));
             }
+            founders.insert(*id, address);
         }
         if self.id == 0 || founders.contains_key(&0) {
             return Err(Error::start("node IDs must not be 0"));

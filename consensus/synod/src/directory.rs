@@ -21,7 +21,9 @@ pub(crate) struct NodeFile {
     protocol: String,
     /// Earlier runs used lower command numbers only.
     pub(crate) first_number: u64,
+    /// The peer URLs of each member, by its ID.
     addresses: BTreeMap<u64, Vec<String>>,
+    /// The [`Level`] that each peer has announced, by its ID.
     levels: BTreeMap<u64, u64>,
     /// Whether the cluster was founded from a backup.
     #[serde(default)]
@@ -48,7 +50,8 @@ impl NodeFile {
         }
     }
 
-    /// The file in `directory`, if there is one. It must describe the same node as this.
+    /// Reads the file in `directory`, if there is one. Fails unless it describes the same node as
+    /// `self`: a node must never use the votes and the log of another.
     pub(crate) fn load_same(&self, directory: &Path) -> Result<Option<NodeFile>, String> {
         let path = directory.join(NAME);
         let found: NodeFile = match fs::read(&path) {
@@ -57,18 +60,16 @@ impl NodeFile {
                 .and_then(|text| Ok(serde_json::from_slice(&text)?))
                 .map_err(|error| format!("cannot read {}: {error}", path.display()))?,
         };
-        let difference = match () {
-            () if found.format != FORMAT => "was written by a later release".to_owned(),
-            () if found.id != self.id => {
-                format!("belongs to node {}, not to node {}", found.id, self.id)
-            }
-            () if found.protocol != self.protocol => {
-                format!("uses {}, not {}", found.protocol, self.protocol)
-            }
-            () if found.cluster != self.cluster => {
-                "belongs to a cluster with another name or other founders".to_owned()
-            }
-            () => return Ok(Some(found)),
+        let difference = if found.format != FORMAT {
+            "was written by a later release".to_owned()
+        } else if found.id != self.id {
+            format!("belongs to node {}, not to node {}", found.id, self.id)
+        } else if found.protocol != self.protocol {
+            format!("uses {}, not {}", found.protocol, self.protocol)
+        } else if found.cluster != self.cluster {
+            "belongs to a cluster with another name or other founders".to_owned()
+        } else {
+            return Ok(Some(found));
         };
         Err(format!("{} {difference}", directory.display()))
     }

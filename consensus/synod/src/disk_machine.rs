@@ -137,6 +137,7 @@ impl Position {
         Position { index, part, digest }
     }
 
+    /// The key that orders positions as the log does. Unlike `==`, it ignores the digest.
     pub(crate) fn order(self) -> (u64, u64) {
         (self.index, self.part)
     }

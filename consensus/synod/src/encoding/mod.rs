@@ -24,7 +24,9 @@ pub(crate) const MAGIC: &[u8] = b"\xffsynod\x01\xff";
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Format {
+    /// The format of Synod 0.2, without names.
     Postcard,
+    /// The format with the names of fields and variants: see [`tag`].
     Named,
     /// Named, with equal bytes for equal hash maps and hash sets.
     Sorted,
@@ -47,11 +49,12 @@ impl Format {
         work()
     }
 
-    /// The bytes for [`decode`].
+    /// Encodes a value for [`decode`], which recognizes the named format by [`MAGIC`].
     pub(crate) fn encode(self, value: &impl Serialize) -> Result<Vec<u8>, BoxError> {
         self.append(value, if self == Format::Postcard { Vec::new() } else { MAGIC.to_vec() })
     }
 
+    /// Appends the encoding of a value to `out`, without [`MAGIC`].
     pub(crate) fn append<T: Serialize>(self, value: &T, out: Vec<u8>) -> Result<Vec<u8>, BoxError> {
         let failed = |error: String| format!("cannot encode a `{}`: {error}", type_name::<T>());
         if self == Format::Postcard {
@@ -79,15 +82,20 @@ impl Format {
     }
 }
 
-/// Fails if a value has lost a field by being decoded and encoded `again`. If it has also gained
-/// one, that may be an alias.
+/// Fails if a value has lost a field by being decoded and encoded `again`.
 fn check_fields(original: &[u8], again: &[u8]) -> Result<(), tag::Error> {
-    let (mut before, mut after) = (BTreeSet::new(), BTreeSet::new());
-    if original != again {
-        Reader::new(original).names(&mut before)?;
-        Reader::new(again).names(&mut after)?;
+    if original == again {
+        return Ok(());
     }
-    let lost = before.difference(&after).next().filter(|_| after.is_subset(&before));
+    let mut before = BTreeSet::new();
+    Reader::new(original).names(&mut before)?;
+    let mut after = BTreeSet::new();
+    Reader::new(again).names(&mut after)?;
+    // If the value has gained a name, a missing name may be its alias, and prove no loss.
+    if !after.is_subset(&before) {
+        return Ok(());
+    }
+    let lost = before.difference(&after).next();
     lost.map_or(Ok(()), |name| Err(tag::Error::unknown_field(name)))
 }
 

@@ -47,9 +47,14 @@ impl<'de> Reader<'de> {
     /// Takes this tag, if it is next.
     #[inline]
     fn skip(&mut self, tag: u8) -> bool {
-        self.is_at(tag) && self.rest.split_off_first().is_some()
+        if !self.is_at(tag) {
+            return false;
+        }
+        self.rest = &self.rest[1..];
+        true
     }
 
+    /// Reads a number in LEB128: seven bits in each byte, the lowest first.
     #[inline]
     fn number(&mut self) -> Result<u128, Error> {
         let mut number = 0;
@@ -95,12 +100,15 @@ impl<'de> Reader<'de> {
         )
     }
 
+    /// Runs `read` one level deeper. The depth is limited so that no input overflows the stack.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
             return Err(Error::new(format_args!("it is nested more than {DEPTH_MAX} levels deep")));
         }
         self.depth += 1;
-        read(self).inspect(|_| self.depth -= 1)
+        let value = read(self)?;
+        self.depth -= 1;
+        Ok(value)
     }
 
     /// Reads the content of a list or a map, and its end.
@@ -130,7 +138,9 @@ impl<'de> Reader<'de> {
             while !reader.is_at(tag::END) {
                 if is_map && reader.is_at_text() {
                     let name = reader.text()?;
-                    names.extend((!reader.is_at_empty()).then_some(name));
+                    if !reader.is_at_empty() {
+                        names.insert(name);
+                    }
                 } else if is_map {
                     reader.names(names)?;
                 }
@@ -180,7 +190,7 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    /// Serde would round.
+    /// Refuses a number that an `f32` cannot hold exactly. Serde would round it silently.
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         if self.is_at(tag::F32) {
             return self.deserialize_any(visitor);
@@ -344,6 +354,7 @@ impl<'de> de::MapAccess<'de> for Fields<'_, 'de> {
     }
 }
 
+/// The remaining items of a list of `u8`, which are stored without tags.
 struct ByteList<'de>(&'de [u8]);
 
 impl<'de> de::SeqAccess<'de> for ByteList<'de> {
@@ -362,6 +373,7 @@ impl<'de> de::SeqAccess<'de> for ByteList<'de> {
     }
 }
 
+/// One item of a [`ByteList`].
 struct Byte(u8);
 
 impl<'de> Deserializer<'de> for Byte {

@@ -4,7 +4,7 @@ use serde::ser::{self, Serialize};
 
 use super::tag::{self, Error};
 
-type Written = Result<(), Error>;
+type WriteResult = Result<(), Error>;
 
 pub(super) struct Writer {
     pub(super) out: Vec<u8>,
@@ -14,13 +14,14 @@ pub(super) struct Writer {
 
 impl Writer {
     #[inline]
-    fn byte(&mut self, byte: u8) -> Written {
+    fn byte(&mut self, byte: u8) -> WriteResult {
         self.out.push(byte);
         Ok(())
     }
 
+    /// Writes a tag, and a number in LEB128: seven bits in each byte, the lowest first.
     #[inline]
-    fn number(&mut self, tag: u8, mut number: u128) -> Written {
+    fn number(&mut self, tag: u8, mut number: u128) -> WriteResult {
         self.out.push(tag);
         while number >= 0x80 {
             self.out.push(number as u8 | 0x80);
@@ -30,28 +31,33 @@ impl Writer {
     }
 
     #[inline]
-    fn raw(&mut self, bytes: &[u8]) -> Written {
+    fn raw(&mut self, bytes: &[u8]) -> WriteResult {
         self.out.extend_from_slice(bytes);
         Ok(())
     }
 
+    /// Begins a variant with data, which is a map from its name to the data.
     #[inline]
-    fn variant(&mut self, name: &str) -> Written {
+    fn variant(&mut self, name: &str) -> WriteResult {
         self.byte(tag::MAP)?;
         name.serialize(self)
     }
 
+    /// Writes a map or a set. If the writer sorts, the items are ordered by their encodings.
     fn collect<T>(
         &mut self,
         tag: u8,
         items: impl IntoIterator<Item = T>,
-        write: impl Fn(T, &mut Writer) -> Written,
-    ) -> Written {
+        write: impl Fn(T, &mut Writer) -> WriteResult,
+    ) -> WriteResult {
         self.byte(tag)?;
-        let (start, mut sorted) = (self.out.len(), Vec::new());
+        let start = self.out.len();
+        let mut sorted = Vec::new();
         for item in items {
             write(item, self)?;
-            sorted.extend(self.sorts.then(|| self.out.split_off(start)));
+            if self.sorts {
+                sorted.push(self.out.split_off(start));
+            }
         }
         sorted.sort_unstable();
         self.out.extend(sorted.concat());
@@ -62,7 +68,7 @@ impl Writer {
 macro_rules! widened {
     ($wide:ident: $($method:ident $type:ty),*) => { $(
         #[inline]
-        fn $method(self, number: $type) -> Written {
+        fn $method(self, number: $type) -> WriteResult {
             self.$wide(number.into())
         }
     )* };
@@ -83,12 +89,12 @@ impl<'a> ser::Serializer for &'a mut Writer {
     widened!(serialize_i128: serialize_i8 i8, serialize_i16 i16, serialize_i32 i32, serialize_i64 i64);
 
     #[inline]
-    fn serialize_u8(self, number: u8) -> Written {
+    fn serialize_u8(self, number: u8) -> WriteResult {
         self.raw(&[tag::BYTE, number])
     }
 
     #[inline]
-    fn serialize_u128(self, number: u128) -> Written {
+    fn serialize_u128(self, number: u128) -> WriteResult {
         if number < u128::from(tag::SHORT_TEXT) {
             self.byte(number as u8)
         } else {
@@ -97,7 +103,7 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 
     #[inline]
-    fn serialize_i128(self, number: i128) -> Written {
+    fn serialize_i128(self, number: i128) -> WriteResult {
         if number < 0 {
             self.number(tag::NEGATIVE, !number as u128)
         } else {
@@ -105,26 +111,26 @@ impl<'a> ser::Serializer for &'a mut Writer {
         }
     }
 
-    fn serialize_bool(self, value: bool) -> Written {
+    fn serialize_bool(self, value: bool) -> WriteResult {
         self.byte(if value { tag::TRUE } else { tag::FALSE })
     }
 
-    fn serialize_f32(self, number: f32) -> Written {
+    fn serialize_f32(self, number: f32) -> WriteResult {
         self.byte(tag::F32)?;
         self.raw(&number.to_le_bytes())
     }
 
-    fn serialize_f64(self, number: f64) -> Written {
+    fn serialize_f64(self, number: f64) -> WriteResult {
         self.byte(tag::F64)?;
         self.raw(&number.to_le_bytes())
     }
 
-    fn serialize_char(self, letter: char) -> Written {
+    fn serialize_char(self, letter: char) -> WriteResult {
         self.serialize_str(letter.encode_utf8(&mut [0; 4]))
     }
 
     #[inline]
-    fn serialize_str(self, text: &str) -> Written {
+    fn serialize_str(self, text: &str) -> WriteResult {
         match text.len() {
             short @ ..32 => self.byte(tag::SHORT_TEXT + short as u8)?,
             long => self.number(tag::TEXT, long as u128)?,
@@ -132,33 +138,33 @@ impl<'a> ser::Serializer for &'a mut Writer {
         self.raw(text.as_bytes())
     }
 
-    fn serialize_bytes(self, bytes: &[u8]) -> Written {
+    fn serialize_bytes(self, bytes: &[u8]) -> WriteResult {
         self.number(tag::BYTES, bytes.len() as u128)?;
         self.raw(bytes)
     }
 
-    fn serialize_none(self) -> Written {
+    fn serialize_none(self) -> WriteResult {
         self.byte(tag::NONE)
     }
 
-    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> Written {
+    fn serialize_some<T: Serialize + ?Sized>(self, value: &T) -> WriteResult {
         self.byte(tag::SOME)?;
         value.serialize(self)
     }
 
-    fn serialize_unit(self) -> Written {
+    fn serialize_unit(self) -> WriteResult {
         self.byte(tag::UNIT)
     }
 
-    fn serialize_unit_struct(self, _: &str) -> Written {
+    fn serialize_unit_struct(self, _: &str) -> WriteResult {
         self.byte(tag::UNIT)
     }
 
-    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> Written {
+    fn serialize_unit_variant(self, _: &str, _: u32, variant: &str) -> WriteResult {
         self.serialize_str(variant)
     }
 
-    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> Written {
+    fn serialize_newtype_struct<T: Serialize + ?Sized>(self, _: &str, value: &T) -> WriteResult {
         value.serialize(self)
     }
 
@@ -168,7 +174,7 @@ impl<'a> ser::Serializer for &'a mut Writer {
         _: u32,
         variant: &str,
         value: &T,
-    ) -> Written {
+    ) -> WriteResult {
         self.variant(variant)?;
         value.serialize(&mut *self)?;
         self.byte(tag::END)
@@ -225,14 +231,14 @@ impl<'a> ser::Serializer for &'a mut Writer {
     fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(
         self,
         entries: I,
-    ) -> Written {
+    ) -> WriteResult {
         self.collect(tag::MAP, entries, |(key, value), writer| {
             key.serialize(&mut *writer)?;
             value.serialize(writer)
         })
     }
 
-    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> Written {
+    fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> WriteResult {
         // Serde has no notion of a set.
         let is_unordered = |name: &str| name.ends_with("HashSet") || name.ends_with("BinaryHeap");
         if self.sorts && std::any::type_name::<I>().split('<').next().is_some_and(is_unordered) {
@@ -248,13 +254,14 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 }
 
-/// A shortcut that the compiler decides. Other types that serialize as `u8` give the same bytes,
-/// more slowly.
+/// Whether items of this type can be copied as plain bytes; the compiler evaluates this. Other
+/// types that serialize as `u8` give the same bytes, more slowly.
 #[inline]
 fn is_byte<T: ?Sized>() -> bool {
     matches!(std::any::type_name::<T>(), "u8" | "&u8")
 }
 
+/// Returns the value of an item for which [`is_byte`] holds.
 #[inline]
 fn byte_of<T: Serialize + ?Sized>(byte: &T) -> u8 {
     postcard::to_slice(byte, &mut [0]).expect("it is one byte")[0]
@@ -263,20 +270,24 @@ fn byte_of<T: Serialize + ?Sized>(byte: &T) -> u8 {
 /// A list that is being written. While all its items are `u8`, they have no tags.
 pub(super) struct List<'a> {
     writer: &'a mut Writer,
+    /// The offset of the first item in the output, just after the list's tag.
     start: usize,
     has_only_bytes: bool,
 }
 
 impl List<'_> {
     #[inline]
-    fn push<T: Serialize + ?Sized>(&mut self, item: &T) -> Written {
+    fn push<T: Serialize + ?Sized>(&mut self, item: &T) -> WriteResult {
         if is_byte::<T>() && self.has_only_bytes {
             return self.writer.byte(byte_of(item));
         }
         let at = self.writer.out.len();
         item.serialize(&mut *self.writer)?;
+        if !self.has_only_bytes {
+            return Ok(());
+        }
         match &mut self.writer.out[at..] {
-            _ if !self.has_only_bytes => {}
+            // The item has turned out to be a byte, so its tag is removed.
             [first @ tag::BYTE, byte] => {
                 *first = *byte;
                 self.writer.out.pop();
@@ -286,6 +297,7 @@ impl List<'_> {
         Ok(())
     }
 
+    /// Gives the bytes before the offset `end` their tags, because an item of another type follows.
     fn tag_bytes(&mut self, end: usize) {
         self.has_only_bytes = false;
         if end > self.start {
@@ -296,12 +308,14 @@ impl List<'_> {
         }
     }
 
-    fn finish(&mut self) -> Written {
-        let (start, end) = (self.start, self.writer.out.len());
+    fn finish(&mut self) -> WriteResult {
+        let start = self.start;
+        let end = self.writer.out.len();
         if !self.has_only_bytes {
             return self.writer.byte(tag::END);
         }
-        // The length is known only now, and goes before the bytes.
+        // The length is known only now. The new tag and the length are written after the bytes, and
+        // then moved before them, in place of the tag `LIST`.
         self.writer.number(tag::BYTE_LIST, (end - start) as u128)?;
         let out = &mut self.writer.out;
         let mut header = [0; 11];
@@ -322,12 +336,12 @@ macro_rules! lists {
             type Error = Error;
 
             #[inline]
-            fn $method<T: Serialize + ?Sized>(&mut self, item: &T) -> Written {
+            fn $method<T: Serialize + ?Sized>(&mut self, item: &T) -> WriteResult {
                 self.push(item)
             }
 
             #[inline]
-            fn end(mut self) -> Written {
+            fn end(mut self) -> WriteResult {
                 self.finish()?;
                 self.writer.raw(&$closing)
             }
@@ -349,12 +363,12 @@ macro_rules! structs {
             type Error = Error;
 
             #[inline]
-            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> Written {
+            fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> WriteResult {
                 ser::SerializeMap::serialize_entry(self, name, value)
             }
 
             #[inline]
-            fn end(self) -> Written {
+            fn end(self) -> WriteResult {
                 self.raw(&$closing)
             }
         }
@@ -370,15 +384,15 @@ impl ser::SerializeMap for &mut Writer {
     type Ok = ();
     type Error = Error;
 
-    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> Written {
+    fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> WriteResult {
         key.serialize(&mut **self)
     }
 
-    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> Written {
+    fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> WriteResult {
         value.serialize(&mut **self)
     }
 
-    fn end(self) -> Written {
+    fn end(self) -> WriteResult {
         self.byte(tag::END)
     }
 }

@@ -108,21 +108,25 @@ impl AppliedFile {
 
 impl State {
     fn write(&mut self, note: AppliedNote) {
-        if let Err(error) = self.file.write_all_at(&encode(note.at, note.sequence), 0)
-            && !std::mem::replace(&mut self.failed, true)
-        {
+        let Err(error) = self.file.write_all_at(&encode(note.at, note.sequence), 0) else { return };
+        if !self.failed {
+            self.failed = true;
             tracing::warn!(%error, file = NAME, "cannot record the applied index; it will be recorded with the next log write");
         }
     }
 }
 
+/// Reads the applied index and the log's sequence number; `None` if the file is short or damaged.
 fn content(file: &File) -> Option<(Index, u64)> {
     let mut bytes = [0; BYTES];
     file.read_exact_at(&mut bytes, 0).ok().and_then(|()| decode(&bytes))
 }
 
+/// The applied index in the file, for a log that continues with `sequence`.
 fn position(file: &File, sequence: u64) -> Index {
-    content(file).filter(|(_, then)| *then <= sequence).map_or(Index::ZERO, |(at, _)| at)
+    let Some((at, noted_sequence)) = content(file) else { return Index::ZERO };
+    // A log that has become shorter may lack the records on which the index depends.
+    if noted_sequence <= sequence { at } else { Index::ZERO }
 }
 
 fn encode(at: Index, sequence: u64) -> [u8; BYTES] {

@@ -29,6 +29,7 @@ pub struct ArrivalPort {
 struct Receiver {
     pages: Pages,
     hosts: Vec<String>,
+    /// The processes that have dialled, by their own peer URLs.
     callers: Mutex<BTreeMap<Vec<String>, Caller>>,
 }
 
@@ -56,8 +57,10 @@ impl ArrivalPort {
         self.transport.close().await;
     }
 
-    /// For the only founder of a cluster, which has nobody to ask: listens, and returns what the
-    /// callers show.
+    /// Listens briefly, and returns a report for each member that has dialled this address.
+    ///
+    /// The only founder of a cluster has no peers to ask whether the cluster exists. Without this
+    /// check it would found a second cluster after it has lost its disk.
     pub async fn listen(
         identity: Identity,
         listeners: Vec<PeerListener>,

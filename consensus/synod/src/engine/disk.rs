@@ -21,7 +21,7 @@ use synod_wal::{LogError, OutlinedLog, Superseded};
 
 use super::applied::AppliedFile;
 use super::inbox::{Event, Inbox};
-use super::queue::{Queue, Woken};
+use super::queue::{Queue, WaitOutcome};
 
 /// The pause between two attempts to write to a full disk.
 const ROOM_RETRY: Duration = Duration::from_millis(100);
@@ -39,7 +39,8 @@ enum BackgroundJob<F> {
     Run(Box<dyn FnOnce() + Send>),
 }
 
-/// The handle of both threads. Dropping it stops them without waiting.
+/// The handle of the log's thread and the snapshot thread, for records `R` and frozen states `F`.
+/// Dropping it stops the threads without waiting.
 pub(crate) struct DiskThreads<R, F> {
     log: Arc<Queue<LogJob<R>>>,
     /// Jobs to be passed to the log's thread by the next [`DiskThreads::begin`].
@@ -64,7 +65,8 @@ impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
         numbers: Arc<DiskNumbers>,
     ) -> std::io::Result<Self> {
         let applied = Arc::new(applied);
-        let (log_queue, snapshot_queue) = (Arc::new(Queue::default()), Arc::new(Queue::default()));
+        let log_queue = Arc::new(Queue::default());
+        let snapshot_queue = Arc::new(Queue::default());
         let worker = SnapshotWorker::new(log.snapshots());
         let mut log_keeper = LogKeeper {
             applied: applied.clone(),
@@ -76,7 +78,8 @@ impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
             last_syncs: Default::default(),
         };
         log_keeper.measure();
-        let (panicked, jobs) = (inbox.clone(), log_queue.clone());
+        let panicked = inbox.clone();
+        let jobs = log_queue.clone();
         let mut saver = Saver { worker, queue: snapshot_queue.clone(), inbox, numbers };
         let thread = |role: &str| std::thread::Builder::new().name(format!("{role}-{name}"));
         let threads = vec![
@@ -237,13 +240,15 @@ struct LogKeeper<F, W> {
     numbers: Arc<DiskNumbers>,
     /// When the current step began.
     started: Instant,
+    /// The durations of the last three batches with their syncs, oldest first.
     last_syncs: [Duration; 3],
 }
 
 impl<F, W> LogKeeper<F, W> {
     fn run<R: Encode>(&mut self, mut worker: LogWorker<R>, queue: &Queue<LogJob<R>>) {
         if let Err(error) = self.drive(&mut worker, queue) {
-            return report_failure(&self.inbox, &error);
+            report_failure(&self.inbox, &error);
+            return;
         }
         if let Err(error) = worker.close(self) {
             tracing::error!(%error, "the log could not be closed cleanly");
@@ -257,17 +262,20 @@ impl<F, W> LogKeeper<F, W> {
         worker: &mut LogWorker<R>,
         queue: &Queue<LogJob<R>>,
     ) -> Result<(), LogError> {
-        let (mut jobs, mut patience) = (Vec::new(), None);
+        let mut jobs = Vec::new();
+        let mut timeout = None;
         loop {
-            match queue.take(&mut jobs, patience) {
-                Woken::Closed => return Ok(()),
-                Woken::Idle if worker.is_idle() => {
+            match queue.take(&mut jobs, timeout) {
+                WaitOutcome::Closed => return Ok(()),
+                WaitOutcome::Idle if worker.is_idle() => {
+                    // No later batch proves that the last one was durable, so a mark does. One mark
+                    // is enough until the next write.
                     self.measure();
                     worker.mark(self)?;
-                    patience = None;
+                    timeout = None;
                     continue;
                 }
-                Woken::Work | Woken::Idle => worker.queue(&mut jobs),
+                WaitOutcome::Work | WaitOutcome::Idle => worker.queue(&mut jobs),
             }
             let mut has_room = true;
             while !worker.is_idle() {
@@ -280,6 +288,8 @@ impl<F, W> LogKeeper<F, W> {
                             .store(worker.log().statistics().bytes, Ordering::Relaxed);
                         worker.finish(self)?;
                     }
+                    // A full disk must not block a shutdown. The unwritten records were never
+                    // reported as durable.
                     Step::NoRoom if queue.is_closed() => return Ok(()),
                     Step::NoRoom => {
                         std::thread::sleep(ROOM_RETRY);
@@ -288,9 +298,15 @@ impl<F, W> LogKeeper<F, W> {
                     }
                 }
             }
-            // A mark takes a sync, for which the next write may have to wait.
-            patience =
-                Some(if has_room { IDLE.max(self.last_syncs[2] * 10) } else { Duration::ZERO });
+            timeout = if has_room {
+                // A mark takes a sync, for which the next write may have to wait. So a slow disk
+                // must be idle for longer.
+                let last_sync = self.last_syncs[2];
+                Some(IDLE.max(last_sync * 10))
+            } else {
+                // Only collect new jobs, and retry the write.
+                Some(Duration::ZERO)
+            };
         }
     }
 
@@ -299,8 +315,8 @@ impl<F, W> LogKeeper<F, W> {
         let entries = self.dirs.iter().flat_map(std::fs::read_dir).flatten().flatten();
         let bytes = entries
             .filter_map(|entry| entry.metadata().ok())
-            .filter(|it| it.is_file())
-            .map(|it| it.len());
+            .filter(|metadata| metadata.is_file())
+            .map(|metadata| metadata.len());
         self.numbers.directory_bytes.store(bytes.sum(), Ordering::Relaxed);
     }
 }
@@ -333,7 +349,8 @@ impl<F, W> LogHost for LogKeeper<F, W> {
 
     fn progress(&mut self, progress: LogProgress) {
         let LogProgress::Batch(_) = progress else { return };
-        let (took, [_, second, third]) = (self.started.elapsed(), self.last_syncs);
+        let took = self.started.elapsed();
+        let [_, second, third] = self.last_syncs;
         self.numbers.log_sync.observe(took);
         self.last_syncs = [second, third, took];
         self.numbers
@@ -342,6 +359,7 @@ impl<F, W> LogHost for LogKeeper<F, W> {
     }
 }
 
+/// Logs a disk error, and has the event loop stop with it.
 fn report_failure<W>(inbox: &Inbox<W>, error: &LogError) {
     tracing::error!(%error, "the log has failed: no further writes will be acknowledged");
     let _ = inbox.push(Event::DiskFailed(error.to_string()));
@@ -358,7 +376,7 @@ struct Saver<F, W> {
 impl<F: Frozen, W> Saver<F, W> {
     fn run(&mut self) {
         let mut jobs = Vec::new();
-        while let Woken::Work = self.queue.take(&mut jobs, None) {
+        while let WaitOutcome::Work = self.queue.take(&mut jobs, None) {
             for job in jobs.drain(..) {
                 let started = Instant::now();
                 match job {
@@ -366,7 +384,10 @@ impl<F: Frozen, W> Saver<F, W> {
                     BackgroundJob::Snapshot(job) => match self.worker.run(job) {
                         Ok(None) => {}
                         Ok(Some(event)) => self.report(event, started.elapsed()),
-                        Err(error) => return report_failure(&self.inbox, &error),
+                        Err(error) => {
+                            report_failure(&self.inbox, &error);
+                            return;
+                        }
                     },
                 }
             }

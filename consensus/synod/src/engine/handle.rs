@@ -15,7 +15,7 @@ use super::disk::DiskThreads;
 use super::host::EngineHost;
 use super::inbox::{Answer, Event, Inbox};
 use super::shared::{Counters, Shared, Signals};
-use super::turn::Turn;
+use super::turn::EventLoop;
 use super::{
     DiskNumbers, Error, Failure, MemberChange, MemberReply, MemberRequest, NodeStatus, Pages,
     Parts, Place, Service, Stop,
@@ -69,7 +69,8 @@ impl<W: Send + 'static> Engine<W> {
         let transport = Transport::start(parts.identity, parts.listeners, Arc::new(port))
             .with_heartbeat(settings.heartbeat);
         transport.repeat_beats(settings.heartbeat, settings.election_timeout * 2);
-        let (inbox, numbers) = (self.0.inbox.clone(), self.0.disk.clone());
+        let inbox = self.0.inbox.clone();
+        let numbers = self.0.disk.clone();
         let files = parts.log.disk();
         let log = synod_wal::OutlinedLog::new(protocol, parts.log, &found.records);
         let disk =
@@ -84,7 +85,7 @@ impl<W: Send + 'static> Engine<W> {
         };
         let node =
             Node::open(protocol, config, settings, peers, found, machine, host, || self.now());
-        let event_loop = Turn::new(node.map_err(Stop::from)?, parts.slow_apply).run();
+        let event_loop = EventLoop::new(node.map_err(Stop::from)?, parts.slow_apply).run();
         // Tokio only spawns futures that are `Send`, even on a single thread. A node is not `Send`,
         // because the simulator accepts protocols that are not. The wrapper checks that the event
         // loop stays on this thread.
@@ -102,6 +103,7 @@ impl<W: Send + 'static> Engine<W> {
         }
     }
 
+    /// Queues the event that `event` builds, and waits for the event loop's answer.
     async fn ask<T>(&self, event: impl FnOnce(Answer<T>) -> Event<W>) -> Result<T, Failure> {
         let (answer, answered) = oneshot::channel();
         self.push(event(answer));
@@ -154,7 +156,7 @@ impl<W: Send + 'static> Engine<W> {
     /// Transfers leadership to `to`.
     ///
     /// # Errors
-    /// If this node is not the leader, or that one does not take over.
+    /// If this node is not the leader, or `to` does not take over.
     pub async fn move_leader(&self, to: NodeId) -> Result<(), Failure> {
         self.ask(|answer| Event::MoveLeader(to, answer)).await
     }
@@ -162,12 +164,12 @@ impl<W: Send + 'static> Engine<W> {
     /// Transfers leadership, if this node leads and another one can take over.
     ///
     /// # Errors
-    /// If that one does not take over.
+    /// If the chosen successor does not take over.
     pub async fn hand_over(&self) -> Result<(), Failure> {
         self.ask(Event::HandOver).await
     }
 
-    /// How far each peer is; empty unless this node leads.
+    /// The replication progress of each peer; empty unless this node is the leader.
     pub async fn peers(&self) -> Vec<Peer> {
         self.ask(Event::Peers).await.unwrap_or_default()
     }

@@ -152,7 +152,8 @@ impl<S: Service> Io<S::Machine> for EngineHost<S> {
         }
     }
 
-    /// Messages to peers first: their disks have the longer way.
+    /// Sends the messages before it starts the local write, because a peer needs a round trip in
+    /// addition to its own sync.
     fn dispatch(&mut self) {
         if !self.transport.dispatch() {
             self.low_priority_since = None;
@@ -166,6 +167,8 @@ impl<S: Service> Io<S::Machine> for EngineHost<S> {
         self.transport.send_low_priority(to, |out| envelope.encode(out));
     }
 
+    /// Lets the log's thread send the message right after its sync, without waiting for the event
+    /// loop.
     fn send_when_durable(&mut self, to: NodeId, message: AnyMessage) -> Result<(), AnyMessage> {
         let envelope = Envelope::Packet(Packet::Protocol(message));
         if let Some(prepared) = self.transport.prepare(to, |out| envelope.encode(out)) {
@@ -200,7 +203,10 @@ impl<S: Service> Io<S::Machine> for EngineHost<S> {
     }
 
     fn stage(&mut self, piece: Piece) {
-        match (piece.offset == 0).then(|| self.service.intake(piece.at, piece.total)).flatten() {
+        // The service chooses the receiver of a snapshot once, at its first chunk.
+        let intake =
+            if piece.offset == 0 { self.service.intake(piece.at, piece.total) } else { None };
+        match intake {
             Some(intake) => self.disk.convert(piece, intake),
             None => self.disk.stage(piece),
         }

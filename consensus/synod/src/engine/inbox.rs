@@ -16,7 +16,7 @@ use tokio::sync::{Notify, oneshot};
 /// The receiver of a response, which may be gone.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
 
-/// A function of the protocol, whose type the engine's handle does not know.
+/// A function that looks at the protocol's state, after it has downcast that to the concrete type.
 pub(crate) type Inspection = Box<dyn FnOnce(&dyn std::any::Any) + Send>;
 
 /// An event for the node.
@@ -127,10 +127,11 @@ impl<W> Inbox<W> {
         }
     }
 
+    /// Releases the lock and wakes the event loop, at most once between two calls of `drain`.
     fn wake(&self, mut queue: MutexGuard<'_, Queue<W>>) {
-        let silent = !std::mem::replace(&mut queue.is_woken, true);
+        let was_woken = std::mem::replace(&mut queue.is_woken, true);
         drop(queue);
-        if silent {
+        if !was_woken {
             self.arrived.notify_one();
         }
     }

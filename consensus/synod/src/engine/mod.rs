@@ -8,6 +8,8 @@
 //!
 //! Create an [`Engine`], open the [`Directory`], and pass the [`Parts`] to [`Engine::start`] within
 //! a single-threaded Tokio runtime. A [`Service`] receives the outcomes of commands.
+//!
+//! The protocol is a value, [`Parts::protocol`], so the engine is compiled once for all protocols.
 
 mod applied;
 mod arrival;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use parking_lot::{Condvar, Mutex};
 
-/// The queue.
+/// A queue with any number of producers and one consumer.
 pub(super) struct Queue<T> {
     state: Mutex<State<T>>,
     work: Condvar,
@@ -24,7 +24,7 @@ impl<T> Default for Queue<T> {
 }
 
 /// The result of a wait.
-pub(super) enum Woken {
+pub(super) enum WaitOutcome {
     /// There are jobs.
     Work,
     /// The wait timed out.
@@ -63,16 +63,17 @@ impl<T> Queue<T> {
         self.work.notify_one();
     }
 
-    /// Waits for jobs and takes all of them.
-    pub(super) fn take(&self, jobs: &mut Vec<T>, patience: Option<Duration>) -> Woken {
+    /// Waits for jobs, and moves all of them into the empty `jobs`. A closed queue still delivers
+    /// the jobs that it holds.
+    pub(super) fn take(&self, jobs: &mut Vec<T>, timeout: Option<Duration>) -> WaitOutcome {
         let mut state = self.state.lock();
         while state.jobs.is_empty() {
             if state.closed {
-                return Woken::Closed;
+                return WaitOutcome::Closed;
             }
             state.asleep = true;
-            let idle = match patience {
-                Some(patience) => self.work.wait_for(&mut state, patience).timed_out(),
+            let idle = match timeout {
+                Some(timeout) => self.work.wait_for(&mut state, timeout).timed_out(),
                 None => {
                     self.work.wait(&mut state);
                     false
@@ -80,10 +81,10 @@ impl<T> Queue<T> {
             };
             state.asleep = false;
             if idle && state.jobs.is_empty() && !state.closed {
-                return Woken::Idle;
+                return WaitOutcome::Idle;
             }
         }
         std::mem::swap(&mut state.jobs, jobs);
-        Woken::Work
+        WaitOutcome::Work
     }
 }

@@ -25,12 +25,14 @@ const SLEEP_STEP: Duration = Duration::from_millis(100);
 /// Limits the rate of reading.
 struct RateLimiter {
     bytes_per_step: u64,
+    /// The bytes that may be read without a further sleep.
     credit: u64,
     /// Gone once the member has stopped.
     is_wanted: Weak<()>,
 }
 
 impl RateLimiter {
+    /// Sleeps until the credit covers `bytes`. Returns whether the scrub should continue.
     fn wait_for(&mut self, bytes: u64) -> bool {
         while self.credit < bytes && self.is_wanted.strong_count() > 0 {
             std::thread::sleep(SLEEP_STEP);
@@ -71,7 +73,9 @@ impl<W: Send + 'static> Engine<W> {
                 credit: std::mem::take(&mut credit),
                 is_wanted: Arc::downgrade(&wanted),
             };
-            let (engine, log, own_files) = (self.clone(), log.clone(), own_files.clone());
+            let engine = self.clone();
+            let log = log.clone();
+            let own_files = own_files.clone();
             let pass = move || engine.scrub_once(&log, limiter, own_files);
             // A thread cannot get its priority back, so this is not one of the runtime's. The panic
             // hook reports a failure.
@@ -80,13 +84,13 @@ impl<W: Send + 'static> Engine<W> {
             // Only a pass shows that a damaged log was replaced.
             let is_soon = counters.is_log_damaged.load(Relaxed)
                 || counters.scrub_bytes.load(Relaxed) < EARLY_BYTES_MAX;
-            tokio::time::sleep(
-                if is_soon { SHORT_PAUSE.min(interval) } else { interval }.max(SLEEP_STEP),
-            )
-            .await;
+            let pause = if is_soon { SHORT_PAUSE.min(interval) } else { interval };
+            tokio::time::sleep(pause.max(SLEEP_STEP)).await;
         }
     }
 
+    /// Reads all files once, and has a damaged log or snapshot replaced. It lowers the priority of
+    /// the calling thread permanently.
     fn scrub_once(&self, log: &Scrubber, mut limiter: RateLimiter, own_files: impl Fn(Pace<'_>)) {
         priority::lower(NICENESS);
         let counters = self.counters();
@@ -95,23 +99,25 @@ impl<W: Send + 'static> Engine<W> {
             limiter.wait_for(bytes as u64)
         };
         own_files(&mut pace);
-        let damage = log.check(&mut pace).err().and_then(|error| {
-            error.damage().or_else(|| {
+        let mut damage = None;
+        if let Err(error) = log.check(&mut pace) {
+            damage = error.damage();
+            if damage.is_none() {
                 tracing::warn!(%error, "the scrub cannot read the log");
-                None
-            })
-        });
-        match (counters.is_log_damaged.swap(damage.is_some(), Relaxed), damage) {
-            (was_known, Some(damage)) => {
-                counters.damage_found.fetch_add(u64::from(!was_known), Relaxed);
-                tracing::error!(
-                    damage,
-                    "the scrub has found damage; the next snapshot replaces the file"
-                );
-                self.rewrite_files();
             }
-            (true, None) => tracing::info!("the damaged log or snapshot is replaced"),
-            (false, None) => {}
+        }
+        let was_damaged = counters.is_log_damaged.swap(damage.is_some(), Relaxed);
+        if let Some(damage) = damage {
+            if !was_damaged {
+                counters.damage_found.fetch_add(1, Relaxed);
+            }
+            tracing::error!(
+                damage,
+                "the scrub has found damage; the next snapshot replaces the file"
+            );
+            self.rewrite_files();
+        } else if was_damaged {
+            tracing::info!("the damaged log or snapshot is replaced");
         }
         counters.scrub_passes.fetch_add(1, Relaxed);
     }

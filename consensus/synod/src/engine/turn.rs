@@ -12,6 +12,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
+use bytes::Bytes;
 use synod_core::{Coordinator, Described, NodeId, Time, Wire};
 use synod_node::{Envelope, Node};
 
@@ -22,10 +23,10 @@ use super::{Error, Service};
 
 /// How long the thread polls instead of sleeping for a single reading client: during its read
 /// barrier, because peers respond sooner than a sleeping thread wakes up, and before its next
-/// request, if the last one came as soon. With several clients there is other work in the meantime;
-/// and a writing client waits for disks, so that peers on the same machine make better use of the
-/// core. The last barrier must have taken less than twice this time, including thread wake-ups:
-/// more distant peers do not respond while the thread polls.
+/// request, if the last one came as soon.
+///
+/// With several clients there is other work in the meantime. A writing client waits for disks, so
+/// peers on the same machine make better use of the core.
 const AWAKE_MAX: Duration = Duration::from_micros(200);
 /// A client whose last request followed its last response within this time is expected to do so
 /// again.
@@ -34,27 +35,30 @@ const SOON: Duration = Duration::from_micros(300);
 const LOW_PRIORITY_DELAY_MAX: Duration = Duration::from_millis(1);
 
 /// The state of the event loop.
-pub(super) struct Turn<S: Service> {
+pub(super) struct EventLoop<S: Service> {
     node: Node<S::Machine, EngineHost<S>>,
     shared: Arc<Shared<S::Writer>>,
     /// A flush that takes longer is logged.
     slow_apply: Duration,
     events: Vec<Event<S::Writer>>,
-    past: TurnState,
+    past: Observations,
 }
 
 /// Observations of past iterations.
 #[derive(Default)]
-struct TurnState {
-    /// Whether clients wait, and when the first of them began to.
-    waits: bool,
+struct Observations {
+    /// Whether any client waits for a response.
+    has_waiting_clients: bool,
+    /// When the first of the waiting clients sent its request.
     asked_at: Time,
     /// How long the last read of a single client took.
     read_took: Duration,
+    /// When the last waiting client got its response.
     answered_at: Time,
-    /// The time between the last response and the request after it, and whether that was a read.
+    /// The time between the last response and the request after it.
     gap: Duration,
-    reads: bool,
+    /// Whether that request was a read of a single client.
+    was_single_read: bool,
     /// When the service wants the next iteration.
     service_due: Option<Time>,
     /// The last leader, and its term.
@@ -66,34 +70,35 @@ struct TurnState {
 }
 
 /// Closes the inbox when the event loop ends, also by a panic of the state machine.
-struct Closing<W>(Arc<Shared<W>>);
+struct InboxGuard<W>(Arc<Shared<W>>);
 
-impl<W> Drop for Closing<W> {
+impl<W> Drop for InboxGuard<W> {
     fn drop(&mut self) {
         self.0.inbox.close();
     }
 }
 
-impl<S: Service> Turn<S> {
-    pub(super) fn new(node: Node<S::Machine, EngineHost<S>>, slow_apply: Duration) -> Turn<S> {
-        Turn {
+impl<S: Service> EventLoop<S> {
+    pub(super) fn new(node: Node<S::Machine, EngineHost<S>>, slow_apply: Duration) -> EventLoop<S> {
+        EventLoop {
             shared: node.host().shared.clone(),
             node,
             slow_apply,
             events: Vec::new(),
-            past: TurnState::default(),
+            past: Observations::default(),
         }
     }
 
     /// Runs until the member is told to stop or fails.
     pub(super) async fn run(mut self) -> Result<(), Error> {
-        let closing = Closing(self.shared.clone());
+        let closing = InboxGuard(self.shared.clone());
         let outcome = self.turns().await;
         drop(closing);
         self.node.stop().disk.finish();
         outcome
     }
 
+    /// Alternates between waiting for an event or a deadline, and running one iteration.
     async fn turns(&mut self) -> Result<(), Error> {
         let sleep = tokio::time::sleep(Duration::ZERO);
         tokio::pin!(sleep);
@@ -111,7 +116,7 @@ impl<S: Service> Turn<S> {
                 // Lets every other task of this thread run once, including connections.
                 tokio::task::yield_now().await;
             } else {
-                // The timer is only moved forward: early wake-ups are harmless.
+                // A running timer is only reset to an earlier time: an early wake-up is harmless.
                 let wanted =
                     self.shared.clock.instant(deadline.unwrap_or(now + Duration::from_secs(1)));
                 if sleep.deadline() > wanted || sleep.is_elapsed() {
@@ -131,14 +136,17 @@ impl<S: Service> Turn<S> {
     /// Whether the next event is expected so soon that sleeping would delay it.
     fn stays_awake(&self, now: Time) -> bool {
         let past = &self.past;
-        let barrier = self.node.has_one_reader()
-            && past.read_took < 2 * AWAKE_MAX
-            && now.since(past.asked_at) < AWAKE_MAX;
-        let question = past.reads
-            && past.gap < AWAKE_MAX
-            && !past.waits
+        // If the last barrier took longer, including thread wake-ups, the peers are too distant to
+        // respond while the thread polls.
+        let peers_are_near = past.read_took < 2 * AWAKE_MAX;
+        let expects_barrier =
+            self.node.has_one_reader() && peers_are_near && now.since(past.asked_at) < AWAKE_MAX;
+        let client_reads_in_loop = past.was_single_read && past.gap < AWAKE_MAX;
+        let expects_request = client_reads_in_loop
+            && !past.has_waiting_clients
             && now.since(past.answered_at) < AWAKE_MAX;
-        (barrier || question) && !self.node.host().service.needs_the_core()
+        let expects_event = expects_barrier || expects_request;
+        expects_event && !self.node.host().service.needs_the_core()
     }
 
     /// Sends messages of low priority, unless the next client request is expected to take them
@@ -147,9 +155,10 @@ impl<S: Service> Turn<S> {
         let host = self.node.host_mut();
         let Some(since) = host.low_priority_since else { return };
         let past = &self.past;
-        let more_comes =
-            past.waits || past.gap < SOON && now.since(past.answered_at) < LOW_PRIORITY_DELAY_MAX;
-        if !more_comes || since.elapsed() >= LOW_PRIORITY_DELAY_MAX {
+        let expects_request =
+            past.gap < SOON && now.since(past.answered_at) < LOW_PRIORITY_DELAY_MAX;
+        let expects_messages = past.has_waiting_clients || expects_request;
+        if !expects_messages || since.elapsed() >= LOW_PRIORITY_DELAY_MAX {
             host.low_priority_since = None;
             host.transport.hurry();
         }
@@ -159,19 +168,20 @@ impl<S: Service> Turn<S> {
     fn note_clients(&mut self, now: Time) {
         let past = &mut self.past;
         let waits = !self.node.is_idle();
-        if waits && !past.waits {
+        if waits && !past.has_waiting_clients {
             past.gap = now.since(past.answered_at);
-            past.reads = self.node.has_one_reader();
+            past.was_single_read = self.node.has_one_reader();
             past.asked_at = now;
-        } else if !waits && past.waits {
+        } else if !waits && past.has_waiting_clients {
             past.answered_at = self.shared.clock.now();
-            if past.reads {
+            if past.was_single_read {
                 past.read_took = past.answered_at.since(past.asked_at);
             }
         }
-        past.waits = waits;
+        past.has_waiting_clients = waits;
     }
 
+    /// When the next iteration is due if no event arrives.
     fn deadline(&mut self, now: Time) -> Option<Time> {
         if self.node.has_background_work() {
             return Some(now);
@@ -182,6 +192,8 @@ impl<S: Service> Turn<S> {
         [self.node.deadline(), self.past.service_due, low_priority].into_iter().flatten().min()
     }
 
+    /// Runs one iteration. The node gets all queued events before it flushes, so that they share
+    /// one write to the log.
     fn turn(&mut self) -> Result<(), Error> {
         let now = self.shared.clock.now();
         self.node.host_mut().service.before_turn(now);
@@ -206,9 +218,10 @@ impl<S: Service> Turn<S> {
         Ok(())
     }
 
+    /// Passes all queued events to the node, in the order of their arrival.
     fn take_events(&mut self, now: Time) -> Result<(), Error> {
-        let (node, events) = (&mut self.node, &mut self.events);
-        let decode_message = node.replica().protocol_type().decode_message;
+        let node = &mut self.node;
+        let events = &mut self.events;
         self.shared.inbox.drain(events);
         for event in events.drain(..) {
             match event {
@@ -216,17 +229,7 @@ impl<S: Service> Turn<S> {
                 Event::Barrier(answer) => node.read(answer),
                 Event::Peer(from, messages) => {
                     for message in messages {
-                        match Envelope::decode_all(message, decode_message) {
-                            Ok(envelope @ Envelope::Service(_))
-                                if !node.accepts(from, &envelope) => {}
-                            Ok(Envelope::Service(message)) => {
-                                node.host_mut().service.received(from, message)
-                            }
-                            Ok(envelope) => node.receive(now, from, envelope),
-                            Err(error) => {
-                                tracing::warn!(peer = %from, %error, "ignoring a peer's message that cannot be decoded");
-                            }
-                        }
+                        Self::receive(node, now, from, message);
                     }
                 }
                 Event::Disk(event) => node.disk(now, event),
@@ -257,9 +260,30 @@ impl<S: Service> Turn<S> {
         Ok(())
     }
 
+    /// Decodes a peer's message, and delivers it to the service or to the node.
+    fn receive(
+        node: &mut Node<S::Machine, EngineHost<S>>,
+        now: Time,
+        from: NodeId,
+        message: Bytes,
+    ) {
+        let decode_message = node.replica().protocol_type().decode_message;
+        match Envelope::decode_all(message, decode_message) {
+            // A message for the service bypasses `Node::receive`, so its sender is checked here.
+            Ok(envelope @ Envelope::Service(_)) if !node.accepts(from, &envelope) => {}
+            Ok(Envelope::Service(message)) => node.host_mut().service.received(from, message),
+            Ok(envelope) => node.receive(now, from, envelope),
+            Err(error) => {
+                tracing::warn!(peer = %from, %error, "ignoring a peer's message that cannot be decoded");
+            }
+        }
+    }
+
     /// Shows the node's status to the handles.
     fn share_status(&mut self) {
-        let (shared, status, is_open) = (&self.shared, self.node.status(), self.node.is_open());
+        let shared = &self.shared;
+        let status = self.node.status();
+        let is_open = self.node.is_open();
         let before = std::mem::replace(&mut *shared.status.lock(), status);
         shared
             .counters
@@ -280,11 +304,11 @@ impl<S: Service> Turn<S> {
             }
             shared.coordinator.send_replace(status.coordinator);
         }
-        if std::mem::replace(&mut self.past.is_open, is_open) != is_open
-            || before.is_isolated != status.is_isolated
-        {
+        if self.past.is_open != is_open || before.is_isolated != status.is_isolated {
+            self.past.is_open = is_open;
             shared.signals.send_modify(|signals| {
-                (signals.is_open, signals.is_isolated) = (is_open, status.is_isolated)
+                signals.is_open = is_open;
+                signals.is_isolated = status.is_isolated;
             });
         }
     }

@@ -27,9 +27,9 @@ const KEPT_BUFFER_BYTES: usize = 64 << 10;
 /// Clones share the node, and so do the futures of its proposals. Dropping the last of them stops
 /// it, and waits until its files are closed. Every node takes requests, and forwards them to the
 /// leader if necessary.
-pub struct Node<S: DiskStateMachine>(Arc<Running<S>>);
+pub struct Node<S: DiskStateMachine>(Arc<NodeInner<S>>);
 
-struct Running<S> {
+struct NodeInner<S> {
     threads: Threads,
     machine: Arc<MachineLock<S>>,
 }
@@ -59,7 +59,7 @@ impl<S: DiskStateMachine> Node<S> {
     ) -> Result<Node<S>, Error> {
         let machine = Arc::new(MachineLock::new(machine));
         let threads = Threads::start(ProtocolType::of::<P>(), config, machine.clone()).await?;
-        Ok(Node(Arc::new(Running { threads, machine })))
+        Ok(Node(Arc::new(NodeInner { threads, machine })))
     }
 
     pub(super) fn shared(&self) -> &Arc<Shared> {
@@ -104,7 +104,8 @@ impl<S: DiskStateMachine> Node<S> {
         command: &S::Command,
     ) -> impl Future<Output = Result<S::Reply, Error>> + Send + use<S> {
         // Boxed, because programs keep many of these futures.
-        let (queued, node) = (self.queue(id, command).map_err(Box::new), self.clone());
+        let queued = self.queue(id, command).map_err(Box::new);
+        let node = self.clone();
         async move {
             let mut ticket = queued.map_err(|error| *error)?;
             if let Some(result) = poll_fn(|context| ticket.poll(context)).await {
@@ -114,6 +115,7 @@ impl<S: DiskStateMachine> Node<S> {
         }
     }
 
+    /// Encodes a command on the caller's thread, and puts it into the outbox.
     fn queue(&self, id: Option<RequestId>, command: &S::Command) -> Result<Ticket, Error> {
         thread_local! {
             static BUFFER: Cell<Vec<u8>> = const { Cell::new(Vec::new()) };
@@ -121,7 +123,7 @@ impl<S: DiskStateMachine> Node<S> {
         let refused =
             |error| Error::Refused(format!("the command does not survive encoding: {error}"));
         let mut bytes = Format::Named.append(command, BUFFER.take()).map_err(refused)?;
-        // One that does not decode would stop every node.
+        // A committed command that does not decode would stop every node.
         Format::Named.command::<S::Command>(&bytes).map_err(refused)?;
         let ticket = self.shared().propose(S::feature_level(command), id, &bytes);
         if bytes.capacity() <= KEPT_BUFFER_BYTES {
@@ -140,6 +142,8 @@ impl<S: DiskStateMachine> Node<S> {
     pub async fn read<R>(&self, query: impl FnOnce(&S) -> R) -> Result<R, Error> {
         let shared = self.shared();
         shared.barrier().await?;
+        // Waiting for the lock would block a thread of the caller's runtime, so first wait
+        // asynchronously for the applier's current job.
         for _ in 0..READ_ATTEMPTS {
             let next = shared.state.jobs.progress().done + 1;
             if self.0.machine.has_writer() {

@@ -39,9 +39,13 @@ impl<S: DiskStateMachine> Node<S> {
 
     /// The node's metrics in the Prometheus text format. All names begin with `synod_`.
     pub async fn metrics(&self) -> String {
-        let (followers, status, shared) = (self.followers().await, self.status(), self.shared());
+        let followers = self.followers().await;
+        let status = self.status();
+        let shared = self.shared();
         let engine = &shared.engine;
-        let (node, counters, disk) = (engine.status(), engine.counters(), engine.disk_numbers());
+        let node = engine.status();
+        let counters = engine.counters();
+        let disk = engine.disk_numbers();
         let mut page = Page::default();
         unlabelled! { page;
             /// 1 until the node stops.
@@ -96,11 +100,11 @@ impl<S: DiskStateMachine> Node<S> {
         }
         let mut by_peer = |name, kind, help, values: Vec<(u64, u64)>| {
             page.family(name, kind, help);
-            values
-                .into_iter()
-                .for_each(|(id, value)| page.sample(name, &[("peer", &id.to_string())], value));
+            for (id, value) in values {
+                page.sample(name, &[("peer", &id.to_string())], value);
+            }
         };
-        let lags = followers.iter().map(|it| (it.id, it.lag)).collect();
+        let lags = followers.iter().map(|follower| (follower.id, follower.lag)).collect();
         by_peer(
             "synod_follower_lag_entries",
             Kind::Gauge,
@@ -109,14 +113,14 @@ impl<S: DiskStateMachine> Node<S> {
         );
         let peers = engine.peer_numbers();
         let connected =
-            peers.iter().map(|(id, it)| (id.0, it.connected.load(Relaxed).into())).collect();
+            peers.iter().map(|(id, link)| (id.0, link.connected.load(Relaxed).into())).collect();
         by_peer(
             "synod_peer_connected",
             Kind::Gauge,
             "1 while it is connected to a peer.",
             connected,
         );
-        let sent = peers.iter().map(|(id, it)| (id.0, it.sent_bytes.load(Relaxed))).collect();
+        let sent = peers.iter().map(|(id, link)| (id.0, link.sent_bytes.load(Relaxed))).collect();
         by_peer("synod_peer_sent_bytes_total", Kind::Counter, "Bytes sent to a peer.", sent);
         page.into_text()
     }

@@ -65,8 +65,9 @@ impl Stream for StatusChanges {
 fn status_of(shared: &Shared) -> Status {
     let engine = &shared.engine;
     let stopped = shared.stop_reason();
-    let (status, members, progress) =
-        (engine.status(), engine.members(), shared.state.jobs.progress());
+    let status = engine.status();
+    let members = engine.members();
+    let progress = shared.state.jobs.progress();
     let member = |id: NodeId| Member {
         id: id.0,
         address: engine
@@ -76,11 +77,19 @@ fn status_of(shared: &Shared) -> Status {
             .unwrap_or_default(),
         is_learner: members.learners.contains(&id),
     };
-    let feature_level =
-        shared.state.members.lock().values().filter_map(Version::of).map(|it| it.level).min();
+    let feature_level = shared
+        .state
+        .members
+        .lock()
+        .values()
+        .filter_map(Version::of)
+        .map(|version| version.level)
+        .min();
+    // The engine's status is no longer updated once the node stops.
+    let leader = if progress.is_closed { None } else { status.leader };
     Status {
         id: shared.config.id,
-        leader: status.leader.filter(|_| !progress.is_closed).map(|leader| leader.0),
+        leader: leader.map(|leader| leader.0),
         term: status.term,
         applied: progress.applied,
         members: members.all().map(member).collect(),
@@ -104,9 +113,11 @@ impl<S: DiskStateMachine> Node<S> {
                 if last.as_ref().is_some_and(|last| last.stopped.is_some()) {
                     return None;
                 }
-                let status = shared
-                    .until(|| Some(status_of(&shared)).filter(|it| last.as_ref() != Some(it)))
-                    .await;
+                let changed_status = || {
+                    let status = status_of(&shared);
+                    (last.as_ref() != Some(&status)).then_some(status)
+                };
+                let status = shared.until(changed_status).await;
                 Some((status.clone(), (shared, Some(status))))
             });
         StatusChanges(changes.boxed().fuse())
@@ -131,6 +142,8 @@ impl<S: DiskStateMachine> Node<S> {
             let leads = status.leader == Some(NodeId(shared.config.id)) && !status.is_isolated;
             (leads && !shared.is_stopping()).then_some(status.term)
         };
+        // Waits for the next term in which this node is the leader. The wait yields `None` if the
+        // node stops.
         while let Some(term) = shared
             .until(|| if shared.is_stopping() { Some(None) } else { leadership().map(Some) })
             .await
@@ -138,6 +151,7 @@ impl<S: DiskStateMachine> Node<S> {
             let work = async {
                 if shared.barrier().await.is_ok() {
                     task(term).await;
+                    // A task that has returned must not start again in the same term.
                     std::future::pending::<()>().await;
                 }
             };

@@ -28,12 +28,13 @@ const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
 const SLOW_BATCH: Duration = Duration::from_millis(10);
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// Dropping it stops the node.
+/// The owner of a node's threads. Dropping it stops the node.
 pub(super) struct Threads {
     pub(super) shared: Arc<Shared>,
 }
 
 impl Threads {
+    /// Starts the threads, and waits until the state machine has replayed the node's log.
     pub(super) async fn start<S: DiskStateMachine>(
         protocol: &'static ProtocolType,
         config: Config,
@@ -45,6 +46,7 @@ impl Threads {
         thread
             .spawn(move || theirs.end(guarded(|| run(protocol, &theirs, machine))))
             .map_err(Error::start)?;
+        // From here on, an error or a cancelled start drops `threads`, which stops the node.
         let threads = Threads { shared };
         match threads.shared.replayed().await {
             Err(Error::Stopped(why)) => Err(Error::Start(why)),
@@ -63,7 +65,8 @@ impl Drop for Threads {
     }
 }
 
-/// Returns when all threads have ended, and the files are closed.
+/// The body of the protocol's thread. It returns when all other threads have ended, and the files
+/// are closed.
 fn run<S: DiskStateMachine>(
     protocol: &'static ProtocolType,
     shared: &Arc<Shared>,
@@ -71,6 +74,7 @@ fn run<S: DiskStateMachine>(
 ) -> Result<(), BoxError> {
     let applier = Applier::new(machine)?;
     let position = applier.position();
+    // While the node opens, this thread uses the applier to restore the snapshot.
     let starting = Arc::new(Mutex::new(Some(applier)));
     let host = RealHost { shared: shared.clone(), starting: starting.clone() };
     let replicated =
@@ -84,10 +88,12 @@ fn run<S: DiskStateMachine>(
             other => other.to_string(),
         })?;
 
-    let (applier, theirs) = (starting.lock().take().expect("it is taken once"), shared.clone());
+    let applier = starting.lock().take().expect("it is taken once");
+    let theirs = shared.clone();
     let applying =
         thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(move || {
             let outcome = guarded(|| apply(applier, &theirs));
+            // The node cannot continue without its applier.
             theirs.state.jobs.close();
             theirs.engine.stop();
             outcome
@@ -96,6 +102,7 @@ fn run<S: DiskStateMachine>(
     let ended = runtime.block_on(runtime.spawn(event_loop));
     shared.close();
     drop(runtime);
+    // A failed applier stops the event loop, so its error is the cause, and comes first.
     applying.join().map_err(panic_text)??;
     match ended? {
         Err(engine::Error::Stop(Stop::Excluded(why))) => Err(start::with_remedy(why).into()),
@@ -103,6 +110,7 @@ fn run<S: DiskStateMachine>(
     }
 }
 
+/// The body of the applier's thread. It does jobs until the queue is closed.
 fn apply<S: DiskStateMachine>(mut applier: Applier<S>, shared: &Shared) -> Result<(), BoxError> {
     let jobs = &shared.state.jobs;
     while jobs.wait() {
@@ -117,6 +125,7 @@ fn apply<S: DiskStateMachine>(mut applier: Applier<S>, shared: &Shared) -> Resul
     Ok(())
 }
 
+/// Runs `work`, and returns its error or its panic as text.
 fn guarded(work: impl FnOnce() -> Result<(), BoxError>) -> Result<(), String> {
     catch_unwind(AssertUnwindSafe(work)).map_err(panic_text)?.map_err(|error| error.to_string())
 }

@@ -54,16 +54,17 @@ impl<S: DiskStateMachine> Node<S> {
             if saved >= index {
                 return Some(Ok(saved));
             }
-            // A stop has its own reason.
-            (shared.snapshot_failures() > failures && !shared.is_stopping()).then(|| {
-                let (known, directory) = (
-                    shared.state.snapshots.lock().last_error.clone(),
-                    shared.config.data_dir.display(),
-                );
-                Err(Error::Snapshot(known.unwrap_or(format!(
-                    "cannot write to {directory}; check that its disk has room"
-                ))))
-            })
+            // A snapshot also fails when the node stops. The caller then gets the reason of the
+            // stop.
+            let has_failed = shared.snapshot_failures() > failures;
+            if !has_failed || shared.is_stopping() {
+                return None;
+            }
+            let known = shared.state.snapshots.lock().last_error.clone();
+            let directory = shared.config.data_dir.display();
+            let why = known
+                .unwrap_or(format!("cannot write to {directory}; check that its disk has room"));
+            Some(Err(Error::Snapshot(why)))
         };
         shared.while_running(outcome).await?
     }
@@ -84,7 +85,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Errors
     /// [`Error::Snapshot`] if it cannot be written, or this node is being repaired.
     pub async fn backup_stale(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
-        let (shared, path) = (self.shared(), path.into());
+        let shared = self.shared();
+        let path = path.into();
         let failed = {
             let shown = path.display().to_string();
             move |why: String| Error::Snapshot(format!("cannot write the backup {shown}: {why}"))
@@ -92,8 +94,10 @@ impl<S: DiskStateMachine> Node<S> {
         if shared.engine.status().is_repairing {
             return Err(failed("this node's files are damaged".to_owned()));
         }
-        let ((sender, captured), state) = (oneshot::channel(), shared.state.clone());
+        let (sender, captured) = oneshot::channel();
+        let state = shared.state.clone();
         let job = Job::Capture(Purpose::Copy, Box::new(|capture| drop(sender.send(capture))));
+        // Only the protocol's thread may push jobs.
         shared.engine.between_batches(move || state.jobs.push(job));
         let capture = shared.or_stopped(captured.await.ok()).await?.map_err(&failed)?;
         let state = shared.state.clone();
@@ -126,21 +130,28 @@ impl<S: DiskStateMachine> Node<S> {
             .map(|id| (id.0, "it has not answered".to_owned()))
             .collect();
         let mut found = Comparison { digests: BTreeMap::new(), missing };
-        let (own, timeout) = (shared.config.id, shared.request_timeout);
+        let own = shared.config.id;
+        let timeout = shared.request_timeout;
         // On the node's runtime, because the caller's may have no timers.
         let collecting = shared.runtime().spawn(async move {
-            let mut patience = std::time::Duration::MAX;
+            let mut answer_timeout = std::time::Duration::MAX;
             for _ in 0..found.missing.len() {
-                let Ok(Some((id, digest))) = tokio::time::timeout(patience, answers.recv()).await
+                let Ok(Some((id, digest))) =
+                    tokio::time::timeout(answer_timeout, answers.recv()).await
                 else {
                     break;
                 };
+                // A digest of a large state can take any time. This node's own digest shows how
+                // long to wait for the others.
                 if id == own {
-                    patience = timeout + began.elapsed() * 2;
+                    answer_timeout = timeout + began.elapsed() * 2;
                 }
                 match digest {
                     Ok(digest) => {
-                        found.digests.extend(found.missing.remove(&id).map(|_| (id, digest)))
+                        let was_missing = found.missing.remove(&id).is_some();
+                        if was_missing {
+                            found.digests.insert(id, digest);
+                        }
                     }
                     Err(why) => _ = found.missing.insert(id, why),
                 }

@@ -11,11 +11,14 @@ use crate::engine::entropy;
 use crate::state::version::Version;
 use crate::{BoxError, DiskStateMachine};
 
-/// The beginning of a program has the linker's digest of all of it.
+/// The bytes of the executable that are hashed. Its beginning contains the linker's build ID, a
+/// digest of the whole program.
 const PROGRAM_HEAD_BYTES: u64 = 64 << 10;
 
+/// A function of one command in the named format.
 type OfCommand<T> = fn(&[u8]) -> Result<T, BoxError>;
 
+/// A description of the application's state machine, for code that is not generic over it.
 pub(crate) struct Application {
     pub(crate) name: &'static str,
     pub(crate) version: Version,
@@ -28,6 +31,8 @@ pub(crate) struct Application {
 
 impl Application {
     pub(crate) fn of<S: DiskStateMachine>() -> Application {
+        // With a random ID the peers treat this as another program, which is the safe side. Zero is
+        // reserved for Synod 0.2.
         let build = build(TypeId::of::<S>()).unwrap_or_else(|_| entropy()).max(1);
         Application {
             name: type_name::<S>(),
@@ -41,24 +46,28 @@ impl Application {
     }
 }
 
+/// Computes an ID that is equal on nodes which run the same executable and state machine.
 fn build(machine: TypeId) -> io::Result<u64> {
     // An upgrade may have replaced the file under the program's name.
     let program = File::open("/proc/self/exe").or_else(|_| File::open(std::env::current_exe()?))?;
-    let (mut head, mut hasher) = (Vec::new(), DefaultHasher::new());
+    let mut head = Vec::new();
+    let mut hasher = DefaultHasher::new();
     (&program).take(PROGRAM_HEAD_BYTES).read_to_end(&mut head)?;
     (machine, program.metadata()?.len(), head).hash(&mut hasher);
     Ok(hasher.finish())
 }
 
+/// Converts a command from the named format, or says why a node of Synod 0.2 could not apply it.
 fn to_postcard<S: DiskStateMachine>(named: &[u8]) -> Result<Vec<u8>, BoxError> {
     let command: S::Command = Format::Named.command(named)?;
     let bytes = Format::Postcard.encode(&command)?;
+    // A committed command that does not decode would stop every node.
     Format::Postcard.command::<S::Command>(&bytes)?;
-    match () {
-        () if S::feature_level(&command) > 0 => Err("it needs a feature level".into()),
-        () if bytes.windows(MAGIC.len()).any(|part| part == MAGIC) => {
-            Err("it has bytes from `synod::encode`".into())
-        }
-        () => Ok(bytes),
+    if S::feature_level(&command) > 0 {
+        return Err("it needs a feature level".into());
     }
+    if bytes.windows(MAGIC.len()).any(|part| part == MAGIC) {
+        return Err("it has bytes from `synod::encode`".into());
+    }
+    Ok(bytes)
 }

@@ -44,17 +44,19 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
     }
 
     fn compare(&self, asker: NodeId, number: u64) {
-        // Nobody waits for those in this node's old log.
+        // Nobody waits for a comparison that this node replays from its log at startup.
         if self.shared.replay.get().is_none() {
             return;
         }
-        let (shared, runtime) = (self.shared.clone(), self.shared.runtime().clone());
+        let shared = self.shared.clone();
+        let runtime = self.shared.runtime().clone();
         let answer = move |capture| async move {
             let digest = tokio::task::spawn_blocking(|| digest(capture)).await;
             let digest = digest.unwrap_or_else(|panic| Err(panic.to_string()));
-            match asker.0 == shared.config.id {
-                true => shared.on_digest(asker, number, digest),
-                false => shared.engine.send(asker, Message::Digest(number, digest).to_bytes()),
+            if asker.0 == shared.config.id {
+                shared.on_digest(asker, number, digest);
+            } else {
+                shared.engine.send(asker, Message::Digest(number, digest).to_bytes());
             }
         };
         let then = move |capture| drop(runtime.spawn(answer(capture)));
@@ -72,7 +74,7 @@ fn digest(capture: Result<Capture, String>) -> Result<u32, String> {
     Ok(sum.crc32c())
 }
 
-/// A file without a name.
+/// An unlinked file that holds a snapshot while it is sent to a peer.
 struct Spool(File);
 
 impl SnapshotSource for Spool {
@@ -83,10 +85,10 @@ impl SnapshotSource for Spool {
 
 impl Drop for Spool {
     fn drop(&mut self) {
-        // Otherwise it is freed here, at once.
-        let _ = self
-            .0
-            .try_clone()
-            .and_then(|file| std::thread::Builder::new().spawn(move || free_in_steps(&file)));
+        // Freeing a large file at once would stall the disk, so a thread shrinks it in steps. If
+        // that fails, closing the file still frees its space.
+        if let Ok(file) = self.0.try_clone() {
+            let _ = std::thread::Builder::new().spawn(move || free_in_steps(&file));
+        }
     }
 }

@@ -11,17 +11,20 @@ use crate::state::replicated::Filler;
 /// The bytes between two syncs. Other syncs on the same disk wait for unsynced data.
 const STEP_BYTES: usize = 1 << 20;
 
+/// Creates a new file that only its owner can read and write.
 pub(crate) fn create_private(path: &Path) -> io::Result<File> {
     File::options().read(true).write(true).create_new(true).mode(0o600).open(path)
 }
 
-/// Fails as soon as the node stops.
+/// Writes the output of `fill` to `file` in synced steps. Fails as soon as `jobs` is closed, so
+/// that a long write does not delay a shutdown.
 pub(crate) fn write_long(file: &File, jobs: &Jobs, fill: Filler<'_>) -> io::Result<()> {
     let mut out = BufWriter::with_capacity(STEP_BYTES, Steps { file, jobs });
     fill(&mut out)?;
     out.flush()
 }
 
+/// A writer that syncs after every write of at most [`STEP_BYTES`].
 struct Steps<'a> {
     file: &'a File,
     jobs: &'a Jobs,
@@ -41,7 +44,7 @@ impl Write for Steps<'_> {
     }
 }
 
-/// Frees the space of a file without a name: at once, that would stall the disk.
+/// Shrinks an unlinked file step by step. Freeing all its space at once would stall the disk.
 pub(crate) fn free_in_steps(file: &File) -> io::Result<()> {
     let step = 2 * STEP_BYTES as u64;
     (0..file.metadata()?.len() / step).rev().try_for_each(|steps| file.set_len(steps * step))

@@ -4,16 +4,19 @@
 use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
-/// Each command of a payload as a node has understood it, if that gives other bytes.
+/// How a node has understood each command of a payload: the command decoded and encoded again, or
+/// `None` if that gives the same bytes. An error says why a command cannot be decoded.
 pub(super) type Readings = Result<Vec<Option<Vec<u8>>>, String>;
 
-/// In the postcard format: new variants go at the end.
+/// A message in the postcard format, which stores a variant by its number. New variants go at the
+/// end.
 #[derive(Serialize, Deserialize)]
 pub(super) enum Message<'a> {
     /// The sender's state machine is far behind its log.
     Congested,
     /// Asks whether the receiver could read this payload.
     Preview(u64, &'a [u8]),
+    /// Answers the `Preview` with this number.
     Previewed(u64, Readings),
     /// The sender's answer in the comparison with this number.
     Digest(u64, Result<u32, String>),

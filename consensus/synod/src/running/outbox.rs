@@ -15,13 +15,15 @@ const GROUP_BYTES_MAX: usize = 64 << 10;
 /// The memory of commands that a library node holds back; further ones fail with `Busy`.
 const WAITING_BYTES_MAX: usize = 64 << 20;
 
-/// A payload, and who waits for it.
+/// A payload, and the channel to the callers that wait for its replies.
 pub(crate) struct Proposal {
     pub(super) payload: Bytes,
     pub(super) replies: Replies,
+    /// The number of the application's commands in the payload.
     pub(super) count: usize,
+    /// The memory of these commands, in bytes.
     pub(super) load: usize,
-    /// When it fails, if it is still held back.
+    /// When the proposal fails, if it is still held back.
     pub(super) deadline: Time,
 }
 
@@ -32,7 +34,8 @@ impl Proposal {
         Proposal { payload, replies, count, load, deadline: Time::ZERO }
     }
 
-    /// Makes each command a proposal of its own, or fails it.
+    /// Makes each command a proposal of its own. `payload` builds the new payload from the feature
+    /// level, the request ID and the command; its error fails only that command.
     pub(super) fn split(
         self,
         payload: impl Fn(u64, Option<RequestId>, &[u8]) -> Result<Bytes, Error>,
@@ -50,18 +53,21 @@ impl Proposal {
     }
 }
 
+/// The commands that callers have submitted since the last iteration of the event loop.
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) groups: Vec<(GroupBuilder, Replies)>,
     /// The memory of these groups, and of those that the protocol's thread holds back.
     pub(super) load: usize,
-    /// The commands in these groups, and the number that the protocol's thread waits for.
+    /// The number of commands in these groups.
     pub(super) count: usize,
+    /// While the protocol's thread waits for the end of a burst: the `count` that wakes it.
     pub(super) awaited: Option<usize>,
     pub(super) is_closed: bool,
 }
 
 impl Outbox {
+    /// Adds an encoded command to the last group, or begins a new group.
     pub(super) fn push(
         &mut self,
         level: u64,
@@ -75,11 +81,13 @@ impl Outbox {
             )));
         }
         if self.is_closed {
+            // The sender is dropped at once, so the ticket reports that the node has stopped.
             return Ok(Replies::new().ticket(0));
         }
         if self.load > WAITING_BYTES_MAX {
             return Err(Error::Busy);
         }
+        // A group is refused as a whole for its feature level, so levels are not mixed.
         let fits = |group: &GroupBuilder| {
             group.level == level
                 && group.count < GROUP_COMMANDS_MAX

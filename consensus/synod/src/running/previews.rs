@@ -19,24 +19,31 @@ use crate::engine::entropy;
 use crate::state::payload::Commands;
 use crate::state::version::Version;
 
-/// A question is repeated at this interval: once for a member that is not connected, and otherwise
-/// so often.
+/// The interval at which an unanswered question is repeated.
 const INTERVAL: Duration = Duration::from_millis(100);
+/// The unanswered repeats after which a connected member counts as silent. For a disconnected
+/// member, one is enough.
 const REPEATS: u32 = 10;
 
+/// A proposal that waits for the answers of members that run another program.
 struct Preview {
+    /// A random number that matches the answers to the question.
     number: u64,
     proposal: Proposal,
+    /// The members that have not answered yet.
     awaited: Vec<NodeId>,
     repeat_at: Time,
     repeats: u32,
+    /// Why the proposal must be refused, once an answer has shown that.
     refusal: Option<String>,
 }
 
+/// The previews in progress. They end in the order in which they began.
 #[derive(Default)]
 pub(super) struct Previews {
     open: VecDeque<Preview>,
-    /// They are asked, but not waited for until they answer again.
+    /// The members that have failed to answer. They are still asked, but not waited for until they
+    /// answer again, so that a member that is down does not delay every command.
     silent: BTreeSet<NodeId>,
 }
 
@@ -47,10 +54,13 @@ impl Previews {
         let versions =
             members.iter().filter_map(|(id, member)| Some((NodeId(*id), Version::of(member)?)));
         versions
-            .filter(|(_, it)| it.build != 0 && it.build != shared.application.version.build)
+            .filter(|(_, version)| {
+                version.build != 0 && version.build != shared.application.version.build
+            })
             .collect()
     }
 
+    /// Asks `others` how they would read the proposal's commands.
     pub(super) fn begin(
         &mut self,
         shared: &Shared,
@@ -59,9 +69,13 @@ impl Previews {
         others: &[(NodeId, Version)],
     ) {
         let level = Commands::of(&proposal.payload).map_or(0, |commands| commands.level);
-        // For the others, the log refuses the command.
-        let mut awaited: Vec<_> =
-            others.iter().filter(|(_, it)| it.level >= level).map(|(id, _)| *id).collect();
+        // A member that lacks the feature level need not be asked: the replicated state refuses the
+        // command then.
+        let mut awaited: Vec<_> = others
+            .iter()
+            .filter(|(_, version)| version.level >= level)
+            .map(|(id, _)| *id)
+            .collect();
         let number = entropy();
         ask(shared, &awaited, number, &proposal);
         awaited.retain(|id| !self.silent.contains(id));
@@ -83,7 +97,9 @@ impl Previews {
         answer: Readings,
     ) {
         self.silent.remove(&from);
-        let Some(preview) = self.open.iter_mut().find(|it| it.number == number) else { return };
+        let Some(preview) = self.open.iter_mut().find(|preview| preview.number == number) else {
+            return;
+        };
         preview.awaited.retain(|id| *id != from);
         if let Err(why) =
             answer.and_then(|readings| check_readings(application, &preview.proposal, &readings))
@@ -95,7 +111,8 @@ impl Previews {
         }
     }
 
-    /// The next proposal that waits for nobody, with the reason if it is refused.
+    /// Takes the oldest proposal if it waits for nobody, with the reason if it is refused. Also
+    /// repeats that proposal's question when due.
     pub(super) fn take(
         &mut self,
         shared: &Shared,
@@ -104,16 +121,21 @@ impl Previews {
         let first = self.open.front_mut()?;
         if now >= first.repeat_at {
             let peers = shared.engine.peer_numbers();
-            let is_connected =
-                |id| peers.iter().any(|(peer, it)| *peer == id && it.connected.load(Relaxed));
-            let is_silent =
-                |id: &&NodeId| first.repeats >= if is_connected(**id) { REPEATS } else { 1 };
-            self.silent.extend(first.awaited.iter().filter(is_silent));
-            (first.repeat_at, first.repeats) = (now + INTERVAL, first.repeats + 1);
+            for id in &first.awaited {
+                let is_connected =
+                    peers.iter().any(|(peer, link)| peer == id && link.connected.load(Relaxed));
+                let repeats_max = if is_connected { REPEATS } else { 1 };
+                if first.repeats >= repeats_max {
+                    self.silent.insert(*id);
+                }
+            }
+            first.repeat_at = now + INTERVAL;
+            first.repeats += 1;
             ask(shared, &first.awaited, first.number, &first.proposal);
         }
-        let done =
-            self.open.pop_front_if(|it| it.awaited.iter().all(|id| self.silent.contains(id)))?;
+        let done = self
+            .open
+            .pop_front_if(|preview| preview.awaited.iter().all(|id| self.silent.contains(id)))?;
         Some((done.proposal, done.refusal))
     }
 
@@ -142,7 +164,7 @@ fn check_readings(
 }
 
 fn ask(shared: &Shared, members: &[NodeId], number: u64, proposal: &Proposal) {
-    members.iter().for_each(|id| {
-        shared.engine.send(*id, Message::Preview(number, &proposal.payload).to_bytes())
-    });
+    for id in members {
+        shared.engine.send(*id, Message::Preview(number, &proposal.payload).to_bytes());
+    }
 }

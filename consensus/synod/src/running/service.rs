@@ -1,5 +1,9 @@
 //! The library's part of the event loop: proposes the callers' commands, unless state machines are
 //! too far behind.
+//!
+//! A group of commands moves from the [outbox](super::outbox) to the queue of *held* proposals.
+//! From there it goes to the engine, after a [preview](super::previews) if members run different
+//! programs. Once it is committed, the applier sends its replies.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -9,7 +13,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::{Level, NodeId, Time};
 
-use super::message::Message;
+use super::application::Application;
+use super::message::{Message, Readings};
 use super::outbox::Proposal;
 use super::previews::Previews;
 use super::shared::Shared;
@@ -31,21 +36,26 @@ const CONGESTION_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause between two attempts to switch the cluster to the named format.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(1);
 
+/// The engine's [`Service`] for a library node.
 pub(crate) struct Library {
     shared: Arc<Shared>,
     file: NodeFile,
+    /// The proposals that are held back, by ascending deadline.
     held: VecDeque<Proposal>,
+    /// The memory of the held proposals, in bytes.
     held_load: usize,
-    /// Committed commands whose callers may propose their next ones soon.
+    /// The number of committed commands whose callers may propose their next ones soon.
     expected: usize,
+    /// No held proposal is released before this time.
     hold_until: Time,
     previews: Previews,
+    /// The memory of the proposals that are in a preview or in the engine, in bytes.
     uncommitted_load: usize,
     /// Until when each node counts as congested, this one included.
     congested: BTreeMap<NodeId, Time>,
     /// Whether this node has been up to date in this run, and so knows the versions of the members.
     has_caught_up: bool,
-    /// `None` once the cluster uses the named format.
+    /// When to try again to switch the cluster to the named format; `None` once it has switched.
     switch_at: Option<Time>,
 }
 
@@ -66,7 +76,14 @@ impl Library {
         }
     }
 
+    /// Moves each waiting proposal as far towards the engine as it may go now.
     fn dispatch(&mut self, now: Time, status: &NodeStatus) {
+        self.release_held(now, status);
+        self.finish_previews(now);
+    }
+
+    /// Fails the held proposals that cannot succeed, and releases the others while there is room.
+    fn release_held(&mut self, now: Time, status: &NodeStatus) {
         let is_open = self.has_caught_up && now >= self.hold_until && !self.is_congested(status);
         let others = if is_open && !self.held.is_empty() {
             Previews::others(&self.shared)
@@ -74,46 +91,67 @@ impl Library {
             Vec::new()
         };
         while let Some(next) = self.held.front() {
-            let failure = match () {
-                () if status.is_isolated => Some(Error::Unavailable),
-                () if now >= next.deadline => {
-                    Some(if self.has_caught_up { Error::Busy } else { Error::Unavailable })
-                }
-                () if is_open && self.uncommitted_load < UNCOMMITTED_BYTES_MAX => None,
-                () => break,
-            };
+            let failure = self.reason_to_fail(next, now, status);
+            let has_room = is_open && self.uncommitted_load < UNCOMMITTED_BYTES_MAX;
+            if failure.is_none() && !has_room {
+                break;
+            }
             let proposal = self.held.pop_front().expect("it was just seen");
             self.held_load -= proposal.load;
-            self.uncommitted_load += if failure.is_none() { proposal.load } else { 0 };
-            match failure {
-                Some(error) => self.fail(proposal, error),
-                None if others.is_empty() && self.previews.is_empty() => {
-                    self.shared.submit(proposal)
-                }
-                None => self.previews.begin(&self.shared, now, proposal, &others),
-            }
-        }
-        while let Some((proposal, refusal)) = self.previews.take(&self.shared, now) {
-            self.uncommitted_load -= if refusal.is_some() { proposal.load } else { 0 };
-            match refusal {
-                None => self.shared.submit(proposal),
-                Some(why) if proposal.count == 1 => self.fail(proposal, Error::Refused(why)),
-                Some(_) => {
-                    let singles = proposal
-                        .split(|level, id, command| Ok(GroupBuilder::single(level, id, command)));
-                    singles.into_iter().for_each(|single| self.hold(single));
-                }
+            if let Some(error) = failure {
+                self.fail(proposal, error);
+            } else if others.is_empty() && self.previews.is_empty() {
+                self.propose(proposal);
+            } else {
+                // Even with nobody to ask, a proposal must not overtake those in a preview.
+                self.uncommitted_load += proposal.load;
+                self.previews.begin(&self.shared, now, proposal, &others);
             }
         }
     }
 
-    /// Keeps the proposals in the order of their arrival.
+    /// The error with which a held proposal fails now, if any. It is never a timeout, because the
+    /// commands were certainly not applied.
+    fn reason_to_fail(&self, proposal: &Proposal, now: Time, status: &NodeStatus) -> Option<Error> {
+        if status.is_isolated {
+            return Some(Error::Unavailable);
+        }
+        if now < proposal.deadline {
+            return None;
+        }
+        Some(if self.has_caught_up { Error::Busy } else { Error::Unavailable })
+    }
+
+    /// Submits or refuses the proposals whose previews have ended.
+    fn finish_previews(&mut self, now: Time) {
+        while let Some((proposal, refusal)) = self.previews.take(&self.shared, now) {
+            let Some(why) = refusal else {
+                self.shared.submit(proposal);
+                continue;
+            };
+            self.uncommitted_load -= proposal.load;
+            if proposal.count == 1 {
+                self.fail(proposal, Error::Refused(why));
+                continue;
+            }
+            // One unreadable command must not fail its whole group, so each is previewed alone.
+            let singles =
+                proposal.split(|level, id, command| Ok(GroupBuilder::single(level, id, command)));
+            for single in singles {
+                self.hold(single);
+            }
+        }
+    }
+
+    /// Holds a proposal back. The queue is sorted by deadline, which is the order of arrival, so a
+    /// proposal that is held again goes before the later ones.
     fn hold(&mut self, proposal: Proposal) {
         self.held_load += proposal.load;
-        self.held
-            .insert(self.held.partition_point(|it| it.deadline <= proposal.deadline), proposal);
+        let place = self.held.partition_point(|held| held.deadline <= proposal.deadline);
+        self.held.insert(place, proposal);
     }
 
+    /// Passes a proposal to the engine, and counts it as uncommitted until [`Service::written`].
     fn propose(&mut self, proposal: Proposal) {
         self.uncommitted_load += proposal.load;
         self.shared.submit(proposal);
@@ -124,8 +162,9 @@ impl Library {
         proposal.replies.fail(error);
     }
 
-    /// A slow follower may fall behind, as long as a majority of the voters is connected and keeps
-    /// up.
+    /// Whether proposals must wait for the state machine of this node, of the leader, or of a
+    /// majority. A slow follower may fall behind, as long as a majority of the voters is connected
+    /// and keeps up.
     fn is_congested(&self, status: &NodeStatus) -> bool {
         if self.shared.state.jobs.is_congested() {
             return true;
@@ -134,39 +173,47 @@ impl Library {
         if self.congested.keys().all(|id| *id == me) {
             return false;
         }
-        let (voters, peers) =
-            (self.shared.engine.members().voters, self.shared.engine.peer_numbers());
-        let is_up =
-            |id: &NodeId| peers.iter().any(|(peer, it)| peer == id && it.connected.load(Relaxed));
-        let keeps_up = |id: &NodeId| *id == me || is_up(id) && !self.congested.contains_key(id);
-        status.leader.is_some_and(|leader| !keeps_up(&leader))
-            || voters.iter().filter(|id| keeps_up(id)).count() * 2 <= voters.len()
+        let voters = self.shared.engine.members().voters;
+        let peers = self.shared.engine.peer_numbers();
+        let is_connected = |id: &NodeId| {
+            peers.iter().any(|(peer, link)| peer == id && link.connected.load(Relaxed))
+        };
+        let peer_keeps_up = |id: &NodeId| is_connected(id) && !self.congested.contains_key(id);
+        let keeps_up = |id: &NodeId| *id == me || peer_keeps_up(id);
+        let leader_lags = status.leader.is_some_and(|leader| !keeps_up(&leader));
+        let majority_keeps_up = voters.iter().filter(|id| keeps_up(id)).count() * 2 > voters.len();
+        leader_lags || !majority_keeps_up
     }
 
+    /// Expires old reports of congestion, and notifies the peers if this node is congested.
     fn announce_congestion(&mut self, now: Time) {
         let Shared { engine, state, config, .. } = &*self.shared;
         let me = NodeId(config.id);
         self.congested.retain(|_, until| now < *until);
         if state.jobs.is_congested() && !self.congested.contains_key(&me) {
             self.congested.insert(me, now + CONGESTION_INTERVAL);
-            engine
-                .members()
-                .all()
-                .filter(|id| *id != me)
-                .for_each(|id| engine.send(id, Message::Congested.to_bytes()));
+            let members = engine.members();
+            for peer in members.all().filter(|id| *id != me) {
+                engine.send(peer, Message::Congested.to_bytes());
+            }
         }
     }
 
+    /// Whether a peer is known to run a release without the named format.
     fn has_older_peer(&self) -> bool {
         self.file.peers().levels.values().any(|level| *level < Level::NAMED)
     }
 
-    /// A member runs 0.2, or has not said yet what it runs.
+    /// Retries a group that the node has refused because a member runs Synod 0.2, or has not
+    /// announced its release yet.
     fn on_older_member(&mut self, proposal: Proposal) {
         if !self.has_older_peer() {
+            // The member may well know the named format: wait for its announcement.
             self.hold_until = self.shared.engine.now() + POLL * 5;
-            return self.hold(proposal);
+            self.hold(proposal);
+            return;
         }
+        // Synod 0.2 knows neither groups nor the named format.
         let singles =
             proposal.split(|_, id, command| match (self.shared.application.to_postcard)(command) {
                 Ok(command) => Ok(id.map_or(Header::Apply, Header::ApplyOnce).with(&command)),
@@ -174,8 +221,21 @@ impl Library {
                     "upgrade the nodes that run Synod 0.2 before this command: {why}"
                 ))),
             });
-        singles.into_iter().for_each(|single| self.propose(single));
+        for single in singles {
+            self.propose(single);
+        }
     }
+}
+
+/// Answers a peer's preview: how this program would read each command of `payload`.
+fn readings(application: &Application, payload: &Bytes) -> Readings {
+    let commands = Commands::of(payload);
+    let mut readings = Vec::new();
+    for (_, command) in commands.iter().flat_map(Commands::iter) {
+        let reading = (application.reread)(command).map_err(|error| error.to_string())?;
+        readings.push((reading != command).then_some(reading));
+    }
+    Ok(readings)
 }
 
 impl Service for Library {
@@ -191,12 +251,14 @@ impl Service for Library {
                 self.shared.state.jobs.attach(proposal.replies);
             }
             Ok(Receipt::Done | Receipt::Unknown) => {
+                // The proposal was an empty group or a comparison. Both switch to the named format.
                 self.switch_at = None;
                 proposal.replies.send(vec![Some(Ok(()))]);
             }
             Ok(Receipt::Refused(error)) => self.fail(proposal, error),
             Err(Failure::OlderMember(_)) if proposal.count > 0 => self.on_older_member(proposal),
             Err(failure) => {
+                // If the node stops, dropping the proposal notifies its callers.
                 if let Some(error) = Error::of(failure) {
                     self.fail(proposal, error);
                 }
@@ -210,7 +272,8 @@ impl Service for Library {
 
     fn save_peers(&mut self, peers: &KnownPeers) -> Option<engine::Job> {
         self.file.set_peers(peers);
-        let (file, directory) = (self.file.clone(), self.shared.config.data_dir.clone());
+        let file = self.file.clone();
+        let directory = self.shared.config.data_dir.clone();
         Some(Box::new(move || file.save(&directory)))
     }
 
@@ -221,18 +284,8 @@ impl Service for Library {
                 _ = self.congested.insert(from, engine.now() + CONGESTION_INTERVAL * 3)
             }
             Ok(Message::Preview(number, payload)) => {
-                let commands = Commands::of(&message.slice_ref(payload));
-                let read: Result<_, _> = commands
-                    .iter()
-                    .flat_map(Commands::iter)
-                    .map(|(_, it)| {
-                        (application.reread)(it).map(|read| (read != it).then_some(read))
-                    })
-                    .collect();
-                engine.send(
-                    from,
-                    Message::Previewed(number, read.map_err(|error| error.to_string())).to_bytes(),
-                );
+                let answer = readings(application, &message.slice_ref(payload));
+                engine.send(from, Message::Previewed(number, answer).to_bytes());
             }
             Ok(Message::Previewed(number, answer)) => {
                 self.previews.on_answer(application, from, number, answer)
@@ -262,19 +315,20 @@ impl Service for Library {
             state.jobs.push(Job::CaughtUp);
         }
         state.jobs.release(status.applied);
+        // `Node::start` returns once the applier has done the jobs up to here.
         if status.applied >= status.decided || status.is_repairing {
             replay.get_or_init(|| state.jobs.progress().pushed);
         }
         self.shared.notify();
         self.announce_congestion(now);
         self.dispatch(now, &status);
-        // Without waiting for a command: later, a member may be down whose release this one has
-        // never learned.
+        // An empty group switches the format now. By the time of the first command, a member may be
+        // down whose release this node has never learned, which would block the switch.
         if self.has_caught_up && self.switch_at.is_some_and(|at| at <= now) {
             self.switch_at = Some(now + SWITCH_INTERVAL);
             self.propose(Proposal::new(GroupBuilder::default().payload(), Replies::new()));
         }
-        (!self.held.is_empty() || !self.previews.is_empty() || !self.congested.is_empty())
-            .then(|| now + POLL)
+        let is_idle = self.held.is_empty() && self.previews.is_empty() && self.congested.is_empty();
+        if is_idle { None } else { Some(now + POLL) }
     }
 }

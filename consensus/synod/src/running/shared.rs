@@ -19,9 +19,10 @@ use crate::state::replicated::SharedState;
 use crate::state::replies::{Replies, Ticket};
 use crate::{Config, Error, RequestId};
 
-/// A burst is awaited for so many steps, as long as each brings this many commands.
+/// The number of steps for which the event loop waits for the end of a burst, at most.
 const BURST_STEPS: usize = 5;
 const BURST_STEP: Duration = Duration::from_micros(60);
+/// A burst has ended if a step brings fewer commands than this.
 const BURST_STEP_COMMANDS: usize = 16;
 
 /// A node, and the digest of its state.
@@ -36,12 +37,17 @@ pub(crate) struct Shared {
     pub(crate) state: Arc<SharedState>,
     /// The number of jobs that come from this node's own log.
     pub(super) replay: OnceLock<u64>,
+    /// Set by a read that waits for the state machine's lock, so that the applier pauses after a
+    /// slow batch.
     pub(crate) has_waiting_reader: AtomicBool,
-    /// The commands of this node's callers.
+    /// The number of commands of this node's callers that were committed.
     pub(crate) committed: AtomicU64,
+    /// The number of commands of this node's callers that have failed.
     pub(crate) failed: AtomicU64,
     outbox: Mutex<Outbox>,
+    /// Signalled when the outbox has all commands of an awaited burst.
     gathered: Condvar,
+    /// The receivers of digests, by the number of their comparison.
     comparisons: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Digest>>>,
     /// Set once all threads have ended; an error is the reason of a failure.
     ended: OnceLock<Result<(), String>>,
@@ -73,6 +79,7 @@ impl Shared {
         self.runtime.get().expect("the node has started")
     }
 
+    /// Puts a caller's encoded command into the outbox.
     pub(crate) fn propose(
         &self,
         level: u64,
@@ -87,15 +94,21 @@ impl Shared {
         if ends_burst {
             self.gathered.notify_one();
         }
+        // The event loop takes the whole outbox, so one wake-up serves the later commands too.
         if is_first {
             self.engine.wake();
         }
-        ticket.inspect_err(|_| _ = self.failed.fetch_add(1, Relaxed))
+        if ticket.is_err() {
+            self.failed.fetch_add(1, Relaxed);
+        }
+        ticket
     }
 
-    /// Callers that got their replies together propose again together. Lets such a burst end,
-    /// because its first commands would take a sync of their own, and the rest would wait for that.
-    /// Returns how many commands are still `expected`.
+    /// Waits briefly for the end of a burst of commands. Returns how many commands are still
+    /// `expected`.
+    ///
+    /// Callers that got their replies together propose again together. Without the wait, their
+    /// first commands would take a sync of their own, and the rest would wait for that sync.
     pub(super) fn await_burst(&self, expected: usize) -> usize {
         let mut outbox = self.outbox.lock();
         if outbox.count == 0 {
@@ -116,7 +129,8 @@ impl Shared {
         expected.saturating_sub(outbox.count)
     }
 
-    /// `held_load` is that of earlier groups which still wait.
+    /// Empties the outbox. `held_load` is the memory of earlier groups that are still held back, in
+    /// bytes; it counts towards the outbox's limit.
     pub(super) fn take_groups(&self, held_load: usize) -> Vec<(GroupBuilder, Replies)> {
         let mut outbox = self.outbox.lock();
         outbox.load =
@@ -126,7 +140,7 @@ impl Shared {
     }
 
     pub(crate) fn submit(&self, proposal: Proposal) {
-        // A stopped engine returns it, and dropping it tells its callers.
+        // A stopped engine returns the proposal, and dropping the proposal notifies its callers.
         let _ = self.engine.propose(proposal.payload.clone(), proposal);
     }
 
@@ -142,9 +156,11 @@ impl Shared {
         self.engine.disk_numbers().snapshot_failures.load(Relaxed)
     }
 
-    /// Returns its number, and the answers to it.
+    /// Registers a comparison of states. Returns its number, and the receiver of the nodes'
+    /// digests.
     pub(crate) fn begin_comparison(&self) -> (u64, mpsc::UnboundedReceiver<Digest>) {
-        let (number, (sender, answers)) = (entropy(), mpsc::unbounded_channel());
+        let number = entropy();
+        let (sender, answers) = mpsc::unbounded_channel();
         let mut comparisons = self.comparisons.lock();
         comparisons.retain(|_, sender| !sender.is_closed());
         comparisons.insert(number, sender);
@@ -152,10 +168,13 @@ impl Shared {
     }
 
     pub(super) fn on_digest(&self, from: NodeId, number: u64, digest: Result<u32, String>) {
-        // The caller may have stopped waiting.
-        let _ = self.comparisons.lock().get(&number).map(|sender| sender.send((from.0, digest)));
+        if let Some(sender) = self.comparisons.lock().get(&number) {
+            // The caller may have stopped waiting.
+            let _ = sender.send((from.0, digest));
+        }
     }
 
+    /// Makes every waiting [`Shared::until`] check its condition again.
     pub(crate) fn notify(&self) {
         self.changed.notify_waiters();
     }
@@ -163,6 +182,7 @@ impl Shared {
     /// Calls `look` after each turn of the event loop and each job, until it returns something.
     pub(crate) async fn until<T>(&self, mut look: impl FnMut() -> Option<T>) -> T {
         loop {
+            // Register before looking, so that a change in between is not missed.
             let changed = self.changed.notified();
             if let Some(found) = look() {
                 return found;
@@ -176,26 +196,33 @@ impl Shared {
         &self,
         mut look: impl FnMut() -> Option<T>,
     ) -> Result<T, Error> {
-        self.until(|| {
-            look().map(Ok).or_else(|| self.stop_reason().map(|why| Err(Error::Stopped(why))))
+        self.until(|| match look() {
+            Some(found) => Some(Ok(found)),
+            None => self.stop_reason().map(|why| Err(Error::Stopped(why))),
         })
         .await
     }
 
+    /// Waits until the applier has done `count` jobs since the start.
     pub(crate) async fn jobs_done(&self, count: u64) -> Result<(), Error> {
         self.while_running(|| (self.state.jobs.progress().done >= count).then_some(())).await
     }
 
+    /// Waits until the state machine has applied the committed part of this node's own log.
     pub(crate) async fn replayed(&self) -> Result<(), Error> {
-        self.jobs_done(self.while_running(|| self.replay.get().copied()).await?).await
+        let replay_jobs = self.while_running(|| self.replay.get().copied()).await?;
+        self.jobs_done(replay_jobs).await
     }
 
     /// Waits until the state machine has every command that any node has acknowledged before.
     pub(crate) async fn barrier(&self) -> Result<(), Error> {
         self.checked(self.engine.barrier().await).await?;
+        // The engine's barrier only shows that those commands are queued for the applier.
         self.jobs_done(self.state.jobs.progress().pushed).await
     }
 
+    /// Converts the engine's failure to the library's error. If the node stops, this waits for the
+    /// reason.
     pub(crate) async fn checked<T>(&self, outcome: Result<T, Failure>) -> Result<T, Error> {
         match outcome.map_err(Error::of) {
             Err(Some(error)) => Err(error),
@@ -203,7 +230,8 @@ impl Shared {
         }
     }
 
-    /// For a value that is missing only if the node stops.
+    /// Unwraps a value that is missing only if the node stops; the error then says why it has
+    /// stopped.
     pub(crate) async fn or_stopped<T>(&self, value: Option<T>) -> Result<T, Error> {
         match value {
             Some(value) => Ok(value),
@@ -211,6 +239,7 @@ impl Shared {
         }
     }
 
+    /// Waits until all threads have ended, and returns the reason as an error.
     pub(crate) async fn stop_error(&self) -> Error {
         Error::Stopped(self.until(|| self.stop_reason()).await)
     }
@@ -227,7 +256,7 @@ impl Shared {
         self.until(|| self.ended.get().cloned()).await
     }
 
-    /// Drops everything that waits.
+    /// Drops all waiting jobs and commands, and accepts no new ones.
     pub(crate) fn close(&self) {
         self.state.jobs.close();
         self.outbox.lock().is_closed = true;
@@ -235,6 +264,7 @@ impl Shared {
         self.notify();
     }
 
+    /// Records that all threads have ended, and why.
     pub(crate) fn end(&self, outcome: Result<(), String>) {
         if let Err(why) = &outcome {
             tracing::error!(id = self.config.id, why, "the node has stopped");

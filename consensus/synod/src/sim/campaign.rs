@@ -68,6 +68,7 @@ pub(super) fn run(
     Ok(summary)
 }
 
+/// The seeds to run: the one in the environment variable, if that is set, or else the campaign's.
 fn seeds(campaign: &Campaign) -> RangeInclusive<u64> {
     let Some(text) = env::var_os(SEED_VARIABLE) else {
         assert!(!campaign.seeds.is_empty(), "the range of seeds is empty");
@@ -78,6 +79,7 @@ fn seeds(campaign: &Campaign) -> RangeInclusive<u64> {
     seed..=seed
 }
 
+/// Runs one seed. If the run panics, the violation says where.
 fn run_seed(
     family: &'static dyn AnyFamily,
     setup: &Setup,
@@ -86,7 +88,7 @@ fn run_seed(
     recorder: Recorder,
 ) -> Outcome<MachineSubject> {
     let (outcome, location) =
-        panics::capture(|| seed::run::<_>(family, setup, seed, options, recorder));
+        panics::capture(|| seed::run::<MachineSubject>(family, setup, seed, options, recorder));
     let mut outcome = outcome.expect(VALID);
     if let (Some(violation), Some(location)) = (&mut outcome.violation, location)
         && FailureKind::of(violation.property) == FailureKind::Panic
@@ -113,18 +115,21 @@ fn investigate(
     let smallest = shrunk.expect(VALID).wishes;
     let record = |options| run_seed(family, setup, seed, options, Recorder::recording());
     let failed_at = |outcome: &Outcome<_>| {
-        outcome.violation.as_ref().filter(|it| it.property == found.property).map(|it| it.at)
+        let violation = outcome.violation.as_ref()?;
+        (violation.property == found.property).then_some(violation.at)
     };
+    // The application may not be deterministic, so check whether the failure repeats.
     let repetitions: Vec<_> = (0..REPETITIONS).map(|_| record(&smallest)).collect();
     let first = failed_at(&repetitions[0]);
-    let is_reproducible = first.is_some() && repetitions.iter().all(|it| failed_at(it) == first);
+    let is_reproducible =
+        first.is_some() && repetitions.iter().all(|outcome| failed_at(outcome) == first);
     let (options, violation, events) =
-        match repetitions.into_iter().find(|it| failed_at(it).is_some()) {
+        match repetitions.into_iter().find(|outcome| failed_at(outcome).is_some()) {
             Some(Outcome { violation: Some(violation), happenings, .. }) => {
                 (&smallest, violation, happenings)
             }
-            // It depends on more than the seed. Up to the failure, the original run still has the
-            // same faults.
+            // The failure depends on more than the seed. Up to the failure, the original run still
+            // has the same faults.
             _ => {
                 let mut events = record(options).happenings;
                 events.retain(|event| {
@@ -180,6 +185,7 @@ fn faults(events: &[TraceEvent]) -> Vec<String> {
     lines
 }
 
+/// Writes the diagram of a failed run as an HTML page, and returns its path.
 fn write_page(
     family: &'static dyn AnyFamily,
     seed: u64,

@@ -43,7 +43,8 @@ pub(super) fn shorten(text: &str) -> String {
 /// The innermost lines of a value's pretty output, each after the fields and keys that lead to it.
 fn leaves(value: &dyn Debug) -> Vec<String> {
     let text = format!("{value:#?}");
-    let (mut path, mut leaves) = (Vec::new(), Vec::new());
+    let mut path = Vec::new();
+    let mut leaves = Vec::new();
     for line in text.lines().map(|line| line.trim().trim_end_matches(',')) {
         let closes = line.starts_with(['}', ']', ')']);
         if closes {

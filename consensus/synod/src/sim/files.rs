@@ -21,7 +21,8 @@ impl Image {
         image
     }
 
-    /// A file that another thread deletes meanwhile is left out.
+    /// Adds the content of `root/below`, recursively. A file that another thread deletes meanwhile
+    /// is left out.
     fn add(&mut self, root: &Path, below: &Path) {
         for entry in fs::read_dir(root.join(below)).into_iter().flatten().flatten() {
             let name = below.join(entry.file_name());
@@ -40,9 +41,10 @@ impl Image {
             .or_else(|_| TempDir::with_prefix("synod-"))?;
         for (name, bytes) in &self.0 {
             let path = directory.path().join(name);
-            bytes
-                .as_ref()
-                .map_or_else(|| fs::create_dir(&path), |bytes| fs::write(&path, bytes))?;
+            match bytes {
+                Some(bytes) => fs::write(&path, bytes)?,
+                None => fs::create_dir(&path)?,
+            }
         }
         Ok(directory)
     }
@@ -64,6 +66,7 @@ fn on_crash_point() {
     SAMPLE.with_borrow_mut(|sample| {
         let Some(sample) = sample else { return };
         sample.points += 1;
+        // Reservoir sampling: the n-th point replaces the choice with a probability of 1/n.
         if sample.rng.below(sample.points) == 0 {
             sample.image = Image::of(&sample.directory);
         }

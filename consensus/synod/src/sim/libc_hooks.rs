@@ -11,7 +11,8 @@ thread_local! {
     static BEFORE_WRITE: Cell<Option<fn()>> = const { Cell::new(None) };
 }
 
-/// Runs `work` with the system clock so many seconds ahead.
+/// Runs `work` with the system clock `clock_offset` seconds ahead, and calls `before_write` at each
+/// of its crash points.
 pub(super) fn scope<R>(
     clock_offset: i64,
     before_write: Option<fn()>,
@@ -32,6 +33,7 @@ pub(super) fn scope<R>(
 
 /// A moment at which the process may be killed.
 pub(super) fn crash_point() {
+    // The hook is unset while it runs, so that a write of its own cannot call it again.
     if let Some(hook) = BEFORE_WRITE.take() {
         hook();
         BEFORE_WRITE.set(Some(hook));

@@ -79,6 +79,7 @@ pub struct Simulation<S> {
     machine: PhantomData<fn() -> S>,
 }
 
+/// Erases the state machine's type from a function of it.
 fn of_machine<S: 'static, T>(function: impl Fn(&S) -> T + 'static) -> OfMachine<T> {
     Rc::new(move |machine| function(machine.downcast_ref().expect("it is of the present version")))
 }
@@ -144,7 +145,8 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
     ) -> Self {
         let apply = Rc::new(apply);
         self.campaign.setup.model = Some(Rc::new(move || {
-            let (mut state, apply) = (initial.clone(), apply.clone());
+            let mut state = initial.clone();
+            let apply = apply.clone();
             Box::new(move |bytes| {
                 Rc::new(apply(&mut state, Format::Named.command(bytes).expect("clients check it")))
             })

@@ -19,12 +19,12 @@ pub(super) fn capture<R>(run: impl FnOnce() -> R) -> (R, Option<String>) {
         let previous = panic::take_hook();
         panic::set_hook(Box::new(move |info| {
             let is_captured = CAPTURE.try_with(|capture| {
-                capture
-                    .borrow_mut()
-                    .as_mut()
-                    .map(|last| *last = info.location().map(ToString::to_string))
+                let mut capture = capture.borrow_mut();
+                let Some(location) = capture.as_mut() else { return false };
+                *location = info.location().map(ToString::to_string);
+                true
             });
-            if !matches!(is_captured, Ok(Some(()))) {
+            if !is_captured.unwrap_or(false) {
                 previous(info);
             }
         }));

@@ -15,6 +15,7 @@ pub(super) struct Probe<S> {
 }
 
 impl<S: DiskStateMachine<Command: Debug>> Probe<S> {
+    /// Applies commands, and adds them to the message of an error or a panic.
     fn apply(&mut self, index: u64, commands: Vec<S::Command>) -> Result<Vec<S::Reply>, BoxError> {
         let shown: String = commands
             .iter()
@@ -51,6 +52,7 @@ impl<S: DiskStateMachine<Command: Debug>> DiskStateMachine for Probe<S> {
         if !S::IS_IN_MEMORY {
             return self.apply(index, commands);
         }
+        // Without a transaction, commands can be applied singly, so a failure names the exact one.
         commands
             .into_iter()
             .map(|command| Ok(self.apply(index, vec![command])?.remove(0)))

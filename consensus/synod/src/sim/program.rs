@@ -50,12 +50,15 @@ type Reply = (Value, Vec<u8>);
 
 type Opener = Box<dyn Fn(&Image) -> Result<Box<dyn Instance>, BoxError>>;
 
+/// The functions through which the simulator uses one version of the application.
 pub(super) struct Program {
     pub(super) level: u64,
     pub(super) storage: Storage,
     /// Opens a state machine on a copy of these files.
     pub(super) open: Opener,
+    /// Creates the generator of commands for one run.
     pub(super) commands: Box<dyn Fn() -> Generator>,
+    /// Decodes a command, and formats it for a report.
     pub(super) describe: fn(&[u8]) -> Result<String, BoxError>,
     /// The result of an applied command.
     pub(super) result: fn(&mut Ticket) -> Result<Reply, Error>,
@@ -84,10 +87,10 @@ impl Program {
             level: S::FEATURE_LEVEL,
             storage: Storage::of::<S>(),
             open: Box::new(move |image| {
-                let directory = (!S::IS_IN_MEMORY).then(|| image.unpack()).transpose()?;
+                let directory = if S::IS_IN_MEMORY { None } else { Some(image.unpack()?) };
                 let machine = open(directory.as_ref().map_or(Path::new(""), TempDir::path))?;
                 let machine = Arc::new(MachineLock::new(Probe { machine, syncs: 0 }));
-                Ok(Box::new(Opened {
+                Ok(Box::new(TypedInstance {
                     applier: Applier::new(machine.clone()).map_err(renamed::<S>)?,
                     machine,
                     directory,
@@ -112,28 +115,32 @@ impl Program {
 
 /// An open state machine with its applier.
 pub(super) trait Instance: Send {
+    /// Does all released jobs.
     fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError>;
     fn restore(&mut self, restore: Restore) -> io::Result<()>;
     fn position(&self) -> Position;
+    /// The directory with the state machine's files; `None` for a state machine in memory.
     fn directory(&self) -> Option<&Path>;
+    /// How often the state machine has synced its files.
     fn syncs(&self) -> u64;
-    /// Shows the application's own type.
+    /// Calls `look` with the state machine, which it can downcast to the application's type.
     fn inspect(&self, look: &mut dyn FnMut(&dyn Any));
     fn snapshot(&self) -> Result<Vec<u8>, BoxError>;
     fn install(&self, position: Position, snapshot: &[u8]) -> Result<(), BoxError>;
 }
 
-struct Opened<S> {
+struct TypedInstance<S> {
     applier: Applier<Probe<S>>,
     machine: Arc<MachineLock<Probe<S>>>,
     directory: Option<TempDir>,
 }
 
+/// Makes an error name the application's type instead of the [`Probe`] around it.
 fn renamed<S>(error: impl ToString) -> BoxError {
     error.to_string().replace(type_name::<Probe<S>>(), type_name::<S>()).into()
 }
 
-impl<S: DiskStateMachine<Command: Debug>> Instance for Opened<S> {
+impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
     fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError> {
         while self.applier.step(jobs).map_err(renamed::<S>)? {}
         Ok(())

@@ -33,14 +33,16 @@ struct Step {
     results: Results,
 }
 
+/// The expected state and replies after each proposal of a run.
 pub(super) struct Reference {
     setup: Setup,
-    /// By position; that differs in the second history which an accident may create.
+    /// The steps by their whole position, with its digest. An accident may create a second history,
+    /// which has other proposals at the same indexes.
     steps: BTreeMap<[u8; 24], Step>,
     /// The last position of the history that the model follows.
     last: Position,
     model: Option<Model>,
-    /// The last request of each client, and its reply.
+    /// The sequence number and the reply of each client's last request.
     requests: BTreeMap<u64, (u64, Value)>,
     pub(super) violation: Option<Broken>,
 }
@@ -73,6 +75,7 @@ impl Reference {
         }
     }
 
+    /// Records a violation, unless the run has one already.
     pub(super) fn fail(&mut self, kind: FailureKind, message: impl Display) {
         self.violation.get_or_insert_with(|| (kind.name(), message.to_string()));
     }
@@ -117,7 +120,8 @@ impl Reference {
         if let Some((_, location)) =
             self.setup.invariants.iter().find(|(holds, _)| !call(holds, machine))
         {
-            let (command, state) = (self.name(&step), shorten(&format!("{:?}", step.state)));
+            let command = self.name(&step);
+            let state = shorten(&format!("{:?}", step.state));
             self.fail(
                 FailureKind::Invariant,
                 format!(
@@ -138,6 +142,8 @@ impl Reference {
         }
     }
 
+    /// Checks the first replica's replies: a retry against its first attempt, and any other command
+    /// against the model.
     fn check_replies(&mut self, replica: &str, payload: &Bytes, results: &Results) {
         for ((id, bytes), result) in
             Commands::of(payload).expect("clients send commands").iter().zip(results)
@@ -145,6 +151,7 @@ impl Reference {
             self.setup.commands.update(|count| count + 1);
             let earlier = id.and_then(|id| Some((id.sequence, self.requests.get(&id.client)?)));
             let (source, expected) = match earlier {
+                // A request is rightly refused if its client has sent a later one.
                 Some((sequence, (last, _))) if sequence < *last && result.is_err() => continue,
                 Some((sequence, (last, reply))) if sequence <= *last => {
                     ("first attempt", Some(reply.clone()))
@@ -160,14 +167,14 @@ impl Reference {
                     )
                 }
                 (Ok(reply), _) => {
-                    self.requests.extend(id.map(|id| (id.client, (id.sequence, reply.clone()))));
+                    if let Some(id) = id {
+                        self.requests.insert(id.client, (id.sequence, reply.clone()));
+                    }
                     continue;
                 }
             };
-            let (number, command) = (
-                self.setup.commands.get(),
-                (self.setup.present.describe)(bytes).unwrap_or_default(),
-            );
+            let number = self.setup.commands.get();
+            let command = (self.setup.present.describe)(bytes).unwrap_or_default();
             self.fail(
                 FailureKind::NotLinearizable,
                 format!("the reply to command {number}, {command}, {difference}"),
@@ -196,8 +203,8 @@ impl Reference {
         );
     }
 
-    /// Checks a state machine of the present version that says it is at `position`. `kind` is how
-    /// it got there.
+    /// Checks a state machine of the present version that says it is at `position`. A wrong state
+    /// is reported as a failure of this `kind`.
     pub(super) fn check_state(
         &mut self,
         kind: FailureKind,

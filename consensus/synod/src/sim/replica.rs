@@ -39,7 +39,7 @@ const CLOCK_UNITS: [(i64, &str); 5] =
 const CRASH_SHARE: f64 = 0.05;
 
 /// What the nodes of a run share, and what each leaves for its next start.
-pub(super) struct Run {
+pub(super) struct SharedRunState {
     pub(super) setup: Setup,
     pub(super) reference: RefCell<Reference>,
     pub(super) stopped: RefCell<BTreeMap<NodeId, StoppedProcess>>,
@@ -47,6 +47,7 @@ pub(super) struct Run {
     pub(super) published: RefCell<usize>,
 }
 
+/// What the next process of a node inherits.
 pub(super) struct StoppedProcess {
     files: Image,
     is_older: bool,
@@ -85,7 +86,7 @@ impl StateHost for SimulatedHost {
 }
 
 /// A proposal that waits for the applier.
-struct Queued {
+struct QueuedProposal {
     position: Position,
     payload: Bytes,
     tickets: Vec<Ticket>,
@@ -96,26 +97,39 @@ struct Process {
     node: NodeId,
     /// How reports name it.
     name: String,
-    run: Rc<Run>,
+    run: Rc<SharedRunState>,
     program: Rc<Program>,
+    /// Whether `program` is the older version in a test of an upgrade.
     is_older: bool,
     shared: Arc<SharedState>,
     host: Arc<SimulatedHost>,
     rng: Rng,
+    /// How far the system clock is ahead, in seconds.
     clock_offset: i64,
-    queued: Vec<Queued>,
+    queued: Vec<QueuedProposal>,
     /// Its files at a moment since their last sync, to which a power failure may return them.
     unsynced: Option<Image>,
 }
 
 impl Process {
-    fn start(run: Rc<Run>, Start { node, seed, .. }: Start) -> Process {
-        let (mut rng, last) = (Rng::new(seed), run.stopped.borrow_mut().remove(&node));
-        let stays_older = last.as_ref().map_or(0.6, |last| if last.is_older { 0.3 } else { 0.0 });
-        let older = run.setup.older.clone().filter(|_| rng.chance(stays_older));
-        let (is_older, program) = (older.is_some(), older.unwrap_or(run.setup.present.clone()));
-        let ((seconds, unit), count) =
-            (CLOCK_UNITS[rng.below(5) as usize], rng.below(41) as i64 - 10);
+    /// Starts a process on the files that the node's last one has left, with a random version and a
+    /// random error of its clock.
+    fn start(run: Rc<SharedRunState>, Start { node, seed, .. }: Start) -> Process {
+        let mut rng = Rng::new(seed);
+        let last = run.stopped.borrow_mut().remove(&node);
+        let older_odds = match &last {
+            None => 0.6,
+            Some(last) if last.is_older => 0.3,
+            // A node is never downgraded.
+            Some(_) => 0.0,
+        };
+        let is_older = run.setup.older.is_some() && rng.chance(older_odds);
+        let program = match &run.setup.older {
+            Some(older) if is_older => older.clone(),
+            _ => run.setup.present.clone(),
+        };
+        let (seconds, unit) = CLOCK_UNITS[rng.below(5) as usize];
+        let count = rng.below(41) as i64 - 10;
         let version = if is_older { "older version, " } else { "" };
         let restart = if last.is_some() { " after a restart" } else { "" };
         let name = format!("{node:?}{restart} ({version}system clock {count:+} {unit})");
@@ -123,18 +137,17 @@ impl Process {
         let instance =
             instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
         let host = Arc::new(SimulatedHost(Mutex::new(instance)));
-        let (shared, queued, clock_offset) = (Arc::default(), Vec::new(), count * seconds);
         let process = Process {
             node,
             name,
             run,
             program,
             is_older,
-            shared,
+            shared: Arc::default(),
             host,
             rng,
-            clock_offset,
-            queued,
+            clock_offset: count * seconds,
+            queued: Vec::new(),
             unsynced: None,
         };
         process.check_state(FailureKind::NotCrashSafe, &**process.host.0.lock());
@@ -142,7 +155,8 @@ impl Process {
     }
 
     fn fail(&self, kind: FailureKind, error: impl fmt::Display) {
-        // The seeds without an older version show the other causes.
+        // A run with two versions blames the upgrade. If the cause is another, the seeds without an
+        // older version show it.
         let kind = if self.run.setup.older.is_some() && kind != FailureKind::NotCrashSafe {
             FailureKind::Upgrade
         } else {
@@ -151,16 +165,19 @@ impl Process {
         self.run.reference.borrow_mut().fail(kind, format_args!("{}: {error}", self.name));
     }
 
-    /// Shows a state machine of this version as one of the present version.
+    /// Calls `look` with `instance` as a state machine of the present version. An older one is
+    /// converted through a snapshot.
     fn as_present(
         &self,
         instance: &dyn Instance,
         look: impl FnOnce(&mut Reference, &dyn Instance),
     ) {
-        match self.is_older.then(|| self.run.setup.copy_of(instance)).transpose() {
-            Ok(copy) => {
-                look(&mut self.run.reference.borrow_mut(), copy.as_deref().unwrap_or(instance))
-            }
+        if !self.is_older {
+            look(&mut self.run.reference.borrow_mut(), instance);
+            return;
+        }
+        match self.run.setup.copy_of(instance) {
+            Ok(copy) => look(&mut self.run.reference.borrow_mut(), &*copy),
             Err(error) => self.fail(
                 FailureKind::Upgrade,
                 format!("the present version cannot restore its snapshot: {error}"),
@@ -181,19 +198,24 @@ impl Process {
             let instance = self.host.0.lock();
             (instance.directory().map(ToOwned::to_owned), instance.syncs())
         };
-        let (result, crashed) = match directory.filter(|_| self.rng.chance(crash_odds)) {
-            Some(directory) => {
+        let tries_crash = directory.is_some() && self.rng.chance(crash_odds);
+        let (result, crashed) = match directory {
+            Some(directory) if tries_crash => {
                 let (result, image) =
                     files::interrupted(&directory, self.rng.fork(), self.clock_offset, work);
                 self.unsynced = Some(image.clone());
                 (result, Some(image))
             }
-            None => (libc_hooks::scope(self.clock_offset, None, work), None),
+            _ => (libc_hooks::scope(self.clock_offset, None, work), None),
         };
-        self.unsynced.take_if(|_| self.host.0.lock().syncs() > syncs);
+        // A power failure cannot return the files to a moment before their last sync.
+        if self.unsynced.is_some() && self.host.0.lock().syncs() > syncs {
+            self.unsynced = None;
+        }
         (result, crashed)
     }
 
+    /// Checks that the files of a crash open, and have the state of the position that they report.
     fn check_crashed(&self, files: Option<Image>) {
         match files.map(|files| (self.program.open)(&files)) {
             Some(Ok(instance)) => self.check_state(FailureKind::NotCrashSafe, &*instance),
@@ -205,10 +227,11 @@ impl Process {
         }
     }
 
+    /// Takes the results of an applied proposal, as replies of the present version.
     fn results(&self, tickets: &mut [Ticket]) -> Results {
         let result = |ticket: &mut Ticket| match (self.program.result)(ticket)? {
             (_, bytes) if self.is_older => (self.run.setup.present.decode_reply)(&bytes)
-                .map_err(|it| Error::ReplyLost(it.to_string())),
+                .map_err(|error| Error::ReplyLost(error.to_string())),
             (reply, _) => Ok(reply),
         };
         tickets.iter_mut().map(result).collect()
@@ -217,8 +240,11 @@ impl Process {
     /// Does all jobs, and returns the results of the last proposal. A wrong state afterwards is a
     /// failure of this kind.
     fn drain(&mut self, kind: FailureKind) -> Results {
-        let (host, shared, mut results) = (self.host.clone(), self.shared.clone(), Vec::new());
-        let (before, progress) = (host.0.lock().position(), shared.jobs.progress());
+        let host = self.host.clone();
+        let shared = self.shared.clone();
+        let mut results = Vec::new();
+        let before = host.0.lock().position();
+        let progress = shared.jobs.progress();
         if progress.done == progress.pushed {
             return results;
         }
@@ -232,16 +258,19 @@ impl Process {
             shared.jobs.close();
             return results;
         }
-        let (instance, mut last) = (host.0.lock(), before);
-        for Queued { position, payload, mut tickets } in std::mem::take(&mut self.queued) {
-            // Its files had those already.
+        let instance = host.0.lock();
+        let mut last = before;
+        for QueuedProposal { position, payload, mut tickets } in std::mem::take(&mut self.queued) {
+            // The files already had this proposal, so the applier has skipped it.
             if position.order() <= before.order() {
                 continue;
             }
             results = self.results(&mut tickets);
-            if self.run.reference.borrow().ends_at(std::mem::replace(&mut last, position)) {
-                self.as_present(&**instance, |all, present| {
-                    all.add(&self.name, position, payload, results.clone(), present)
+            let extends_reference = self.run.reference.borrow().ends_at(last);
+            last = position;
+            if extends_reference {
+                self.as_present(&**instance, |reference, present| {
+                    reference.add(&self.name, position, payload, results.clone(), present)
                 });
             } else {
                 self.run.reference.borrow_mut().check_results(&self.name, position, &results);
@@ -253,11 +282,15 @@ impl Process {
     }
 }
 
-/// A killed process does not close its files.
+/// Keeps the files for the next start. They are copied while still open, because a killed process
+/// does not close them.
 impl Drop for Process {
     fn drop(&mut self) {
-        let present = || self.host.0.lock().directory().map(Image::of).unwrap_or_default();
-        let files = self.unsynced.take().filter(|_| self.rng.chance(0.5)).unwrap_or_else(present);
+        let loses_power = self.unsynced.is_some() && self.rng.chance(0.5);
+        let files = match self.unsynced.take() {
+            Some(earlier_files) if loses_power => earlier_files,
+            _ => self.host.0.lock().directory().map(Image::of).unwrap_or_default(),
+        };
         self.run
             .stopped
             .borrow_mut()
@@ -265,14 +298,16 @@ impl Drop for Process {
     }
 }
 
+/// The state machine that a simulated node runs: [`Replicated`], with checks around each call.
 pub(super) struct CheckedMachine {
     inner: Replicated,
     process: RefCell<Process>,
+    /// The number of proposals in the state.
     count: u64,
 }
 
 impl CheckedMachine {
-    pub(super) fn start(run: Rc<Run>, start: Start) -> CheckedMachine {
+    pub(super) fn start(run: Rc<SharedRunState>, start: Start) -> CheckedMachine {
         let process = Process::start(run, start);
         let inner =
             Replicated::new(process.shared.clone(), process.host.clone(), process.program.storage);
@@ -306,12 +341,19 @@ impl Machine for CheckedMachine {
         let process = self.process.get_mut();
         let results = match self.inner.apply(at, command, audience) {
             Receipt::Queued => {
-                let (replies, position) = (Replies::new(), self.inner.position());
+                let replies = Replies::new();
+                let position = self.inner.position();
                 let count = Commands::of(&command.payload).map_or(0, |commands| commands.count);
                 let tickets = (0..count).map(|number| replies.ticket(number)).collect();
                 process.shared.jobs.attach(replies);
-                process.queued.push(Queued { position, payload: command.payload.clone(), tickets });
-                // So that nodes divide the log into different batches.
+                process.queued.push(QueuedProposal {
+                    position,
+                    payload: command.payload.clone(),
+                    tickets,
+                });
+                // Some proposals wait for later ones, so that nodes divide the log into different
+                // batches. A proposal cannot wait if its reply is needed, or if the reference still
+                // lacks the state after it.
                 let may_wait =
                     audience == Audience::None && process.program.storage == Storage::Files;
                 let waits = may_wait

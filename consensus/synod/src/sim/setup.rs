@@ -21,10 +21,13 @@ pub(super) type OfMachine<T> = Rc<dyn Fn(&dyn Any) -> T>;
 
 #[derive(Clone)]
 pub(super) struct Setup {
+    /// The version of the application that is tested.
     pub(super) present: Rc<Program>,
+    /// The version from which nodes are upgraded, if any.
     pub(super) older: Option<Rc<Program>>,
+    /// Returns the whole state as a value to compare.
     pub(super) contents: OfMachine<Value>,
-    /// Each with the place where the test adds it.
+    /// The invariants, each with the place in the source where the test adds it.
     pub(super) invariants: Vec<(OfMachine<bool>, &'static Location<'static>)>,
     pub(super) model: Option<Rc<dyn Fn() -> Model>>,
     /// Whether this run has thousands of commands, in groups.
@@ -39,7 +42,7 @@ impl Setup {
         use FaultKind::{Byzantine, Growth, Members, OlderRelease, Revert, Snapshots, Wipe};
         let setup = Setup {
             is_long: seed % 5 == 4,
-            older: self.older.clone().filter(|_| seed % 2 == 1),
+            older: if seed % 2 == 1 { self.older.clone() } else { None },
             ..self.clone()
         };
         // A node's files and its version belong to its ID, and not to its simulated disk.
@@ -51,7 +54,8 @@ impl Setup {
             Revert => true,
             Snapshots => setup.is_long,
             Growth | Members => setup.older.is_some(),
-            _ => keeps_disks && (kind.is_accident() || *kind == Wipe),
+            Wipe => keeps_disks,
+            _ => keeps_disks && kind.is_accident(),
         };
         let faults =
             FaultSet::all().kinds().filter(is_left_out).fold(FaultSet::all(), FaultSet::without);
@@ -64,13 +68,15 @@ impl Setup {
             let copy = (self.present.open)(&Image::default())?;
             copy.install(original.position(), &format.scope(|| original.snapshot())?).map(|()| copy)
         };
-        // A node does the same, but only for its own version.
-        copy(Format::Named).or_else(|error| {
-            self.older.is_none().then(|| copy(Format::Postcard).ok()).flatten().ok_or(error)
-        })
+        match copy(Format::Named) {
+            // A real node also falls back to postcard, but only for snapshots of its own version.
+            Err(error) if self.older.is_none() => copy(Format::Postcard).map_err(|_| error),
+            copied => copied,
+        }
     }
 }
 
+/// Calls one of the test's functions on the state machine in `instance`.
 pub(super) fn call<T>(function: &OfMachine<T>, instance: &dyn Instance) -> T {
     let mut result = None;
     instance.inspect(&mut |machine| result = Some(function(machine)));

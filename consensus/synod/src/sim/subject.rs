@@ -16,7 +16,7 @@ use synod_sim::world::Plan;
 
 use super::program::{Generator, Program};
 use super::reference::{Reference, describe};
-use super::replica::{CheckedMachine, Response, Run};
+use super::replica::{CheckedMachine, Response, SharedRunState};
 use super::report::FailureKind;
 use super::setup::Setup;
 use crate::RequestId;
@@ -25,8 +25,9 @@ use crate::state::payload::GroupBuilder;
 /// The share of reads in each of the simulator's request mixes.
 const READ_SHARES: [f64; WORKLOADS] = [0.3, 0.3, 0.7, 0.1, 0.1];
 
-/// A long run has groups of up to so many commands, until it has applied so many.
+/// The most commands in one group of a long run.
 const LONG_GROUP: u64 = 200;
+/// The number of applied commands after which the clients choose only reads.
 const LONG_RUN: usize = 5000;
 
 /// The clients of `propose_once`.
@@ -38,17 +39,17 @@ pub(super) struct Request(Option<(Bytes, Rc<Program>)>);
 
 impl fmt::Debug for Request {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(
-            &self
-                .0
-                .as_ref()
-                .map_or("a read".to_owned(), |(payload, program)| describe(program, payload)),
-        )
+        match &self.0 {
+            Some((payload, program)) => f.write_str(&describe(program, payload)),
+            None => f.write_str("a read"),
+        }
     }
 }
 
 pub(super) struct MachineSubject {
-    run: Rc<Run>,
+    run: Rc<SharedRunState>,
+    /// How many members must have published their versions before a run with two versions sends
+    /// commands of the present one.
     founders: usize,
     commands: Generator,
     older_commands: Option<Generator>,
@@ -58,6 +59,7 @@ pub(super) struct MachineSubject {
 }
 
 impl MachineSubject {
+    /// Generates a command of either version. Returns its encoding and its feature level.
     fn command(&mut self, rng: &mut Rng) -> (Vec<u8>, u64) {
         let Some(older) = &mut self.older_commands else { return (self.commands)(rng) };
         // The cluster cannot protect a member whose version it does not know yet.
@@ -74,17 +76,20 @@ impl MachineSubject {
         (bytes, level)
     }
 
+    /// Adds a new command to `group`, or sometimes a retry of a recent request.
     fn add_command(&mut self, group: &mut GroupBuilder, rng: &mut Rng) {
-        let repeated =
-            self.requests.iter().nth_back(rng.below(CLIENTS) as usize).filter(|_| rng.chance(0.1));
-        let (id, bytes, level) = match repeated.cloned() {
-            Some((id, bytes, level)) => (Some(id), bytes, level),
-            None => {
+        let recent = self.requests.iter().nth_back(rng.below(CLIENTS) as usize);
+        let is_retry = recent.is_some() && rng.chance(0.1);
+        let (id, bytes, level) = match recent {
+            Some((id, bytes, level)) if is_retry => (Some(*id), bytes.clone(), *level),
+            _ => {
                 let (bytes, level) = self.command(rng);
                 let id =
                     RequestId { client: rng.below(CLIENTS), sequence: self.requests.len() as u64 };
                 let id = rng.chance(0.3).then_some(id);
-                self.requests.extend(id.map(|id| (id, bytes.clone(), level)));
+                if let Some(id) = id {
+                    self.requests.push((id, bytes.clone(), level));
+                }
                 (id, bytes, level)
             }
         };
@@ -105,7 +110,7 @@ impl Subject for MachineSubject {
     fn new(setup: &Setup, plan: &Plan) -> Self {
         let reference = RefCell::new(Reference::new(setup.clone()));
         MachineSubject {
-            run: Rc::new(Run {
+            run: Rc::new(SharedRunState {
                 setup: setup.clone(),
                 reference,
                 stopped: RefCell::default(),
@@ -138,7 +143,9 @@ impl Subject for MachineSubject {
             1
         };
         let mut group = GroupBuilder::default();
-        (0..count).for_each(|_| self.add_command(&mut group, rng));
+        for _ in 0..count {
+            self.add_command(&mut group, rng);
+        }
         Request(Some((group.payload(), self.run.setup.present.clone())))
     }
 
@@ -158,11 +165,14 @@ impl Subject for MachineSubject {
         response.count as i64
     }
 
+    /// Checks that a response is no older than any state that a client had seen before the request.
     fn completed(&mut self, _: usize, record: &RecordOf<Self>) {
         if let Ended::Said(Response { count, .. }) = record.ended
             && (count as i64) < record.floor
         {
-            let (node, request, floor) = (record.node, &record.ask, record.floor);
+            let node = record.node;
+            let request = &record.ask;
+            let floor = record.floor;
             let message = format!(
                 "{node:?} answers {request:?} from the state after proposal {count}, \
                  but a client had seen proposal {floor} before the request"

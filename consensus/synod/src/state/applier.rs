@@ -9,11 +9,13 @@ use std::collections::BTreeSet;
 use std::io;
 use std::sync::Arc;
 
+use synod_core::mutant;
+
 use super::batch;
-use super::jobs::{Capture, Committed, Job, Jobs, Purpose, Restore};
+use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::machine_lock::MachineLock;
 use super::mutants::Mutant;
-use super::sessions::Seen;
+use super::sessions::RequestStatus;
 use super::snapshot::AppliedPart;
 use crate::encoding::Format;
 use crate::{BoxError, DiskStateMachine, Error, Position, StateView};
@@ -21,17 +23,21 @@ use crate::{BoxError, DiskStateMachine, Error, Position, StateView};
 /// Bytes of commands after which a batch for a state machine with files takes no more.
 const TRANSACTION_BYTES_MAX: usize = 512 << 10;
 
-/// Where the state machine is, compared with the jobs that are done.
+/// Why the state machine is ahead of the jobs that are done, if it is.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Lead {
+    /// The state machine is not ahead, so the next command is new to it.
     None,
-    /// It is ahead with the files that it has started with.
+    /// The files that it has started with contain later commands.
     OwnFiles,
+    /// A peer has sent its current state, which is newer than the index of the snapshot.
     PeersSnapshot,
 }
 
-/// Invariant: `applied.position` is that of the state machine, and never goes back for one with
-/// files.
+/// The only writer of the application's state machine and of the client sessions.
+///
+/// Invariant: between two jobs, `applied.position` is the position of the state machine. It never
+/// decreases for a state machine with files.
 pub(crate) struct Applier<S> {
     machine: Arc<MachineLock<S>>,
     applied: AppliedPart,
@@ -42,7 +48,7 @@ impl<S: DiskStateMachine> Applier<S> {
     pub(crate) fn new(machine: Arc<MachineLock<S>>) -> Result<Self, BoxError> {
         let position =
             machine.read(S::applied_position).map_err(failed::<S>("read its position"))?;
-        let position = if Mutant::AppliesAgain.is_on() { Position::default() } else { position };
+        mutant!(AppliesAgain => let position = Position::default());
         let lead = if position.index > 0 { Lead::OwnFiles } else { Lead::None };
         Ok(Applier { machine, applied: AppliedPart { position, ..AppliedPart::default() }, lead })
     }
@@ -53,14 +59,18 @@ impl<S: DiskStateMachine> Applier<S> {
 
     /// Does the next job, and returns whether there was one. After an error the node must stop.
     pub(crate) fn step(&mut self, jobs: &Jobs) -> Result<bool, BoxError> {
-        match jobs.take_if(|_| true) {
+        match jobs.take() {
             None => return Ok(false),
             Some(Job::Apply(first)) if self.lead == Lead::None => {
-                return self.apply(first, jobs).map(|()| true);
+                // `apply` can take further jobs, and marks them all as done itself.
+                self.apply(first, jobs)?;
+                return Ok(true);
             }
             Some(Job::Apply(committed)) => self.skip(committed)?,
             Some(Job::Restore(restore)) => self.restore(*restore)?,
             Some(Job::Capture(purpose, then)) => then(self.capture(purpose)?),
+            // Every command in the files was committed before this start, so the log must have
+            // reached the last of them by now.
             Some(Job::CaughtUp) if self.lead == Lead::OwnFiles => return Err(self.foreign_files()),
             Some(Job::CaughtUp) => {}
         }
@@ -68,18 +78,29 @@ impl<S: DiskStateMachine> Applier<S> {
         Ok(true)
     }
 
-    fn apply(&mut self, first: Committed, jobs: &Jobs) -> Result<(), BoxError> {
-        let (format, mut load) = (first.commands.format, first.commands.load());
+    /// Returns `first` and the waiting commands that can share one transaction with it.
+    fn take_batch(first: CommittedProposal, jobs: &Jobs) -> Vec<CommittedProposal> {
+        let format = first.commands.format;
+        let mut load = first.commands.load();
         let mut batch = vec![first];
-        // A commit is expensive. Without one, a longer batch would only delay replies.
-        while !S::IS_IN_MEMORY
-            && load < TRANSACTION_BYTES_MAX
-            && let Some(Job::Apply(next)) = jobs
-                .take_if(|job| matches!(job, Job::Apply(next) if next.commands.format == format))
-        {
+        // A batch shares the cost of a commit to files. A state machine in memory has no such cost,
+        // so a longer batch would only delay replies.
+        if S::IS_IN_MEMORY {
+            return batch;
+        }
+        let has_same_format =
+            |job: &Job| matches!(job, Job::Apply(next) if next.commands.format == format);
+        while load < TRANSACTION_BYTES_MAX {
+            let Some(Job::Apply(next)) = jobs.take_if(has_same_format) else { break };
             load += next.commands.load();
             batch.push(next);
         }
+        batch
+    }
+
+    /// Applies a batch that begins with `first`, and sends its replies.
+    fn apply(&mut self, first: CommittedProposal, jobs: &Jobs) -> Result<(), BoxError> {
+        let batch = Self::take_batch(first, jobs);
         for committed in &batch {
             assert!(
                 committed.position.order() > self.position().order(),
@@ -101,34 +122,50 @@ impl<S: DiskStateMachine> Applier<S> {
     }
 
     /// Passes over commands that the state machine has already.
-    fn skip(&mut self, committed: Committed) -> Result<(), BoxError> {
+    fn skip(&mut self, committed: CommittedProposal) -> Result<(), BoxError> {
         if committed.position == self.position() {
             self.lead = Lead::None;
         } else if committed.position.order() >= self.position().order() {
+            // The log has passed the state machine's last command without containing it.
             return Err(self.foreign_files());
         }
         self.use_level(committed.commands.level)?;
-        let (sessions, mut clients) = (&mut self.applied.sessions, BTreeSet::new());
-        for id in committed.commands.iter().filter_map(|(id, _)| id) {
-            if matches!(sessions.look_up(id), Seen::New) && !Mutant::SkipsSessions.is_on() {
-                sessions.record(id);
-                clients.extend((!Mutant::ForgetsStoredReplies.is_on()).then_some(id.client));
-            }
-        }
-        for client in clients {
-            let stored = self.machine.read(|machine| machine.stored_reply(client));
-            sessions
-                .recover(client, &stored.map_err(failed::<S>("read a reply"))?.unwrap_or_default());
-        }
+        self.recover_sessions(&committed)?;
         if let Some(replies) = committed.replies {
+            // The commands are not run again, so they have no replies. A timeout tells the callers
+            // that they may have been applied.
             replies.fail(Error::Timeout);
         }
         Ok(())
     }
 
+    /// Enters skipped requests into the sessions, with the replies that the state machine has
+    /// stored. Otherwise this node would apply a retry of such a request a second time.
+    fn recover_sessions(&mut self, committed: &CommittedProposal) -> Result<(), BoxError> {
+        let sessions = &mut self.applied.sessions;
+        let mut clients = BTreeSet::new();
+        for id in committed.commands.iter().filter_map(|(id, _)| id) {
+            mutant!(SkipsSessions => continue);
+            if matches!(sessions.look_up(id), RequestStatus::New) {
+                sessions.record(id);
+                clients.insert(id.client);
+            }
+        }
+        mutant!(ForgetsStoredReplies => clients.clear());
+        for client in clients {
+            let stored = self.machine.read(|machine| machine.stored_reply(client));
+            let stored = stored.map_err(failed::<S>("read a reply"))?;
+            sessions.recover(client, &stored.unwrap_or_default());
+        }
+        Ok(())
+    }
+
+    /// Records that the cluster uses this feature level. Fails if the state machine does not know
+    /// the level, because its state could then diverge from that of upgraded nodes.
     fn use_level(&mut self, level: u64) -> Result<(), BoxError> {
         if level > S::FEATURE_LEVEL {
-            let (name, known) = (type_name::<S>(), S::FEATURE_LEVEL);
+            let name = type_name::<S>();
+            let known = S::FEATURE_LEVEL;
             return Err(format!(
                 "the cluster uses feature level {level}, and `{name}` knows only {known}; upgrade this node"
             )
@@ -138,6 +175,7 @@ impl<S: DiskStateMachine> Applier<S> {
         Ok(())
     }
 
+    /// The error for a state machine whose files do not belong to this log.
     fn foreign_files(&self) -> BoxError {
         format!(
             "the files of `{}` have a command at index {} that the cluster's log has not: they belong to another cluster, \
@@ -149,28 +187,41 @@ impl<S: DiskStateMachine> Applier<S> {
         .into()
     }
 
-    /// Continues from a snapshot. Only an error that a peer's snapshot would cure has the kind of
-    /// damage.
+    /// Continues from a snapshot.
+    ///
+    /// The kind of an error tells the node whether its files are damaged. Errors that a peer's
+    /// snapshot would not repair therefore have the kind `Other`.
     pub(crate) fn restore(&mut self, Restore { index, applied, state }: Restore) -> io::Result<()> {
         self.use_level(applied.level).map_err(io::Error::other)?;
-        let (own, needed) = (self.position(), applied.position);
-        if !S::IS_IN_MEMORY && own.order() >= needed.order() {
-            if own != needed && own.index <= index {
-                return Err(io::Error::other(self.foreign_files()));
+        let own = self.position();
+        let needed = applied.position;
+        let files_cover_snapshot = !S::IS_IN_MEMORY && own.order() >= needed.order();
+        if files_cover_snapshot {
+            // Keep the files, and take only the sessions and the feature level from the snapshot.
+            if own.index <= index {
+                // Neither has a command after `index`, so both must end with the same one.
+                if own != needed {
+                    return Err(io::Error::other(self.foreign_files()));
+                }
+                self.lead = Lead::None;
             }
-            self.lead = if own.index > index { self.lead } else { Lead::None };
             self.applied = AppliedPart { position: own, ..applied };
             return Ok(());
         }
         let Some(mut state) = state else {
-            let (name, own, needed) = (type_name::<S>(), own.index, needed.index);
+            let name = type_name::<S>();
+            let own = own.index;
+            let needed = needed.index;
             let why = format!(
                 "the files of `{name}` end at index {own}, but were synced up to {needed}; put them back, or restore a backup"
             );
             return Err(io::Error::new(io::ErrorKind::NotFound, why));
         };
         let installed = self.machine.write(|machine| machine.install_snapshot(needed, &mut state));
-        state.error.map_or(Ok(()), Err)?;
+        // A read error comes first: the application may have ignored it, or reported it as its own.
+        if let Some(read_error) = state.error {
+            return Err(read_error);
+        }
         installed
             .map_err(failed::<S>("restore a snapshot that is intact on disk"))
             .map_err(io::Error::other)?;
@@ -179,8 +230,11 @@ impl<S: DiskStateMachine> Applier<S> {
         self.check_position("install_snapshot").map_err(io::Error::other)
     }
 
+    /// Checks that the method named `after` has stored the position that it was given. With a wrong
+    /// position, a restart would skip commands or apply them twice.
     fn check_position(&self, after: &str) -> Result<(), BoxError> {
-        let (found, given) = (self.machine.read(S::applied_position)?, self.position());
+        let found = self.machine.read(S::applied_position)?;
+        let given = self.position();
         if found == given || S::IS_IN_MEMORY {
             return Ok(());
         }
@@ -191,22 +245,29 @@ impl<S: DiskStateMachine> Applier<S> {
         .into())
     }
 
-    /// The outer error stops the node.
+    /// Makes the state machine's files durable. The snapshot that follows does not contain the
+    /// state, so they are the only copy once the log is truncated.
+    fn sync_files(&self) -> Result<(), String> {
+        mutant!(DropsLogBeforeSync => return Ok(()));
+        self.machine.write(S::sync_commits).map_err(failed::<S>("sync its files"))
+    }
+
+    /// Captures the state between two jobs. The outer error stops the node; the inner error only
+    /// fails this capture.
     fn capture(&mut self, purpose: Purpose) -> Result<Result<Capture, String>, BoxError> {
         let view = |format: Format| {
             let view = self.machine.write(|machine| format.scope(|| machine.state_view()));
             view.map(Some).map_err(failed::<S>("give a view of its state"))
         };
         let view = match purpose {
+            // Digests are comparable only if all nodes take them at the same position.
             Purpose::Comparison if self.lead != Lead::None => Err("it is catching up".to_owned()),
             Purpose::Comparison => view(Format::Sorted),
             Purpose::Snapshot(format) if S::IS_IN_MEMORY => self.readable_view(format)?.map(Some),
             Purpose::Copy if S::IS_IN_MEMORY => self.readable_view(Format::Named)?.map(Some),
             Purpose::Copy => view(Format::Named),
             Purpose::Snapshot(_) => {
-                if !Mutant::DropsLogBeforeSync.is_on() {
-                    self.machine.write(S::sync_commits).map_err(failed::<S>("sync its files"))?;
-                }
+                self.sync_files()?;
                 self.check_position("commit_batch")?;
                 Ok(None)
             }
@@ -214,8 +275,9 @@ impl<S: DiskStateMachine> Applier<S> {
         Ok(view.map(|view| Capture { applied: self.applied.clone(), view }))
     }
 
-    /// A program for 0.2 may read its snapshots as another type than it writes, which works only
-    /// without names.
+    /// Takes a snapshot that can be restored: in `format` if possible, otherwise in the postcard
+    /// format. A program written for Synod 0.2 may read its snapshots as another type than it
+    /// writes, which works only without field names.
     fn readable_view(
         &self,
         format: Format,
@@ -233,8 +295,10 @@ impl<S: DiskStateMachine> Applier<S> {
         }
     }
 
-    /// A snapshot of a state in memory that was restored once. There is no second machine, so this
-    /// one restores it.
+    /// Takes a snapshot of a state in memory, and proves that it can be restored. Otherwise an
+    /// unreadable snapshot would replace the log, and show only at the next start.
+    ///
+    /// There is no second state machine, so the running one restores the snapshot.
     fn proved_view(&self, format: Format) -> Result<Result<Box<dyn StateView>, String>, BoxError> {
         let take = |machine: &mut S, format: Format| {
             let mut bytes = Vec::new();
@@ -246,6 +310,7 @@ impl<S: DiskStateMachine> Applier<S> {
                 return Ok(Ok(Box::new(snapshot) as _));
             };
             let error = failed::<S>("restore its own snapshot, so the log is kept")(error);
+            // The node can continue only if the failed restore has left the state unchanged.
             if take(machine, format)? != snapshot {
                 return Err(error.into());
             }
@@ -254,6 +319,7 @@ impl<S: DiskStateMachine> Applier<S> {
     }
 }
 
+/// Returns a function that adds the state machine's type and the failed action to an error.
 fn failed<S>(action: &'static str) -> impl Fn(BoxError) -> String {
     move |error| format!("`{}` cannot {action}: {error}", type_name::<S>())
 }

@@ -3,47 +3,51 @@
 use std::any::type_name;
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::jobs::Committed;
+use super::jobs::CommittedProposal;
 use super::replies::Results;
-use super::sessions::{NO_REPLY, RequestId, Seen, Sessions};
+use super::sessions::{NO_REPLY, RequestId, RequestStatus, Sessions};
+use crate::encoding::Format;
 use crate::{BoxError, Commit, DiskStateMachine, Error, decode};
 
 /// What becomes of a command with a request ID.
 enum Request {
+    /// The command is applied.
     New(RequestId),
-    /// With the reply that was stored before this batch.
+    /// The command is a retry. This holds the reply that was stored before this batch.
     Repeated(RequestId, Vec<u8>),
+    /// The client has sent a later request since, so the command is refused.
     Superseded,
 }
 
-/// Returns the results of each proposal.
+/// The place of a command in a batch.
+#[derive(Clone, Copy, PartialEq, Eq)]
+struct CommandPlace {
+    /// The index of its proposal in the batch.
+    proposal: usize,
+    /// Its index in that proposal.
+    number: usize,
+}
+
+/// A batch after the sessions have filtered out the requests that are not new.
+struct BatchPlan<C> {
+    /// The decoded commands to apply.
+    commands: Vec<C>,
+    /// All commands that have a request ID, in the order of the batch.
+    requests: Vec<(CommandPlace, Request)>,
+    /// The clients whose sessions this batch changes or evicts.
+    clients: BTreeSet<u64>,
+}
+
+/// Applies a batch whose commands all have one format. Returns the results of each proposal.
 pub(super) fn apply<S: DiskStateMachine>(
     machine: &mut S,
     sessions: &mut Sessions,
-    batch: &[Committed],
+    batch: &[CommittedProposal],
 ) -> Result<Vec<Results<S::Reply>>, BoxError> {
     let last = batch.last().expect("a batch is not empty");
-    let (position, format) = (last.position, last.commands.format);
-    let mut commands = Vec::with_capacity(batch.iter().map(|it| it.commands.count).sum());
-    let (mut requests, mut clients) = (Vec::new(), BTreeSet::new());
-    for (proposal, committed) in batch.iter().enumerate() {
-        for (number, (id, bytes)) in committed.commands.iter().enumerate() {
-            if let Some(id) = id {
-                let request = match sessions.look_up(id) {
-                    Seen::New => Request::New(id),
-                    Seen::Applied(reply) => Request::Repeated(id, reply.to_vec()),
-                    Seen::Superseded => Request::Superseded,
-                };
-                let is_new = matches!(request, Request::New(_));
-                requests.push(((proposal, number), request));
-                if !is_new {
-                    continue;
-                }
-                clients.extend(sessions.record(id).into_iter().chain([id.client]));
-            }
-            commands.push(format.command(bytes).map_err(|error| unreadable(committed, &error))?);
-        }
-    }
+    let position = last.position;
+    let format = last.commands.format;
+    let BatchPlan { commands, requests, clients } = plan::<S>(sessions, batch, format)?;
 
     let failed = |error| {
         format!(
@@ -61,42 +65,94 @@ pub(super) fn apply<S: DiskStateMachine>(
         .into());
     }
 
-    let (mut replies, mut requests) = (replies.into_iter(), requests.into_iter().peekable());
-    let mut next_reply = || replies.next().expect("they were counted");
-    let (mut all, mut fresh) = (Vec::with_capacity(batch.len()), BTreeMap::new());
-    for (proposal, committed) in batch.iter().enumerate() {
-        let results = (0..committed.commands.count).map(|number| {
-            Some(
-                match requests
-                    .next_if(|(place, _)| *place == (proposal, number))
-                    .map(|(_, request)| request)
-                {
-                    None => Ok(next_reply()),
-                    Some(Request::New(id)) => {
-                        let reply = next_reply();
-                        let stored = format.encode(&reply).unwrap_or_else(|_| NO_REPLY.to_vec());
-                        sessions.set_reply(id, &stored);
-                        fresh.insert((id.client, id.sequence), stored);
-                        Ok(reply)
-                    }
-                    Some(Request::Repeated(id, stored)) => {
-                        stored_reply(fresh.get(&(id.client, id.sequence)).unwrap_or(&stored))
-                    }
-                    Some(Request::Superseded) => {
-                        Err(Error::Refused("this client has sent a later request since".to_owned()))
-                    }
-                },
-            )
-        });
-        all.push(results.collect());
-    }
+    let results = assign_replies::<S>(sessions, batch, format, requests, replies);
     if !S::IS_IN_MEMORY {
+        // The replies are committed with the commands' effects. After a restart these commands are
+        // skipped, so their replies cannot be computed again.
         let replies = clients.into_iter().map(|client| (client, sessions.stored(client))).collect();
         machine.commit_batch(&Commit { position, replies }).map_err(failed)?;
     }
-    Ok(all)
+    Ok(results)
 }
 
+/// Decodes the commands to apply. Each new request is recorded in `sessions` at once, so that a
+/// retry within the same batch is recognized.
+fn plan<S: DiskStateMachine>(
+    sessions: &mut Sessions,
+    batch: &[CommittedProposal],
+    format: Format,
+) -> Result<BatchPlan<S::Command>, BoxError> {
+    let count = batch.iter().map(|committed| committed.commands.count).sum();
+    let mut commands = Vec::with_capacity(count);
+    let mut requests = Vec::new();
+    let mut clients = BTreeSet::new();
+    for (proposal, committed) in batch.iter().enumerate() {
+        for (number, (id, bytes)) in committed.commands.iter().enumerate() {
+            if let Some(id) = id {
+                let request = match sessions.look_up(id) {
+                    RequestStatus::New => Request::New(id),
+                    RequestStatus::Applied(reply) => Request::Repeated(id, reply.to_vec()),
+                    RequestStatus::Superseded => Request::Superseded,
+                };
+                let is_new = matches!(request, Request::New(_));
+                requests.push((CommandPlace { proposal, number }, request));
+                if !is_new {
+                    continue;
+                }
+                let evicted = sessions.record(id);
+                clients.extend(evicted);
+                clients.insert(id.client);
+            }
+            commands.push(format.command(bytes).map_err(|error| unreadable(committed, &error))?);
+        }
+    }
+    Ok(BatchPlan { commands, requests, clients })
+}
+
+/// Gives each command of the batch its result, and stores the replies to new requests in
+/// `sessions`. `replies` has one reply for each command that was applied.
+fn assign_replies<S: DiskStateMachine>(
+    sessions: &mut Sessions,
+    batch: &[CommittedProposal],
+    format: Format,
+    requests: Vec<(CommandPlace, Request)>,
+    replies: Vec<S::Reply>,
+) -> Vec<Results<S::Reply>> {
+    let mut requests = requests.into_iter().peekable();
+    let mut replies = replies.into_iter();
+    let mut next_reply = || replies.next().expect("they were counted");
+    // The replies to this batch's new requests, for retries that are in the same batch.
+    let mut fresh = BTreeMap::new();
+    let mut all = Vec::with_capacity(batch.len());
+    for (proposal, committed) in batch.iter().enumerate() {
+        let mut results = Vec::with_capacity(committed.commands.count);
+        for number in 0..committed.commands.count {
+            let here = CommandPlace { proposal, number };
+            let request = requests.next_if(|(place, _)| *place == here).map(|(_, request)| request);
+            let result = match request {
+                None => Ok(next_reply()),
+                Some(Request::New(id)) => {
+                    let reply = next_reply();
+                    let stored = format.encode(&reply).unwrap_or_else(|_| NO_REPLY.to_vec());
+                    sessions.set_reply(id, &stored);
+                    fresh.insert((id.client, id.sequence), stored);
+                    Ok(reply)
+                }
+                Some(Request::Repeated(id, stored)) => {
+                    stored_reply(fresh.get(&(id.client, id.sequence)).unwrap_or(&stored))
+                }
+                Some(Request::Superseded) => {
+                    Err(Error::Refused("this client has sent a later request since".to_owned()))
+                }
+            };
+            results.push(Some(result));
+        }
+        all.push(results);
+    }
+    all
+}
+
+/// Decodes the reply that a session holds for a retry.
 fn stored_reply<R: serde::de::DeserializeOwned>(stored: &[u8]) -> Result<R, Error> {
     match stored {
         NO_REPLY => Err(Error::ReplyLost(format!(
@@ -107,7 +163,8 @@ fn stored_reply<R: serde::de::DeserializeOwned>(stored: &[u8]) -> Result<R, Erro
     }
 }
 
-fn unreadable(committed: &Committed, error: &BoxError) -> String {
+/// The error for a committed command that this program cannot decode.
+fn unreadable(committed: &CommittedProposal, error: &BoxError) -> String {
     format!(
         "the command at index {} was not applied: {error}. Run the version of this program that wrote it; or give new \
          fields `#[serde(default)]`, keep old ones, and use `#[serde(alias)]` for what was renamed",

@@ -1,4 +1,8 @@
 //! The queue from the protocol's thread to the applier.
+//!
+//! A job passes four steps. The protocol's thread *pushes* it, and *releases* it at the end of that
+//! iteration of the event loop. The applier then *takes* and *finishes* it. The release is a step
+//! of its own because the receivers of the replies are attached after the push.
 
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
@@ -17,8 +21,8 @@ const BACKLOG_BYTES_MAX: usize = 16 << 20;
 /// Bytes of such commands beyond which the node ignores its peers, and so falls behind them.
 const LAGGING_BYTES_MAX: usize = 96 << 20;
 
-/// Committed commands.
-pub(crate) struct Committed {
+/// The commands of one committed proposal.
+pub(crate) struct CommittedProposal {
     pub(crate) position: Position,
     pub(crate) commands: Commands,
     /// Set if this node has proposed them.
@@ -27,8 +31,10 @@ pub(crate) struct Committed {
 
 /// A snapshot to continue from.
 pub(crate) struct Restore {
+    /// The last log index that the snapshot replaces.
     pub(crate) index: u64,
     pub(crate) applied: AppliedPart,
+    /// The application's state, or `None` if that is only in the state machine's own files.
     pub(crate) state: Option<SnapshotReader>,
 }
 
@@ -39,6 +45,7 @@ pub(crate) enum Purpose {
     Snapshot(Format),
     /// For a peer or a backup.
     Copy,
+    /// For a digest that is compared with the digests of the other nodes.
     Comparison,
 }
 
@@ -49,9 +56,11 @@ pub(crate) struct Capture {
     pub(crate) view: Option<Box<dyn StateView>>,
 }
 
+/// Work for the applier, which does it in the order of the log.
 pub(crate) enum Job {
-    Apply(Committed),
+    Apply(CommittedProposal),
     Restore(Box<Restore>),
+    /// Captures the state, and passes it to the function on the applier's thread.
     Capture(Purpose, Box<dyn FnOnce(Result<Capture, String>) + Send>),
     /// The jobs so far have all commands that were committed before this node started.
     CaughtUp,
@@ -60,8 +69,9 @@ pub(crate) enum Job {
 /// How far the applier has come.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Progress {
-    /// Jobs since the start.
+    /// The number of jobs that were pushed since the start.
     pub(crate) pushed: u64,
+    /// The number of jobs that are finished.
     pub(crate) done: u64,
     /// The index up to which the log is applied.
     pub(crate) applied: u64,
@@ -71,24 +81,29 @@ pub(crate) struct Progress {
 #[derive(Default)]
 struct Queue {
     jobs: VecDeque<Job>,
-    /// The applier may take so many of them. The others may still get their [`Replies`].
+    /// The number of jobs at the front that the applier may take. The others may still get their
+    /// [`Replies`].
     released: usize,
-    /// The index of the log that the released ones lead to.
+    /// The log index that is applied once all released jobs are done.
     released_index: u64,
     progress: Progress,
 }
 
-/// Only one thread pushes, and one takes.
+/// The job queue. Only one thread pushes, and only one takes.
 #[derive(Default)]
 pub(crate) struct Jobs {
     queue: Mutex<Queue>,
     work: Condvar,
+    /// The memory of the waiting commands, in bytes.
     load: AtomicUsize,
 }
 
 impl Jobs {
+    /// Adds a job, which the applier sees after the next [`Jobs::release`].
     pub(crate) fn push(&self, job: Job) {
         let mut queue = self.queue.lock();
+        // A dropped job counts too, so that a read which waits for all pushed jobs cannot succeed
+        // without it.
         queue.progress.pushed += 1;
         if queue.progress.is_closed {
             return;
@@ -115,7 +130,9 @@ impl Jobs {
     pub(crate) fn release(&self, index: u64) {
         let mut queue = self.queue.lock();
         let has_news = queue.released < queue.jobs.len();
-        (queue.released, queue.released_index) = (queue.jobs.len(), index);
+        queue.released = queue.jobs.len();
+        queue.released_index = index;
+        // Entries without commands of the application need no job, but advance the applied index.
         if queue.progress.done == queue.progress.pushed {
             queue.progress.applied = index;
         }
@@ -132,6 +149,12 @@ impl Jobs {
         !queue.progress.is_closed
     }
 
+    /// Takes the next released job, without waiting.
+    pub(crate) fn take(&self) -> Option<Job> {
+        self.take_if(|_job| true)
+    }
+
+    /// Takes the next released job if `is_wanted` accepts it.
     pub(crate) fn take_if(&self, is_wanted: impl FnOnce(&Job) -> bool) -> Option<Job> {
         let mut queue = self.queue.lock();
         let left = queue.released.checked_sub(1)?;
@@ -143,21 +166,25 @@ impl Jobs {
         Some(job)
     }
 
-    /// So many of the taken jobs are done.
+    /// Marks `count` taken jobs as done, and advances the applied index.
     pub(crate) fn finish(&self, count: usize) {
         let mut queue = self.queue.lock();
         queue.progress.done += count as u64;
-        queue.progress.applied = match queue.jobs.front() {
-            _ if queue.released == 0 && !queue.progress.is_closed => queue.released_index,
-            Some(Job::Apply(next)) => next.position.index - 1,
-            _ => queue.progress.applied,
-        };
+        if queue.released == 0 && !queue.progress.is_closed {
+            queue.progress.applied = queue.released_index;
+        } else if let Some(Job::Apply(next)) = queue.jobs.front() {
+            // One log entry can hold several jobs, so only the entries before the next job are
+            // complete.
+            let applied = next.position.index - 1;
+            queue.progress.applied = applied;
+        }
     }
 
     /// Drops all present and future jobs.
     pub(crate) fn close(&self) {
         let mut queue = self.queue.lock();
-        (queue.progress.is_closed, queue.released) = (true, 0);
+        queue.progress.is_closed = true;
+        queue.released = 0;
         let _dropped_after_the_lock = std::mem::take(&mut queue.jobs);
         drop(queue);
         self.work.notify_one();
@@ -167,15 +194,18 @@ impl Jobs {
         self.queue.lock().progress
     }
 
-    /// The memory of the waiting commands.
+    /// The memory of the waiting commands, in bytes.
     pub(crate) fn load(&self) -> usize {
         self.load.load(Relaxed)
     }
 
+    /// Whether the applier is so far behind that new proposals should be held back.
     pub(crate) fn is_congested(&self) -> bool {
         self.load() > BACKLOG_BYTES_MAX
     }
 
+    /// Whether the applier is so far behind that the node must ignore its peers, to limit its
+    /// memory.
     pub(crate) fn is_full(&self) -> bool {
         self.load() > LAGGING_BYTES_MAX
     }

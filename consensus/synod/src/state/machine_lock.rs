@@ -42,8 +42,10 @@ impl<S: 'static> MachineLock<S> {
 
 /// Whether `S` is `Sync`, which the traits do not require.
 ///
-/// `Fuse` may call an iterator again after its end only if that is a `FusedIterator`. So true is
-/// always right.
+/// Stable Rust has no specialization, but the standard library uses it: `Fuse` calls an iterator
+/// again after its end only if that iterator is a `FusedIterator`. The probe is one exactly if `S`
+/// is `Sync`, so a second call proves it. If the library drops that optimization, the result is
+/// false, and readers merely take turns.
 fn is_sync<S: 'static>() -> bool {
     struct Probe<'a, S>(&'a Cell<u8>, PhantomData<S>);
     impl<S> Iterator for Probe<'_, S> {

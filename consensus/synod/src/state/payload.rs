@@ -10,21 +10,25 @@ use synod_core::MemberAttributes;
 use super::sessions::RequestId;
 use crate::encoding::Format;
 
-/// The memory that a waiting command takes beyond its bytes.
+/// The bytes of memory that a waiting command takes in addition to its encoding.
 const COMMAND_OVERHEAD: usize = 64;
 
-/// New variants go at the end.
+/// The kind of a payload. Postcard stores a variant by its number, so new variants go at the end.
 #[derive(Serialize, Deserialize)]
 pub(crate) enum Header {
-    /// This and the next are followed by one command in the postcard format, for nodes of 0.2.
+    /// One command in the postcard format follows. This is what nodes of Synod 0.2 understand.
     Apply,
+    /// As `Apply`, for a command with a request ID.
     ApplyOnce(RequestId),
     Noop,
+    /// Sets the attributes of the member with this ID.
     Publish(u64, Attributes),
+    /// Deletes the attributes of the member with this ID.
     Forget(u64),
+    /// Adds a mark with this number to the cluster's [`Lineage`](synod_core::Lineage).
     Mark(u64),
-    /// Followed by so many commands in the named format, each after its optional request ID and its
-    /// length.
+    /// `count` commands in the named format follow, each after its optional request ID and its
+    /// length. They need the feature level `level`.
     Group {
         level: u64,
         count: u32,
@@ -34,11 +38,14 @@ pub(crate) enum Header {
 }
 
 impl Header {
+    /// Returns the payload that consists of this header and `body`.
     pub(crate) fn with(&self, body: &[u8]) -> Bytes {
         let header = postcard::to_stdvec(self).expect("a header can be encoded");
         [&header, body].concat().into()
     }
 
+    /// Splits a payload into header and body. Returns `None` if this release cannot read the
+    /// header.
     pub(crate) fn split(payload: &Bytes) -> Option<(Header, Bytes)> {
         let (header, body) = postcard::take_from_bytes(payload).ok()?;
         Some((header, payload.slice_ref(body)))
@@ -70,6 +77,7 @@ pub(crate) struct GroupBuilder {
 }
 
 impl GroupBuilder {
+    /// Returns the payload of a group with one command.
     pub(crate) fn single(level: u64, id: Option<RequestId>, command: &[u8]) -> Bytes {
         let mut group = GroupBuilder { level, ..GroupBuilder::default() };
         group.push(id, command);
@@ -78,6 +86,7 @@ impl GroupBuilder {
 
     pub(crate) fn push(&mut self, id: Option<RequestId>, command: &[u8]) {
         match (id, command.len()) {
+            // The common case, as postcard encodes it: a zero for `None`, and a one-byte length.
             (None, short @ ..0x80) => self.body.extend_from_slice(&[0, short as u8]),
             head => self
                 .body
@@ -98,13 +107,13 @@ pub(crate) struct Commands {
     /// The feature level that they need.
     pub(crate) level: u64,
     pub(crate) count: usize,
-    /// That of a single command in the postcard format.
+    /// The request ID of a single command in the postcard format. A group has its IDs in `body`.
     id: Option<RequestId>,
     body: Bytes,
 }
 
 impl Commands {
-    /// `None` for a command of the node itself.
+    /// Returns `None` if the header is that of one of the node's own commands, such as `Publish`.
     pub(crate) fn new(header: &Header, body: Bytes) -> Option<Commands> {
         let single = Commands { format: Format::Postcard, level: 0, count: 1, id: None, body };
         match *header {
@@ -121,12 +130,13 @@ impl Commands {
         Header::split(payload).and_then(|(header, body)| Commands::new(&header, body))
     }
 
-    /// The memory that they take while they wait.
+    /// Estimates the memory that the commands take while they wait, in bytes.
     pub(crate) fn load(&self) -> usize {
         self.body.len() + (self.count + 2) * COMMAND_OVERHEAD
     }
 
-    /// Each with its request ID. One that is cut off is empty, which no type decodes.
+    /// Yields the request ID and the encoding of each command. A truncated command is yielded as
+    /// empty bytes, which no type decodes.
     #[inline]
     pub(crate) fn iter(&self) -> impl Iterator<Item = (Option<RequestId>, &[u8])> {
         let mut rest = &self.body[..];

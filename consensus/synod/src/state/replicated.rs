@@ -13,14 +13,14 @@ use parking_lot::Mutex;
 use synod_core::repair::LogNeed;
 use synod_core::{
     Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes,
-    NodeCommand, NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire,
+    NodeCommand, NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire, mutant,
 };
 use synod_node::Application;
 
-use super::jobs::{Capture, Committed, Job, Jobs, Purpose, Restore};
+use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::mutants::Mutant;
 use super::payload::{Commands, Header};
-use super::snapshot::{ClusterPart, Head};
+use super::snapshot::{ClusterPart, SnapshotHead};
 use super::version::Version;
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
@@ -37,7 +37,8 @@ pub(crate) trait StateHost: Send + Sync {
     /// Has the applier continue from a snapshot: at once while the node starts, and later as a job.
     fn restore(&self, restore: Restore) -> io::Result<()>;
 
-    /// Keeps a snapshot for a peer until it is dropped.
+    /// Stores what `fill` writes as a temporary snapshot for a peer. The snapshot is deleted when
+    /// the returned reference is dropped.
     fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef>;
 
     /// A node asks for a digest of the state after the jobs so far.
@@ -54,9 +55,11 @@ pub(crate) struct SharedState {
     pub(crate) is_named: AtomicBool,
 }
 
+/// What is known about failed attempts to take a snapshot.
 #[derive(Default)]
 pub(crate) struct SnapshotAttempts {
-    /// `None` also if the file could not be created or synced.
+    /// Why the content of a snapshot could not be written. A failure to create or sync the file is
+    /// not recorded here.
     pub(crate) last_error: Option<String>,
     /// Set by a failure of the application, and cleared after the pause or by a request.
     pub(crate) is_paused: bool,
@@ -64,14 +67,20 @@ pub(crate) struct SnapshotAttempts {
 
 /// What the protocol's thread has done with a proposal.
 pub(crate) enum Receipt {
-    /// It is the last of the jobs.
+    /// The proposal is now the last job in the queue. The applier will produce its replies.
     Queued,
+    /// The proposal has no commands of the application, and is complete.
     Done,
+    /// The proposal is committed, but no node applies it.
     Refused(Error),
     /// A later release of Synod wrote it, so the node must stop.
     Unknown,
 }
 
+/// The part of the replicated state that the protocol's thread keeps.
+///
+/// It is ahead of the application's state by the jobs in the queue. So a snapshot copies this part
+/// at once, and gets the application's part from a job at the end of the queue.
 pub(crate) struct Replicated {
     shared: Arc<SharedState>,
     host: Arc<dyn StateHost>,
@@ -79,17 +88,19 @@ pub(crate) struct Replicated {
     lineage: Lineage,
     /// Whether this run has read the postcard format since the last named command.
     has_postcard: bool,
-    /// The log has that format only before this index.
+    /// The log has the postcard format only before this index.
     named_from: Index,
     /// The application's feature level in use.
     level: u64,
+    /// The position of the last proposal.
     last: Position,
     storage: Storage,
-    /// Whether the last snapshot is a second copy of the state machine's files, or leaves data of
-    /// 0.2.
+    /// Whether an early snapshot is wanted: to replace one that duplicates the state machine's
+    /// files, or to replace data in the postcard format.
     wants_snapshot: bool,
     /// The number of the job that restores the last snapshot of a peer.
     restoring: u64,
+    /// When the current pause of snapshots began.
     paused_at: Option<Time>,
 }
 
@@ -115,7 +126,7 @@ impl Replicated {
         }
     }
 
-    /// That of the last proposal.
+    /// The position of the last proposal.
     #[cfg(feature = "sim")]
     pub(crate) fn position(&self) -> Position {
         self.last
@@ -125,40 +136,51 @@ impl Replicated {
         self.shared.is_named.load(Relaxed)
     }
 
-    /// Changed types would misread the postcard format, so it is replaced as soon as all nodes know
-    /// the named one.
+    /// Records the format of a committed proposal.
+    ///
+    /// The postcard format has no field names, so a program with changed types would misread it. A
+    /// snapshot therefore replaces such data as soon as all nodes know the named format.
     fn use_format(&mut self, format: Format) {
         if format == Format::Postcard {
             self.has_postcard = true;
             return;
         }
         self.shared.is_named.store(true, Relaxed);
-        if std::mem::take(&mut self.has_postcard) {
+        if self.has_postcard {
+            self.has_postcard = false;
             self.named_from = Index(self.last.index);
             self.wants_snapshot = true;
         }
     }
 
+    /// Returns a member that prevents raising the feature level to `needed`, because it would have
+    /// to stop at such a command. The member table is replicated, so all nodes decide alike.
+    fn member_below_level(&self, needed: u64) -> Option<u64> {
+        if needed <= self.level {
+            return None;
+        }
+        mutant!(IgnoresFeatureLevels => return None);
+        self.members
+            .iter()
+            .find(|(_, member)| Version::of(member).is_some_and(|version| version.level < needed))
+            .map(|(id, _)| *id)
+    }
+
+    /// Passes committed commands to the applier, unless a member lacks their feature level.
     fn queue(&mut self, commands: Commands) -> Receipt {
         self.use_format(commands.format);
         let needed = commands.level;
-        // The table is replicated, so all nodes decide alike.
-        if needed > self.level
-            && let Some((id, _)) = self
-                .members
-                .iter()
-                .find(|(_, it)| Version::of(it).is_some_and(|it| it.level < needed))
-            && !Mutant::IgnoresFeatureLevels.is_on()
-        {
+        if let Some(id) = self.member_below_level(needed) {
             return Receipt::Refused(Error::Refused(format!(
                 "the command needs feature level {needed}, which node {id} does not know; upgrade that node, or remove it"
             )));
         }
+        // An empty group only switches the cluster to the named format.
         if commands.count == 0 {
             return Receipt::Done;
         }
         self.level = self.level.max(needed);
-        self.shared.jobs.push(Job::Apply(Committed {
+        self.shared.jobs.push(Job::Apply(CommittedProposal {
             position: self.last,
             commands,
             replies: None,
@@ -166,11 +188,13 @@ impl Replicated {
         Receipt::Queued
     }
 
+    /// Changes the member table, and updates the copy that other threads read.
     fn change_members(&mut self, change: impl FnOnce(&mut BTreeMap<u64, MemberAttributes>)) {
         change(Arc::make_mut(&mut self.members));
         self.shared.members.lock().clone_from(&self.members);
     }
 
+    /// Asks the applier for its state after all jobs so far.
     fn capture(&self, purpose: Purpose) -> Receiver<Result<Capture, String>> {
         let (sender, captured) = sync_channel(1);
         self.shared
@@ -180,6 +204,7 @@ impl Replicated {
     }
 }
 
+/// Blocks until the applier has captured its state, or has stopped.
 fn wait_for(captured: &Receiver<Result<Capture, String>>) -> io::Result<Capture> {
     captured.recv().map_err(|_| io::Error::other("the node stops"))?.map_err(io::Error::other)
 }
@@ -194,7 +219,9 @@ impl Machine for Replicated {
 
     fn apply(&mut self, at: Index, logged: &Command, _: Audience) -> Receipt {
         let Some((header, body)) = Header::split(&logged.payload) else { return Receipt::Unknown };
+        // One log entry can hold several proposals, which `part` counts.
         let part = if at.0 == self.last.index { self.last.part + 1 } else { 0 };
+        // The digest lets the applier detect files that have another command at this position.
         let digest = logged.id.number ^ logged.id.origin.0.reverse_bits();
         self.last = Position { index: at.0, part, digest };
         match header {
@@ -232,11 +259,8 @@ impl Machine for Replicated {
             members: self.members.iter().map(|(id, member)| (*id, member.clone().into())).collect(),
             is_named: self.is_named(),
         };
-        let captured = self.capture(Purpose::Snapshot(if self.is_named() {
-            Format::Named
-        } else {
-            Format::Postcard
-        }));
+        let format = if self.is_named() { Format::Named } else { Format::Postcard };
+        let captured = self.capture(Purpose::Snapshot(format));
         PendingSnapshot {
             cluster,
             captured: Arc::new(Mutex::new(captured)),
@@ -245,7 +269,7 @@ impl Machine for Replicated {
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        let (Head { cluster, applied, has_state }, state) = Head::read(source)?;
+        let (SnapshotHead { cluster, applied, has_state }, state) = SnapshotHead::read(source)?;
         let lineage = cluster.lineage.map(|bytes| Wire::decode_all(bytes.into())).transpose();
         let lineage = lineage.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let level = applied.level;
@@ -254,11 +278,12 @@ impl Machine for Replicated {
             applied,
             state: has_state.then_some(state),
         })?;
-        (self.lineage, self.level) = (lineage.into(), level);
+        self.lineage = lineage.into();
+        self.level = level;
         self.shared.is_named.store(cluster.is_named, Relaxed);
         self.has_postcard = !cluster.is_named;
         self.change_members(|all| {
-            *all = cluster.members.into_iter().map(|(id, it)| (id, it.into())).collect()
+            *all = cluster.members.into_iter().map(|(id, member)| (id, member.into())).collect()
         });
         self.last = Position::default();
         self.wants_snapshot = has_state && self.storage == Storage::Files;
@@ -266,23 +291,27 @@ impl Machine for Replicated {
         Ok(())
     }
 
-    /// The state machine has moved on since the snapshot. The peer gets its present state, and is
-    /// then ahead of its log.
+    /// Prepares a snapshot for a peer.
+    ///
+    /// A state machine with files does not keep its state in the snapshot, and may have applied
+    /// further commands since. The peer gets the current state, and is then ahead of its log.
     fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
         let snapshot = snapshot.clone();
         if self.storage == Storage::Memory {
             return Box::new(|| Ok(snapshot));
         }
-        let (captured, host) = (self.capture(Purpose::Copy), self.host.clone());
+        let captured = self.capture(Purpose::Copy);
+        let host = self.host.clone();
         Box::new(move || {
-            let mut head = Head::read(&snapshot)?.0;
+            let mut head = SnapshotHead::read(&snapshot)?.0;
             let Capture { applied, view } = wait_for(&captured)?;
             let mut view = view.expect("a copy has a view");
             assert!(
                 applied.position.order() >= head.applied.position.order(),
                 "files never go back"
             );
-            (head.applied.position, head.has_state) = (applied.position, true);
+            head.applied.position = applied.position;
+            head.has_state = true;
             host.spool(snapshot.at, &mut |out| {
                 head.write_to(out)?;
                 view.write_to(out).map_err(io::Error::other)
@@ -302,11 +331,15 @@ impl Tuning for Replicated {
         self.named_from
     }
 
-    /// During a restore the snapshot's thread would wait for long, and it has other work.
+    /// Postpones snapshots while they are paused, and during a restore. The snapshot thread would
+    /// wait until the restore ends, and could not do its other work.
     fn log_need(&self) -> LogNeed {
-        let waits = self.shared.jobs.progress().done < self.restoring
-            || self.shared.snapshots.lock().is_paused;
-        if waits { LogNeed::LastCopy } else { LogNeed::None }
+        let is_restoring = self.shared.jobs.progress().done < self.restoring;
+        if is_restoring || self.shared.snapshots.lock().is_paused {
+            LogNeed::LastCopy
+        } else {
+            LogNeed::None
+        }
     }
 }
 
@@ -332,10 +365,12 @@ impl Managed for Replicated {
     }
 
     fn level_in_use(&self) -> Level {
-        match self.lineage.saved() {
-            _ if self.is_named() => Level::NAMED,
-            Some(_) => Level::HISTORIES,
-            None => Level::UNANNOUNCED,
+        if self.is_named() {
+            Level::NAMED
+        } else if self.lineage.saved().is_some() {
+            Level::HISTORIES
+        } else {
+            Level::UNANNOUNCED
         }
     }
 
@@ -346,11 +381,14 @@ impl Managed for Replicated {
         }
     }
 
+    /// Ends a pause of snapshots after [`SNAPSHOT_PAUSE`].
     fn background_work(&mut self, now: Time, _: usize) -> bool {
-        let is_paused = &mut self.shared.snapshots.lock().is_paused;
-        let since = self.paused_at.unwrap_or(now);
-        *is_paused &= now.since(since) < SNAPSHOT_PAUSE;
-        self.paused_at = is_paused.then_some(since);
+        let mut attempts = self.shared.snapshots.lock();
+        let paused_at = self.paused_at.unwrap_or(now);
+        if now.since(paused_at) >= SNAPSHOT_PAUSE {
+            attempts.is_paused = false;
+        }
+        self.paused_at = attempts.is_paused.then_some(paused_at);
         false
     }
 
@@ -385,7 +423,7 @@ impl Frozen for PendingSnapshot {
         let capture = wait_for(&self.captured.lock());
         let is_paused = capture.is_err();
         let written = capture.and_then(|Capture { applied, view }| {
-            Head { cluster: self.cluster, applied, has_state: view.is_some() }
+            SnapshotHead { cluster: self.cluster, applied, has_state: view.is_some() }
                 .write_compatible(out)?;
             view.map_or(Ok(()), |mut view| view.write_to(out).map_err(io::Error::other))
         });

@@ -11,10 +11,11 @@ use crate::Error;
 /// A result for each command, until its future takes it.
 pub(crate) type Results<R> = Vec<Option<Result<R, Error>>>;
 
+/// The state of a group's replies. It leaves `Waiting` once, and then keeps its variant.
 enum Outcome {
     Waiting(Vec<Waker>),
-    /// Holds [`Results`]. Without their type, the protocol is compiled only once for all state
-    /// machines.
+    /// Holds [`Results`]. Their type is erased, so that the code which passes them on is compiled
+    /// only once for all state machines.
     Applied(Box<dyn Any + Send>),
     Failed(Error),
     /// Each command has become a group of its own.
@@ -30,12 +31,13 @@ impl Replies {
         Replies(Arc::new(Mutex::new(Outcome::Waiting(Vec::new()))))
     }
 
-    /// The future of the command with this number.
+    /// Returns the receiving side for the command with this index in the group.
     #[inline]
     pub(crate) fn ticket(&self, number: usize) -> Ticket {
         Ticket { outcome: self.0.clone(), number, waker: None }
     }
 
+    /// Whether all tickets were dropped, so that no caller waits any more.
     pub(crate) fn is_abandoned(&self) -> bool {
         Arc::strong_count(&self.0) == 1
     }
@@ -48,12 +50,14 @@ impl Replies {
         self.end(Outcome::Failed(error));
     }
 
+    /// Gives each of the `count` commands a sender of its own. Existing tickets stay valid.
     pub(crate) fn split(self, count: usize) -> Vec<Replies> {
         let parts: Vec<_> = (0..count).map(|_| Replies::new()).collect();
         self.end(Outcome::Split(parts.iter().map(|part| part.0.clone()).collect()));
         parts
     }
 
+    /// Sets the outcome and wakes the callers. Only the first call has an effect.
     fn end(&self, end: Outcome) {
         let mut outcome = self.0.lock();
         let Outcome::Waiting(wakers) = &mut *outcome else { return };
@@ -74,12 +78,12 @@ impl Drop for Replies {
 pub(crate) struct Ticket {
     outcome: Arc<Mutex<Outcome>>,
     number: usize,
-    /// Its place among the wakers.
+    /// The index of this ticket's waker in `Outcome::Waiting`, once it was polled.
     waker: Option<usize>,
 }
 
 impl Ticket {
-    /// `None` if the node has stopped.
+    /// Polls for the command's result, which is `None` if the node has stopped.
     pub(crate) fn poll<R: 'static>(
         &mut self,
         context: &mut Context<'_>,
@@ -104,6 +108,7 @@ impl Ticket {
             Outcome::Stopped => return Poll::Ready(None),
             Outcome::Split(parts) => parts[self.number].clone(),
         };
+        // The group was split: follow the command to its new group.
         *self = Ticket { outcome, number: 0, waker: None };
         self.poll(context)
     }

@@ -23,7 +23,7 @@ pub struct RequestId {
 }
 
 /// What is known of a request.
-pub(crate) enum Seen<'a> {
+pub(crate) enum RequestStatus<'a> {
     New,
     /// It was applied, with this encoded reply.
     Applied(&'a [u8]),
@@ -32,6 +32,9 @@ pub(crate) enum Seen<'a> {
 }
 
 /// All sessions; part of the replicated state.
+///
+/// Invariant: `by_age` has exactly one entry for each session. Ages count requests and not time, so
+/// that all nodes evict the same session.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Sessions {
     by_client: BTreeMap<u64, Session>,
@@ -41,23 +44,26 @@ pub(crate) struct Sessions {
 
 #[derive(Clone, Serialize, Deserialize)]
 struct Session {
+    /// The sequence number of the client's last request.
     sequence: u64,
+    /// The session's key in `by_age`. A higher number is more recent.
     age: u64,
+    /// The encoded reply to the last request, or [`NO_REPLY`].
     reply: Vec<u8>,
 }
 
 impl Sessions {
-    pub(crate) fn look_up(&self, id: RequestId) -> Seen<'_> {
-        let Some(session) = self.by_client.get(&id.client) else { return Seen::New };
+    pub(crate) fn look_up(&self, id: RequestId) -> RequestStatus<'_> {
+        let Some(session) = self.by_client.get(&id.client) else { return RequestStatus::New };
         match id.sequence.cmp(&session.sequence) {
-            Ordering::Greater => Seen::New,
-            Ordering::Equal => Seen::Applied(&session.reply),
-            Ordering::Less => Seen::Superseded,
+            Ordering::Greater => RequestStatus::New,
+            Ordering::Equal => RequestStatus::Applied(&session.reply),
+            Ordering::Less => RequestStatus::Superseded,
         }
     }
 
-    /// Records a new request, whose reply follows. Returns the client that is forgotten in its
-    /// place.
+    /// Records a new request; [`Sessions::set_reply`] adds its reply later. Returns the client
+    /// whose session was evicted to make room, if any.
     pub(crate) fn record(&mut self, id: RequestId) -> Option<u64> {
         let age = self.by_age.last_key_value().map_or(0, |(age, _)| age + 1);
         self.by_age.insert(age, id.client);
@@ -65,15 +71,18 @@ impl Sessions {
         if let Some(before) = self.by_client.insert(id.client, session) {
             self.by_age.remove(&before.age);
         }
-        let (_, client) =
-            (self.by_client.len() > SESSIONS_MAX).then(|| self.by_age.pop_first())??;
-        self.by_client.remove(&client).map(|_| client)
+        if self.by_client.len() <= SESSIONS_MAX {
+            return None;
+        }
+        let (_, oldest) = self.by_age.pop_first()?;
+        self.by_client.remove(&oldest)?;
+        Some(oldest)
     }
 
     /// Stores a reply, if its request is the client's last one.
     pub(crate) fn set_reply(&mut self, id: RequestId, reply: &[u8]) {
-        if let Some(session) =
-            self.by_client.get_mut(&id.client).filter(|it| it.sequence == id.sequence)
+        if let Some(session) = self.by_client.get_mut(&id.client)
+            && session.sequence == id.sequence
         {
             session.reply = reply.to_vec();
         }
@@ -86,7 +95,8 @@ impl Sessions {
             .map(|session| [&session.sequence.to_le_bytes(), &session.reply[..]].concat())
     }
 
-    /// Takes the reply from such bytes.
+    /// Restores a reply from the bytes of [`Sessions::stored`]. A reply to another request than the
+    /// session's last one is ignored.
     pub(crate) fn recover(&mut self, client: u64, stored: &[u8]) {
         if let Some((sequence, reply)) = stored.split_first_chunk() {
             self.set_reply(RequestId { client, sequence: u64::from_le_bytes(*sequence) }, reply);
@@ -106,9 +116,9 @@ mod tests {
         sessions.record(id(0, 2));
         sessions.set_reply(id(0, 2), &[7]);
         assert_eq!(sessions.record(id(u64::MAX, 1)), Some(1));
-        assert!(matches!(sessions.look_up(id(0, 2)), Seen::Applied([7])));
-        assert!(matches!(sessions.look_up(id(0, 1)), Seen::Superseded));
-        assert!(matches!(sessions.look_up(id(1, 1)), Seen::New));
-        assert!(matches!(sessions.look_up(id(2, 1)), Seen::Applied(_)));
+        assert!(matches!(sessions.look_up(id(0, 2)), RequestStatus::Applied([7])));
+        assert!(matches!(sessions.look_up(id(0, 1)), RequestStatus::Superseded));
+        assert!(matches!(sessions.look_up(id(1, 1)), RequestStatus::New));
+        assert!(matches!(sessions.look_up(id(2, 1)), RequestStatus::Applied(_)));
     }
 }

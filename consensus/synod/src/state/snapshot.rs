@@ -1,4 +1,4 @@
-//! The format of a node's snapshots: a [`Head`] in the postcard format, and then what the
+//! The format of a node's snapshots: a [`SnapshotHead`] in the postcard format, and then what the
 //! application has written.
 //!
 //! Versions 1 and 2 are for clusters with nodes of 0.2. Version 3 has the length of its head after
@@ -20,6 +20,7 @@ const MAGIC_3: &[u8] = b"synod-state 3\n";
 /// The part of the state that the protocol's thread keeps.
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct ClusterPart {
+    /// The encoded identity of the cluster's history, if it has one.
     pub(crate) lineage: Option<Vec<u8>>,
     pub(crate) members: Vec<(u64, Attributes)>,
     /// Whether the named format is in use.
@@ -32,12 +33,13 @@ pub(crate) struct AppliedPart {
     pub(crate) sessions: Sessions,
     /// The highest feature level of a command so far.
     pub(crate) level: u64,
-    /// That of the application's state, which may be ahead of the rest of the snapshot.
+    /// The position of the application's state, which may be ahead of the rest of the snapshot.
     pub(crate) position: Position,
 }
 
+/// Everything in a snapshot except the application's state.
 #[derive(Serialize, Deserialize)]
-pub(crate) struct Head {
+pub(crate) struct SnapshotHead {
     pub(crate) cluster: ClusterPart,
     pub(crate) applied: AppliedPart,
     /// False if the application's state is in its own files.
@@ -48,7 +50,8 @@ fn postcard(value: &impl Serialize) -> Vec<u8> {
     postcard::to_stdvec(value).expect("a head can be encoded")
 }
 
-impl Head {
+impl SnapshotHead {
+    /// Writes version 3.
     pub(crate) fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
         let head = postcard(self);
         out.write_all(&[MAGIC_3, &(head.len() as u64).to_le_bytes(), &head].concat())
@@ -57,8 +60,11 @@ impl Head {
     /// Writes the newest version that all nodes know.
     pub(crate) fn write_compatible(&self, out: &mut dyn Write) -> io::Result<()> {
         let ClusterPart { lineage, members, is_named } = &self.cluster;
+        // The older versions have neither of these two flags.
+        if *is_named || !self.has_state {
+            return self.write_to(out);
+        }
         match lineage {
-            _ if *is_named || !self.has_state => return self.write_to(out),
             Some(lineage) => out.write_all(&[MAGIC_2, &postcard(lineage)].concat())?,
             None => out.write_all(MAGIC_1)?,
         }
@@ -66,10 +72,11 @@ impl Head {
     }
 
     /// Returns the head, and the application's part.
-    pub(crate) fn read(snapshot: &SnapshotRef) -> io::Result<(Head, SnapshotReader)> {
+    pub(crate) fn read(snapshot: &SnapshotRef) -> io::Result<(SnapshotHead, SnapshotReader)> {
         let mut reader = SnapshotReader { snapshot: snapshot.clone(), offset: 0, error: None };
         let mut magic = [0; MAGIC_3.len()];
         reader.read_exact(&mut magic)?;
+        // Versions 1 and 2 store no length, so the whole snapshot is read to parse their head.
         let mut length = [0xff; 8];
         match &magic[..] {
             MAGIC_3 => reader.read_exact(&mut length)?,
@@ -81,13 +88,18 @@ impl Head {
         }
         let bytes = snapshot
             .read(reader.offset, u64::from_le_bytes(length).try_into().unwrap_or(usize::MAX))?;
-        let (head, rest) = Head::parse(&magic, &bytes, snapshot.at.0)
+        let (head, rest) = SnapshotHead::parse(&magic, &bytes, snapshot.at.0)
             .map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         reader.offset += (bytes.len() - rest.len()) as u64;
         Ok((head, reader))
     }
 
-    fn parse<'a>(magic: &[u8], bytes: &'a [u8], index: u64) -> postcard::Result<(Head, &'a [u8])> {
+    /// Decodes the head of the snapshot at `index`, and returns the bytes after it.
+    fn parse<'a>(
+        magic: &[u8],
+        bytes: &'a [u8],
+        index: u64,
+    ) -> postcard::Result<(SnapshotHead, &'a [u8])> {
         let (lineage, rest) = match magic {
             MAGIC_3 => return postcard::take_from_bytes(bytes),
             MAGIC_2 => {
@@ -97,9 +109,10 @@ impl Head {
         };
         let ((members, sessions), rest) = postcard::take_from_bytes(rest)?;
         let cluster = ClusterPart { lineage, members, is_named: false };
+        // These versions store no position. This one comes after every command at `index`.
         let position = Position { index, part: u64::MAX, digest: 0 };
         let applied = AppliedPart { sessions, level: 0, position };
-        Ok((Head { cluster, applied, has_state: true }, rest))
+        Ok((SnapshotHead { cluster, applied, has_state: true }, rest))
     }
 }
 

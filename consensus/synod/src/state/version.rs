@@ -2,7 +2,8 @@
 
 use synod_core::MemberAttributes;
 
-/// Both numbers are zero for a node of Synod 0.2, whose name is its ID.
+/// The version of a member's program. Both numbers are zero for a node of Synod 0.2, whose name is
+/// its ID.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Version {
     /// The application's feature level.
@@ -18,7 +19,7 @@ impl Version {
         format!("level={} build={}", self.level, self.build)
     }
 
-    /// `None` for a member that has not started, or was removed.
+    /// Parses a member's name. Returns `None` for a member that has not started, or was removed.
     pub(crate) fn of(member: &MemberAttributes) -> Option<Version> {
         let number = |key| {
             member
