@@ -11,6 +11,14 @@
 //!    record written before it; a replica's own disk takes part in a quorum through
 //!    [`Input::Durable`].
 //!
+//! # Reading order
+//!
+//! 1. `types.rs`, `command.rs`: positions, record numbers, commands and batches.
+//! 2. `protocol.rs`, `input.rs`, `effects.rs`: what a protocol receives, and what it can do.
+//! 3. `machine.rs`: the state machine that applies the decided commands.
+//! 4. `members.rs`, `quorum.rs`: configurations and their majorities.
+//! 5. `erased/mod.rs`: how the replica runs a protocol without naming its type.
+//!
 //! Floor 0: this crate imports no other crate of the workspace.
 
 mod awaiting;

@@ -63,7 +63,8 @@ wire_struct!(SavedLineage { identity, marks, last });
 #[derive(Debug, Default)]
 pub struct Lineage {
     saved: Option<SavedLineage>,
-    /// Every batch with commands before the last one, as far back as it goes.
+    /// The digests of up to `DIGESTS_MAX` batches before the last one, oldest first. No batch with
+    /// commands is skipped.
     recent: VecDeque<DigestAt>,
 }
 
@@ -85,8 +86,8 @@ impl Lineage {
         self.add(at, [command.id.origin.0, command.id.number, command.payload.len() as u64]);
     }
 
-    /// Adds a mark. `state` is a digest of the state that every release computes alike, or zero:
-    /// with it, replicas differ that have reached different states, also before the first mark.
+    /// Adds a mark. `state` is a digest of the state that every release computes alike, or zero. It
+    /// exposes replicas whose states differ, even if they diverged before the first mark.
     pub fn add_mark(&mut self, at: Index, number: u64, state: u64) {
         let founded = || SavedLineage {
             identity: number,
@@ -101,6 +102,8 @@ impl Lineage {
         self.add(at, [number, state, 0]);
     }
 
+    /// Mixes a command's numbers into the digest. The first command of a batch also stores the
+    /// previous batch's digest.
     #[inline]
     fn add(&mut self, at: Index, numbers: [u64; 3]) {
         let Some(SavedLineage { last, .. }) = &mut self.saved else { return };
@@ -143,20 +146,24 @@ impl Lineage {
             return true;
         }
         let theirs = other.last;
+        // The peer is ahead, so only the peer can compare.
         if theirs.at > own.last.at {
             return false;
         }
         let (earlier, later) =
             own.marks.split_at(own.marks.partition_point(|mark| mark.at <= theirs.at));
+        // At the peer's position, this history had another mark.
         if earlier.last().is_some_and(|mark| mark.number != other.mark) {
             return true;
         }
+        // The peer has not applied the next mark, so it cannot be past the last command before it.
         let end = later.first().map_or(own.last, |next| next.previous);
         if theirs.at >= end.at {
             return theirs != end;
         }
         match self.recent.binary_search_by_key(&theirs.at, |known| known.at) {
             Ok(place) => self.recent[place] != theirs,
+            // This history has no commands at that position, unless it is too old to be remembered.
             Err(place) => place > 0,
         }
     }

@@ -171,7 +171,7 @@ pub trait Frozen: Clone + Send + 'static {
     /// Writes the whole state.
     ///
     /// # Errors
-    /// Those of `out`.
+    /// If writing to `out` fails.
     fn write_to(self, out: &mut dyn io::Write) -> io::Result<()>;
 
     /// Writes the state as this replica's snapshot at `at`, which may refer to other files of the
@@ -224,7 +224,7 @@ impl SnapshotRef {
     /// The bytes from `offset` on, at most `length` of them.
     ///
     /// # Errors
-    /// Those of the source.
+    /// If the source cannot be read.
     pub fn read(&self, offset: u64, length: usize) -> io::Result<Bytes> {
         let length =
             length.min(usize::try_from(self.bytes.saturating_sub(offset)).unwrap_or(usize::MAX));

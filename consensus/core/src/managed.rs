@@ -15,8 +15,8 @@ pub trait Managed {
     /// The members' attributes, by node ID.
     fn member_table(&self) -> &BTreeMap<u64, MemberAttributes>;
 
-    /// The same table. The node looks for changes at every flush, which costs nothing if it gets
-    /// the same allocation again.
+    /// [`Managed::member_table`] as a shared value. The node looks for changes at every flush,
+    /// which costs nothing if it gets the same allocation again.
     fn shared_member_table(&self) -> Arc<BTreeMap<u64, MemberAttributes>> {
         Arc::new(self.member_table().clone())
     }
@@ -24,7 +24,7 @@ pub trait Managed {
     /// The payload of a command of the node itself.
     fn encode(command: NodeCommand) -> Bytes;
 
-    /// The identity and the digest of its history, if it keeps them. Only then it gets
+    /// The identity and the digest of the state's history. A state that returns `None` never gets a
     /// [`NodeCommand::Mark`].
     fn lineage(&self) -> Option<&Lineage> {
         None
@@ -56,8 +56,8 @@ pub trait Managed {
         SpaceStatus::default()
     }
 
-    /// Whether a client's command may be proposed with so little room. Those that free space must
-    /// be.
+    /// Whether a client's command may be proposed with this much room left. Commands that free
+    /// space must always fit, or a full volume could never be emptied.
     fn fits(_payload: &Bytes, _room: Room) -> bool {
         true
     }
@@ -96,10 +96,10 @@ pub enum NodeCommand {
 pub trait LeaseKeeper {
     /// Whether this replica decides when leases expire.
     fn is_leading(&self) -> bool;
-    /// Starts to decide that. Every lease lives for at least `extension`, and that much longer than
-    /// it would have.
+    /// Makes this replica decide when leases expire. Every lease lives for at least `extension`,
+    /// and that much longer than it would have.
     fn promote(&mut self, now: Time, extension: Duration);
-    /// Stops deciding it.
+    /// Stops this replica from deciding when leases expire.
     fn demote(&mut self);
     /// Leases may have been renewed until now without a command in the log.
     fn assume_renewed(&mut self, now: Time);
@@ -107,7 +107,7 @@ pub trait LeaseKeeper {
     fn note_renewed(&mut self, lease: i64, now: Time);
     /// As leader, the remaining times of at most `count_max` leases.
     fn times_left(&self, now: Time, count_max: usize) -> Vec<(i64, Duration)>;
-    /// The leader lets this lease end by then, unless it is renewed.
+    /// Notes that the leader lets this lease expire by `end`, unless it is renewed.
     fn note_end(&mut self, lease: i64, end: Time);
     /// Renews a lease here; `None` if it has expired or does not exist.
     fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal>;
@@ -175,7 +175,8 @@ impl MemberAttributes {
         !self.client_urls.is_empty()
     }
 
-    /// Whether these mark a removed member. Empty attributes do, which every release can store.
+    /// Whether these attributes mark a removed member. The mark is the absence of URLs, because
+    /// every release can store that.
     #[must_use]
     pub fn is_tombstone(&self) -> bool {
         self.peer_urls.is_empty() && self.client_urls.is_empty()

@@ -107,12 +107,11 @@ impl Members {
     /// disk.
     #[must_use]
     pub fn is_sound(&self) -> bool {
-        self.learners.iter().all(|node| !self.is_voter(*node))
-            && self
-                .learners_next
-                .iter()
-                .all(|node| self.outgoing.contains(node) && !self.voters.contains(node))
-            && (self.outgoing.is_empty() || !self.voters.is_empty())
+        let no_learner_votes = self.learners.iter().all(|node| !self.is_voter(*node));
+        let is_demoted =
+            |node: &NodeId| self.outgoing.contains(node) && !self.voters.contains(node);
+        let loses_all_voters = !self.outgoing.is_empty() && self.voters.is_empty();
+        no_learner_votes && self.learners_next.iter().all(is_demoted) && !loses_all_voters
     }
 
     /// Returns the configuration after `changes`, applied in order, if they change at most one

@@ -10,7 +10,8 @@
 #[doc(hidden)]
 #[must_use]
 pub const fn kebab_len(name: &str) -> usize {
-    let (mut at, mut hyphens) = (1, 0);
+    let mut at = 1;
+    let mut hyphens = 0;
     while at < name.len() {
         hyphens += name.as_bytes()[at].is_ascii_uppercase() as usize;
         at += 1;
@@ -23,14 +24,16 @@ pub const fn kebab_len(name: &str) -> usize {
 #[must_use]
 pub const fn kebab<const LENGTH: usize>(name: &str) -> [u8; LENGTH] {
     let mut out = [b'-'; LENGTH];
-    let (mut at, mut to) = (0, 0);
+    let mut at = 0;
+    let mut to = 0;
     while at < name.len() {
         let letter = name.as_bytes()[at];
         if letter.is_ascii_uppercase() && at > 0 {
             to += 1;
         }
         out[to] = letter.to_ascii_lowercase();
-        (at, to) = (at + 1, to + 1);
+        at += 1;
+        to += 1;
     }
     out
 }

@@ -208,38 +208,47 @@ impl Outline {
             }
             _ => self.clear(Index::ZERO, base.at),
         }
-        (self.decided, self.base) = (self.decided.max(base.at), base);
+        self.decided = self.decided.max(base.at);
+        self.base = base;
     }
 
+    /// Removes the entries from `first` to `last`, inclusive. That may split a span in two.
     fn clear(&mut self, first: Index, last: Index) {
-        let rest = |span: &Span| {
-            let before = (span.first < first)
-                .then(|| Span { last: span.last.min(first.previous()), ..*span });
-            let after =
-                (span.last > last).then(|| Span { first: span.first.max(last.next()), ..*span });
-            before.into_iter().chain(after)
-        };
-        self.spans = self.spans.iter().flat_map(rest).collect();
+        let mut kept = Vec::new();
+        for span in &self.spans {
+            if span.first < first {
+                kept.push(Span { last: span.last.min(first.previous()), ..*span });
+            }
+            if span.last > last {
+                kept.push(Span { first: span.first.max(last.next()), ..*span });
+            }
+        }
+        self.spans = kept;
         self.configurations.retain(|(at, _)| !(first..=last).contains(at));
     }
 
-    /// Whether a correct replica could have it. Checked for everything that comes from a peer.
+    /// Whether a correct replica could have this outline. Every outline from a peer is checked.
     #[must_use]
     pub fn is_sound(&self, layout: Layout) -> bool {
-        let mut before = (self.base.epoch, self.base.at);
+        let mut previous_epoch = self.base.epoch;
+        let mut previous_end = self.base.at;
         let mut count = 0;
-        let ascend = self.spans.iter().all(|span| {
-            let (epoch, at) = std::mem::replace(&mut before, (span.epoch, span.last));
+        for span in &self.spans {
+            let is_adjacent = span.first == previous_end.next();
             let follows = match layout {
-                Layout::Chain => span.first == at.next() && span.epoch >= epoch,
-                Layout::Slots => span.first == at.next() || span.first > at && at >= self.decided,
+                Layout::Chain => is_adjacent && span.epoch >= previous_epoch,
+                Layout::Slots if is_adjacent => true,
+                // Slots may be empty, but only after the decided ones.
+                Layout::Slots => span.first > previous_end && previous_end >= self.decided,
             };
-            count += span.last.0.saturating_sub(span.first.0) + 1;
-            follows && span.first <= span.last
-        });
-        ascend
-            && count <= OUTLINE_ENTRIES_MAX
-            && (self.base.at..=self.last().1).contains(&self.decided)
+            if !follows || span.first > span.last {
+                return false;
+            }
+            count += span.last.0 - span.first.0 + 1;
+            previous_epoch = span.epoch;
+            previous_end = span.last;
+        }
+        count <= OUTLINE_ENTRIES_MAX && (self.base.at..=self.last().1).contains(&self.decided)
     }
 }
 

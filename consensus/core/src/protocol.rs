@@ -1,7 +1,8 @@
 //! A replication protocol as a state machine: inputs in, effects out.
 //!
 //! [`Protocol`] and [`Output`] are defined together because they name each other: a protocol writes
-//! to the output, whose lanes hold that protocol's messages and records.
+//! to the output, whose lanes hold that protocol's messages and records. The replica holds the two
+//! together as an [`AnyProtocol`](crate::AnyProtocol).
 
 use std::fmt;
 

@@ -107,14 +107,14 @@ impl Members {
         connected: impl Fn(NodeId) -> bool,
     ) -> bool {
         let Ok(joint) = self.enter_joint(changes) else { return false };
-        let is_second = self.voters.len() == 1
+        let adds_second_voter = self.voters.len() == 1
             && joint.voters.len() == 2
             && joint.voters.is_superset(&self.voters)
             && joint.voters.is_disjoint(&self.learners);
-        let takes_out_the_gone = joint.voters.is_subset(&self.voters)
+        let removes_only_disconnected = joint.voters.is_subset(&self.voters)
             && self.voters.difference(&joint.voters).all(|gone| !connected(*gone));
         let vote = |node| Some(connected(node));
-        is_second || takes_out_the_gone || joint_vote(&joint, vote) == Outcome::Won
+        adds_second_voter || removes_only_disconnected || joint_vote(&joint, vote) == Outcome::Won
     }
 }
 

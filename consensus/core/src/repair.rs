@@ -13,7 +13,7 @@ use crate::{Index, Members, NodeId, Protocol};
 
 /// A protocol's part in a repair: see [`Protocol::REPAIR`].
 pub struct Repairable<P: Protocol> {
-    /// What does not depend on its types.
+    /// The rules, which do not depend on the protocol's types.
     pub rules: Rules,
     /// The meaning of a record that follows these promises.
     pub fact: fn(&P::Record, &Bytes) -> Fact,
@@ -41,8 +41,8 @@ pub struct Rules {
     /// A replica's promises once it has seen a peer's: what any message of that peer could have
     /// caused.
     pub learn: fn(&Bytes, &Bytes) -> Bytes,
-    /// For a replica that has lost promises, from those that it remembers and those of all other
-    /// voters. The error says what it waits for.
+    /// Infers safe promises for a replica that has lost some, from the promises that it remembers
+    /// and those of all other voters. The error says what the inference waits for.
     pub infer: fn(NodeId, &Bytes, &PeerPromises) -> Result<Inference, &'static str>,
 }
 
@@ -112,22 +112,23 @@ pub struct Salvage<R> {
 }
 
 impl<R> Salvage<R> {
-    /// For a log that is whole, above a state that is not.
+    /// Describes an intact log above a damaged snapshot.
     #[must_use]
     pub fn of_state(cause: String) -> Salvage<R> {
         Salvage { cause, outline: Outline::default(), is_complete: true, others: Vec::new() }
     }
 }
 
-/// How much a state machine with damaged files of its own needs those that a new snapshot would
-/// replace.
+/// How much a state machine with damaged files needs the log and the snapshot that a new snapshot
+/// would replace.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LogNeed {
     /// Nothing is missing.
     None,
-    /// Data is missing, and a search has not found it there. Routine snapshots are postponed.
+    /// Data is missing, and a search has not found it in those files. Routine snapshots are
+    /// postponed.
     Precaution,
-    /// They may hold the last copy. No snapshot replaces them.
+    /// Those files may hold the last copy of missing data. No snapshot replaces them.
     LastCopy,
 }
 

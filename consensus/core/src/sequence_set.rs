@@ -30,7 +30,11 @@ impl Taken {
     /// floor, the floor rises to the lowest of them, and unused numbers below it can no longer be
     /// used. Number 0 counts as used.
     pub fn take(&mut self, number: u64, above_max: usize) -> bool {
-        if number <= self.floor || !self.above.insert(number) {
+        if number <= self.floor {
+            return false;
+        }
+        let is_new = self.above.insert(number);
+        if !is_new {
             return false;
         }
         while self.above.len() > above_max
@@ -38,10 +42,12 @@ impl Taken {
         {
             self.floor = lowest;
         }
-        // All of them are above the floor, so none is 0.
-        while self.above.first().is_some_and(|lowest| lowest - 1 == self.floor)
-            && let Some(lowest) = self.above.pop_first()
+        // Numbers that continue the floor without a gap need no memory. None of them is 0, so the
+        // subtraction cannot overflow.
+        while let Some(&lowest) = self.above.first()
+            && lowest - 1 == self.floor
         {
+            self.above.pop_first();
             self.floor = lowest;
         }
         true
@@ -70,7 +76,9 @@ impl Taken {
     pub fn encode(&self, out: &mut BytesMut) {
         put_u64(out, self.floor);
         put_u64(out, self.above.len() as u64);
-        self.above.iter().for_each(|number| put_u64(out, *number));
+        for number in &self.above {
+            put_u64(out, *number);
+        }
     }
 
     /// Reads what [`Taken::encode`] wrote; `number` reads one number and checks its range.

@@ -3,10 +3,10 @@
 /// How much room the files have, from most to least.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Room {
-    /// Enough.
+    /// The volume has enough free space.
     #[default]
     Ample,
-    /// Only the reserve that reclaiming and a snapshot need.
+    /// Only the reserve is left, which is needed to reclaim space and to write a snapshot.
     Reserve,
     /// Data waits in memory, or soon will.
     Full,
@@ -14,7 +14,7 @@ pub enum Room {
     Overflowing,
 }
 
-/// The state of that volume.
+/// The state of the volume that holds a state machine's files.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct SpaceStatus {
     /// How much room is left.
@@ -33,6 +33,6 @@ pub struct SpaceStatus {
 pub enum SpaceAlarm {
     /// All members refuse writes that need space.
     Raised,
-    /// They do not.
+    /// This member's alarm blocks no writes.
     Cleared,
 }
