@@ -1,6 +1,6 @@
 //! The strict check of configuration changes (etcd's `--strict-reconfig-check`).
 
-use synod_core::{Change, Members, NodeId};
+use synod_core::{Change, Members, NodeId, mutant};
 
 use crate::mutants::Mutant;
 
@@ -12,5 +12,6 @@ pub fn may_change(
     changes: &[Change],
     connected: impl Fn(NodeId) -> bool,
 ) -> bool {
-    Mutant::ChangesUnhealthy.is_on() || members.keeps_quorum_after(changes, connected)
+    mutant!(ChangesUnhealthy => return true);
+    members.keeps_quorum_after(changes, connected)
 }

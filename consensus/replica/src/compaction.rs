@@ -40,8 +40,11 @@ impl Default for CompactionPolicy {
 #[derive(Debug)]
 pub(crate) struct Growth {
     policy: CompactionPolicy,
+    /// The position of the last snapshot.
     since: Index,
+    /// The size of the batches that were applied after it.
     bytes: u64,
+    /// The size of the last snapshot that was saved or installed.
     snapshot_bytes: u64,
 }
 
@@ -76,11 +79,11 @@ impl Growth {
     /// Whether a snapshot of the state at `applied` is due.
     pub(crate) fn is_due(&self, applied: Index) -> bool {
         let policy = self.policy;
-        applied.0.saturating_sub(self.since.0) >= policy.deliveries_min.max(1)
-            && self.bytes
-                >= policy
-                    .bytes_min
-                    .max(self.snapshot_bytes.saturating_mul(policy.per_snapshot_byte))
+        let deliveries = applied.0.saturating_sub(self.since.0);
+        let proportional_bytes = self.snapshot_bytes.saturating_mul(policy.per_snapshot_byte);
+        deliveries >= policy.deliveries_min.max(1)
+            && self.bytes >= policy.bytes_min
+            && self.bytes >= proportional_bytes
     }
 }
 

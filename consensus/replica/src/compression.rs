@@ -10,7 +10,7 @@ const PLAIN_BYTES_MIN: usize = 512;
 const PLAIN_BYTES_MAX: usize = 4 << 20;
 const LEVEL: i32 = 1;
 
-/// The compressed form, if it is shorter.
+/// Compresses a chunk. Returns `None` if its size is out of range, or if it would not get shorter.
 pub(crate) fn compress(plain: &[u8]) -> Option<Bytes> {
     if !(PLAIN_BYTES_MIN..=PLAIN_BYTES_MAX).contains(&plain.len()) {
         return None;
@@ -21,12 +21,16 @@ pub(crate) fn compress(plain: &[u8]) -> Option<Bytes> {
         .map(Bytes::from)
 }
 
-/// The plain form. The input is not trusted.
+/// Decompresses a chunk from a peer. The frame is not trusted.
 pub(crate) fn decompress(frame: &[u8]) -> Result<Bytes, WireError> {
     let length = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten().unwrap_or(u64::MAX);
-    let plain = (length <= PLAIN_BYTES_MAX as u64)
-        .then(|| zstd::bulk::decompress(frame, length as usize).ok());
-    plain.flatten().map(Bytes::from).ok_or(WireError::Invalid {
+    // The declared length is checked first, so that a small frame cannot cause a huge allocation.
+    if length <= PLAIN_BYTES_MAX as u64
+        && let Ok(plain) = zstd::bulk::decompress(frame, length as usize)
+    {
+        return Ok(Bytes::from(plain));
+    }
+    Err(WireError::Invalid {
         what: "length of a compressed chunk",
         value: length,
         allowed: "that of a valid frame, up to 4 MiB",

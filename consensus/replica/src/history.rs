@@ -54,8 +54,11 @@ impl<F: Clone> History<F> {
     fn thin(&mut self, now: Index) {
         let mut place = self.views.len().saturating_sub(2);
         while place >= 1 {
-            let (before, after) = (self.views[place - 1].0, self.views[place + 1].0);
-            if after.0 - before.0 <= (now.0 - after.0) / 2 {
+            let before = self.views[place - 1].0;
+            let after = self.views[place + 1].0;
+            let gap_without_view = after.0 - before.0;
+            let age = now.0 - after.0;
+            if gap_without_view <= age / 2 {
                 self.views.remove(place);
             }
             place -= 1;
@@ -67,8 +70,8 @@ impl<F: Clone> History<F> {
         self.views.iter().rfind(|(place, _)| *place <= at)
     }
 
-    /// Undoes everything after `at`: returns the view to start from, and the batches to apply
-    /// again.
+    /// Undoes everything after `at`. Returns the position to start from, the view at that position,
+    /// and the batches to apply again.
     pub(crate) fn rewind(&mut self, at: Index, me: NodeId) -> (Index, F, Vec<Batch>) {
         assert!(
             self.oldest() <= at && at <= self.newest(),
@@ -77,8 +80,8 @@ impl<F: Clone> History<F> {
             self.newest()
         );
         let keep = (at.0 - self.oldest().0) as usize;
-        let void = self.batches.split_off(keep);
-        self.note_void(&void, me);
+        let undone = self.batches.split_off(keep);
+        self.remember_answered(&undone, me);
         self.views.retain(|(place, _)| *place <= at);
         let (from, view) =
             self.views.last().cloned().expect("the oldest view is not after what is settled");
@@ -89,14 +92,15 @@ impl<F: Clone> History<F> {
 
     /// Starts a new history: the machine took another state, for example a snapshot's.
     pub(crate) fn restart(&mut self, at: Index, view: F, me: NodeId) {
-        let void = std::mem::take(&mut self.batches);
-        self.note_void(&void, me);
+        let undone = std::mem::take(&mut self.batches);
+        self.remember_answered(&undone, me);
         self.views = vec![(at, view)];
     }
 
-    fn note_void(&mut self, void: &VecDeque<Batch>, me: NodeId) {
+    /// Remembers the undone commands of this replica's clients, which may be delivered again.
+    fn remember_answered(&mut self, undone: &VecDeque<Batch>, me: NodeId) {
         let own =
-            void.iter().flat_map(|batch| batch.iter()).filter(|command| command.id.origin == me);
+            undone.iter().flat_map(|batch| batch.iter()).filter(|command| command.id.origin == me);
         self.answered.extend(own.map(|command| command.id));
         while self.answered.len() > ANSWERED_MAX {
             self.answered.pop_first();

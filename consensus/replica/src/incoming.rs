@@ -3,14 +3,15 @@
 
 use std::time::Duration;
 
-use synod_core::{AnyMessage, Index, NodeId, Time};
+use synod_core::{AnyMessage, Index, NodeId, Time, mutant};
 
 use crate::mutants::Mutant;
 use crate::world::{Chunk, Piece, TransferId};
 
 /// A transfer has stalled when nothing arrives for this many of its sender's retry intervals.
 const SILENT_PATIENCES: u32 = 3;
-/// Repeated chunks count as arriving for only this many: their sender may never hear an answer.
+/// Repeated chunks keep a transfer alive for only this many retry intervals. A sender that hears no
+/// answers would otherwise keep all other snapshots out.
 const REPEATING_PATIENCES: u32 = 6;
 
 /// The incoming transfer; there is at most one.
@@ -20,17 +21,28 @@ pub(crate) struct Incoming {
     patience: Duration,
 }
 
+/// A snapshot that is being received.
 #[derive(Debug)]
 struct PartialSnapshot {
     from: NodeId,
     transfer: TransferId,
     at: Index,
+    /// The size of the whole snapshot, in bytes.
     total: u64,
     /// Everything before this offset was passed to the disk.
     given: u64,
+    /// When `given` last grew.
     given_at: Time,
+    /// When a chunk last kept the transfer alive.
     heard_at: Time,
+    /// The protocol's message, once the last chunk has brought it.
     message: Option<AnyMessage>,
+}
+
+impl PartialSnapshot {
+    fn belongs_to(&self, from: NodeId, transfer: TransferId) -> bool {
+        self.from == from && self.transfer == transfer
+    }
 }
 
 /// How to handle a chunk.
@@ -55,14 +67,12 @@ impl Incoming {
 
     /// How much of this transfer was passed to the disk, if it is the incoming one.
     pub(crate) fn given(&self, from: NodeId, transfer: TransferId) -> Option<u64> {
-        self.current
-            .as_ref()
-            .filter(|it| (it.from, it.transfer) == (from, transfer))
-            .map(|it| it.given)
+        let current = self.current.as_ref()?;
+        current.belongs_to(from, transfer).then_some(current.given)
     }
 
-    /// Processes a chunk. A new transfer replaces one from the same sender, one that has stalled,
-    /// and any if it `is_leader` who sends it.
+    /// Processes a chunk. A new transfer replaces the current one if both have the same sender, if
+    /// the current one has stalled, or if the new sender `is_leader`.
     pub(crate) fn on_chunk(
         &mut self,
         now: Time,
@@ -70,33 +80,35 @@ impl Incoming {
         chunk: Chunk,
         is_leader: impl Fn() -> bool,
     ) -> ChunkAction {
-        let fits = chunk.offset.checked_add(chunk.data.len() as u64);
-        let fits = fits.filter(|after| {
-            *after <= chunk.total && (*after == chunk.total) == chunk.end.is_some()
-        });
-        let Some(after) = fits else { return ChunkAction::Ignored };
-        let is_current =
-            |current: &PartialSnapshot| current.from == from && current.transfer == chunk.transfer;
+        // A chunk must lie within the snapshot, and exactly the last chunk carries the checksum.
+        let Some(after) = chunk.offset.checked_add(chunk.data.len() as u64) else {
+            return ChunkAction::Ignored;
+        };
+        let is_last = after == chunk.total;
+        if after > chunk.total || is_last != chunk.end.is_some() {
+            return ChunkAction::Ignored;
+        }
+
         let silence_max = self.patience * SILENT_PATIENCES;
-        let stale = |current: &PartialSnapshot| {
+        let may_replace = |current: &PartialSnapshot| {
             current.from == from || current.heard_at + silence_max < now || is_leader()
         };
         match &mut self.current {
-            Some(current) if is_current(current) => {
+            Some(current) if current.belongs_to(from, chunk.transfer) => {
                 let is_stuck = current.message.is_none()
                     && now.since(current.given_at) > self.patience * REPEATING_PATIENCES;
-                if !is_stuck || Mutant::DeafSenderKeepsTransfer.is_on() {
+                mutant!(DeafSenderKeepsTransfer => let is_stuck = false);
+                if !is_stuck {
                     current.heard_at = now;
                 }
             }
-            Some(current) if !stale(current) => return ChunkAction::Ignored,
+            Some(current) if !may_replace(current) => return ChunkAction::Ignored,
             _ => {
-                let (transfer, at, total) = (chunk.transfer, chunk.at, chunk.total);
                 self.current = Some(PartialSnapshot {
                     from,
-                    transfer,
-                    at,
-                    total,
+                    transfer: chunk.transfer,
+                    at: chunk.at,
+                    total: chunk.total,
                     given: 0,
                     given_at: now,
                     heard_at: now,
@@ -111,18 +123,18 @@ impl Incoming {
         if chunk.offset != current.given || current.message.is_some() {
             return ChunkAction::Tell { upto: current.given };
         }
-        (current.given, current.given_at, current.heard_at) = (after, now, now);
-        let sum = chunk.end.as_ref().map(|(sum, _)| *sum);
-        current.message = chunk.end.map(|(_, message)| message);
-        let (transfer, at, total, offset, data) =
-            (chunk.transfer, chunk.at, chunk.total, chunk.offset, chunk.data);
+        current.given = after;
+        current.given_at = now;
+        current.heard_at = now;
+        let Chunk { transfer, at, total, offset, data, end, .. } = chunk;
+        let (sum, message) = end.unzip();
+        current.message = message;
         ChunkAction::Stage(Piece { from, transfer, at, total, offset, data, sum })
     }
 
     /// The whole snapshot is on disk: returns the message that came with it.
     pub(crate) fn finish(&mut self, from: NodeId, transfer: TransferId) -> Option<AnyMessage> {
-        let current =
-            self.current.take_if(|current| current.from == from && current.transfer == transfer)?;
+        let current = self.current.take_if(|current| current.belongs_to(from, transfer))?;
         current.message
     }
 
@@ -135,6 +147,6 @@ impl Incoming {
 
     /// Aborts a transfer that the disk cannot take.
     pub(crate) fn abandon(&mut self, from: NodeId, transfer: TransferId) {
-        self.current.take_if(|current| current.from == from && current.transfer == transfer);
+        self.current.take_if(|current| current.belongs_to(from, transfer));
     }
 }

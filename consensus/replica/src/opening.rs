@@ -8,7 +8,7 @@
 
 use std::time::Duration;
 
-use synod_core::{ReadId, Refusal, Time};
+use synod_core::{ReadId, Refusal, Time, mutant};
 
 use crate::mutants::Mutant;
 
@@ -52,7 +52,8 @@ impl Opener {
     }
 
     pub(crate) fn state(&self) -> Opening {
-        if Mutant::OpensAtOnce.is_on() { Opening::UpToDate } else { self.state }
+        mutant!(OpensAtOnce => return Opening::UpToDate);
+        self.state
     }
 
     /// Whether to request the read barrier now; true once for each time that it is due.
@@ -64,7 +65,7 @@ impl Opener {
         self.ask_at
     }
 
-    /// The protocol that was asked for the read barrier is gone.
+    /// Starts over, because a repair has replaced the protocol that was asked for the read barrier.
     pub(crate) fn ask_again(&mut self) {
         if self.state == Opening::Closed {
             *self = Opener::new();
@@ -76,7 +77,8 @@ impl Opener {
         self.state = Opening::UpToDate;
     }
 
-    /// The read barrier was refused, for good or for now.
+    /// Handles a refused read barrier: retries if the reason is temporary, and otherwise prepares
+    /// to serve local data.
     pub(crate) fn refused(&mut self, now: Time, reason: &Refusal) {
         match reason {
             // `Invalid`: it has not been added to the cluster yet, so it has never served clients.

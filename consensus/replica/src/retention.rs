@@ -53,10 +53,12 @@ impl LaggingPeers {
         transfers: impl Iterator<Item = (NodeId, Index, u64)>,
         status: impl FnOnce() -> Status,
     ) -> Option<Retention> {
-        self.peers.values_mut().for_each(|peer| peer.is_receiving = false);
+        for peer in self.peers.values_mut() {
+            peer.is_receiving = false;
+        }
         for (to, after, bytes) in transfers {
-            // The log since the snapshot may be as large as it already, and grow by as much during
-            // the transfer.
+            // The log after the snapshot may already be as large as the snapshot, and may grow by
+            // as much during the transfer.
             let needs = Retention {
                 after,
                 bytes: usize::try_from(bytes).unwrap_or(usize::MAX).saturating_mul(2),
@@ -74,7 +76,11 @@ impl LaggingPeers {
         })
     }
 
+    /// Forgets the peers that have caught up, have stalled, or are no longer tracked by the
+    /// protocol.
     fn check(&mut self, status: &Status) {
+        // Under load a peer always trails the present, so its target is the previous check's
+        // position.
         let target = std::mem::replace(&mut self.decided, status.decided);
         self.peers.retain(|id, peer| {
             if peer.is_receiving {

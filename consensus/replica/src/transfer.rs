@@ -96,15 +96,17 @@ struct Pause {
     has_failed: bool,
 }
 
+/// A transfer to one peer. All offsets are bytes of the snapshot, before compression.
 #[derive(Debug)]
 struct Outgoing {
     id: TransferId,
-    /// The replica's own form of it, until `opening` has given the one for peers.
+    /// The snapshot: in the replica's own form, until `opening` has returned the form for peers.
     snapshot: SnapshotRef,
     opening: Option<Fetch<io::Result<SnapshotRef>>>,
     /// The chunk that is being read, with its offset.
     reading: Option<(u64, Fetch<io::Result<ChunkData>>)>,
     is_compressed: bool,
+    /// The protocol's message, which travels with the last chunk.
     message: AnyMessage,
     /// The receiver has everything before this offset.
     held: u64,
@@ -118,7 +120,9 @@ struct Outgoing {
     /// The timeout, which grows on a link where one chunk takes long.
     patience: Duration,
     retry_at: Time,
+    /// The timeouts since the last progress that count towards `RETRIES_MAX`.
     retries: u32,
+    /// The timeouts that were not counted, because the peer still answered.
     answered_retries: u32,
 }
 
@@ -148,12 +152,14 @@ impl Transfers {
             return;
         }
         if let Some(pause) = self.pauses.get_mut(&to).filter(|pause| now < pause.until) {
+            // The protocol learns at the end of the pause that nothing was sent, and can ask again.
             pause.has_failed = true;
             return;
         }
         let (opening, job) = Fetch::of(for_peer());
         self.jobs.push(job);
-        let (id, patience) = (self.next_id, self.limits.patience);
+        let id = self.next_id;
+        let patience = self.limits.patience;
         self.next_id = self.next_id.wrapping_add(1);
         let outgoing = Outgoing {
             id,
@@ -179,33 +185,30 @@ impl Transfers {
     /// The receivers, each with the position and the size of its snapshot.
     pub(crate) fn in_progress(&self) -> impl Iterator<Item = (NodeId, Index, u64)> {
         self.outgoing.iter().map(|(to, Outgoing { snapshot, opening, .. })| {
-            (
-                *to,
-                snapshot.at,
-                snapshot.bytes.max(if opening.is_some() { UNOPENED_BYTES } else { 0 }),
-            )
+            let bytes_min = if opening.is_some() { UNOPENED_BYTES } else { 0 };
+            (*to, snapshot.at, snapshot.bytes.max(bytes_min))
         })
     }
 
     /// The peer has everything before `upto`.
     pub(crate) fn on_held(&mut self, now: Time, from: NodeId, transfer: TransferId, upto: u64) {
-        let Some(outgoing) =
-            self.outgoing.get_mut(&from).filter(|outgoing| outgoing.id == transfer)
-        else {
-            return;
-        };
-        if upto > outgoing.snapshot.bytes {
+        let Some(outgoing) = self.outgoing.get_mut(&from) else { return };
+        if outgoing.id != transfer || upto > outgoing.snapshot.bytes {
             return;
         }
         if upto > outgoing.held {
-            let (shortest, took) = (self.limits.patience, now.since(outgoing.progress_at));
+            // The timeout follows the speed of the link, so that a slow link causes no retries.
+            let shortest = self.limits.patience;
+            let took = now.since(outgoing.progress_at);
             outgoing.patience = (took * 2).clamp(shortest, shortest * LONGEST_PATIENCES);
-            (outgoing.retries, outgoing.progress_at) = (0, now);
+            outgoing.retries = 0;
+            outgoing.progress_at = now;
             outgoing.retry_at = now + outgoing.patience;
         } else if upto == outgoing.held
             && outgoing.retries > 1
             && outgoing.answered_retries < ANSWERED_RETRIES_MAX
         {
+            // The peer is alive but busy, so this retry does not count.
             outgoing.retries -= 1;
             outgoing.answered_retries += 1;
         }
@@ -228,48 +231,54 @@ impl Transfers {
     /// The peer cannot take the snapshot, probably for lack of disk space. The protocol, which
     /// would send it again at once, is told after a pause that doubles each time.
     pub(crate) fn on_rejected(&mut self, now: Time, from: NodeId, transfer: TransferId) {
-        if self.end(from, transfer).is_some() {
-            let pause = self.pauses.entry(from).or_default();
-            let patiences = 2u32.saturating_pow(pause.rejections).min(LONGEST_PATIENCES);
-            let rejections = pause.rejections.saturating_add(1);
-            *pause = Pause {
-                until: now + self.limits.patience * patiences,
-                rejections,
-                has_failed: true,
-            };
-        }
+        let Some(_rejected) = self.end(from, transfer) else { return };
+        let pause = self.pauses.entry(from).or_default();
+        let patiences = 2u32.saturating_pow(pause.rejections).min(LONGEST_PATIENCES);
+        pause.until = now + self.limits.patience * patiences;
+        pause.rejections = pause.rejections.saturating_add(1);
+        pause.has_failed = true;
     }
 
+    /// Removes the transfer to a peer. A late answer to an earlier transfer removes nothing.
     fn end(&mut self, from: NodeId, transfer: TransferId) -> Option<Outgoing> {
-        self.outgoing.get(&from).filter(|outgoing| outgoing.id == transfer)?;
+        if self.outgoing.get(&from)?.id != transfer {
+            return None;
+        }
         self.outgoing.remove(&from)
     }
 
     /// Sends what the windows allow, and returns the peers whose transfers failed.
     pub(crate) fn pump(&mut self, now: Time, mut emit: impl FnMut(Effect)) -> Vec<NodeId> {
-        self.jobs.drain(..).map(Effect::Fetch).for_each(&mut emit);
-        let (mut failed, chunk_bytes) = (Vec::new(), self.limits.chunk_bytes);
+        for job in self.jobs.drain(..) {
+            emit(Effect::Fetch(job));
+        }
+        let mut failed = Vec::new();
+        let chunk_bytes = self.limits.chunk_bytes;
         self.outgoing.retain(|to, outgoing| {
             // The peer may restart as another release.
             outgoing.is_compressed = self.compressed_for.contains(to);
-            let pumped = outgoing.pump(now, *to, chunk_bytes, &mut emit);
-            let goes_on = pumped.is_ok();
-            if let Err(TransferFailure::Unreadable(error)) = pumped {
+            let Err(failure) = outgoing.pump(now, *to, chunk_bytes, &mut emit) else { return true };
+            if let TransferFailure::Unreadable(error) = failure {
                 emit(Effect::Unreadable(error));
             }
-            failed.extend((!goes_on).then_some(*to));
-            goes_on
+            failed.push(*to);
+            false
         });
         self.pauses.retain(|to, pause| {
-            let is_over = pause.until <= now;
-            if is_over && std::mem::take(&mut pause.has_failed) && !self.outgoing.contains_key(to) {
+            if now < pause.until {
+                return true;
+            }
+            if pause.has_failed && !self.outgoing.contains_key(to) {
                 failed.push(*to);
             }
-            !is_over || pause.rejections > 0
+            pause.has_failed = false;
+            // The count of rejections outlives the pause, so that the next pause is longer.
+            pause.rejections > 0
         });
         failed
     }
 
+    /// When the next retry, or the next report of a failure, is due.
     pub(crate) fn deadline(&self) -> Option<Time> {
         let reports =
             self.pauses.values().filter(|pause| pause.has_failed).map(|pause| pause.until);
@@ -296,19 +305,23 @@ impl Outgoing {
         emit: &mut impl FnMut(Effect),
     ) -> Option<io::Result<ChunkData>> {
         let (_, read) = self.reading.get_or_insert_with(|| {
-            let (snapshot, offset, is_compressed) =
-                (self.snapshot.clone(), self.sent, self.is_compressed);
+            let snapshot = self.snapshot.clone();
+            let offset = self.sent;
+            let is_compressed = self.is_compressed;
             let (read, job) = Fetch::of(move || {
                 let data = snapshot.read(offset, bytes)?;
-                let compressed = is_compressed.then(|| compress(&data)).flatten();
+                let compressed = if is_compressed { compress(&data) } else { None };
                 Ok((data, compressed))
             });
             emit(Effect::Fetch(job));
             (offset, read)
         });
-        read.take().inspect(|_| self.reading = None)
+        let result = read.take()?;
+        self.reading = None;
+        Some(result)
     }
 
+    /// Handles a timeout if one is due, and sends the chunks that fit into the window.
     fn pump(
         &mut self,
         now: Time,
@@ -322,7 +335,8 @@ impl Outgoing {
         }
         if let Some(opening) = &self.opening {
             let Some(opened) = opening.take() else { return Ok(()) };
-            (self.snapshot, self.opening) = (opened.map_err(TransferFailure::Unreadable)?, None);
+            self.snapshot = opened.map_err(TransferFailure::Unreadable)?;
+            self.opening = None;
         }
         if now >= self.retry_at {
             self.retries += 1;
@@ -339,39 +353,48 @@ impl Outgoing {
         }
         // The link may only be slow, so a retry adds as little as possible to its queue.
         let window = if self.retries > 0 { chunk } else { WINDOW_CHUNKS * chunk };
-        // The receiver has reported another offset meanwhile.
+        // A read is of no use if a timeout or the receiver has moved the window meanwhile.
         self.reading.take_if(|(offset, _)| *offset != self.sent || self.sent >= self.held + window);
-        let first = self.sent == 0 && self.held == 0;
-        while self.sent < self.snapshot.bytes && self.sent < self.held + window
-            || first && self.snapshot.bytes == 0 && self.summed == 0
-        {
+        // An empty snapshot still needs one chunk, for the checksum and the message.
+        let needs_empty_chunk =
+            self.snapshot.bytes == 0 && self.sent == 0 && self.held == 0 && self.summed == 0;
+        let window_end = self.snapshot.bytes.min(self.held + window);
+        while self.sent < window_end || needs_empty_chunk {
             let Some(data) = self.next_chunk(chunk_bytes, emit) else { break };
-            let (data, compressed) = data.map_err(TransferFailure::Unreadable)?;
-            let after = self.sent + data.len() as u64;
-            if self.summed == self.sent {
-                self.sum = crc32c::crc32c_append(self.sum, &data);
-                self.summed = after;
-            }
-            let end = (after == self.snapshot.bytes).then(|| (self.sum, self.message.clone()));
-            let (transfer, at, total) = (self.id, self.snapshot.at, self.snapshot.bytes);
-            emit(Effect::Send(
-                to,
-                Packet::Chunk(Chunk {
-                    transfer,
-                    at,
-                    total,
-                    offset: self.sent,
-                    data,
-                    compressed,
-                    end,
-                }),
-            ));
-            self.sent = after;
-            if self.snapshot.bytes == 0 {
+            let data = data.map_err(TransferFailure::Unreadable)?;
+            self.send_chunk(to, data, emit);
+            if needs_empty_chunk {
                 break;
             }
         }
         Ok(())
+    }
+
+    /// Sends the chunk at `sent`, and moves `sent` to its end.
+    fn send_chunk(
+        &mut self,
+        to: NodeId,
+        (data, compressed): ChunkData,
+        emit: &mut impl FnMut(Effect),
+    ) {
+        let after = self.sent + data.len() as u64;
+        // A chunk that is sent again must not enter the checksum twice.
+        if self.summed == self.sent {
+            self.sum = crc32c::crc32c_append(self.sum, &data);
+            self.summed = after;
+        }
+        let is_last = after == self.snapshot.bytes;
+        let chunk = Chunk {
+            transfer: self.id,
+            at: self.snapshot.at,
+            total: self.snapshot.bytes,
+            offset: self.sent,
+            data,
+            compressed,
+            end: is_last.then(|| (self.sum, self.message.clone())),
+        };
+        emit(Effect::Send(to, Packet::Chunk(chunk)));
+        self.sent = after;
     }
 }
 

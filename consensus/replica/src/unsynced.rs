@@ -7,7 +7,9 @@ use std::collections::VecDeque;
 
 use synod_core::Lsn;
 
-/// Sizes by the record whose durability frees them.
+/// The bytes that stay in memory until a record is durable.
+///
+/// Invariant: `held` ascends by record, and `bytes` is the sum of its sizes.
 #[derive(Debug, Default)]
 pub(crate) struct Unsynced {
     held: VecDeque<(Lsn, usize)>,

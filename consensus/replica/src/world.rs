@@ -81,7 +81,7 @@ pub trait Io<M: Machine> {
     /// [`Replica::durable`](crate::Replica::durable).
     ///
     /// # Errors
-    /// The message.
+    /// Returns the message if this world cannot hold it back.
     fn send_when_durable(&mut self, _to: NodeId, message: AnyMessage) -> Result<(), AnyMessage> {
         Err(message)
     }
@@ -165,7 +165,7 @@ pub struct Chunk {
     pub offset: u64,
     /// The bytes.
     pub data: Bytes,
-    /// Their compressed form, which is sent in their place: only to a peer that knows it.
+    /// The compressed form of `data`, which is sent instead if the peer supports compression.
     pub compressed: Option<Bytes>,
     /// In the last chunk: the CRC-32C of the whole snapshot, and the message that the sender's
     /// protocol attached to it.

@@ -12,7 +12,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use synod_core::outline::{Epoch, Layout, Outline};
 use synod_core::quorum::{Outcome, joint_vote};
 use synod_core::repair::Inference;
-use synod_core::{Index, Members, NodeId};
+use synod_core::{Index, Members, NodeId, mutant};
 
 use super::{Repair, names};
 use crate::mutants::Mutant;
@@ -21,7 +21,8 @@ use crate::mutants::Mutant;
 const LIVES_SKIPPED: u64 = 1 << 16;
 
 impl Repair {
-    /// The outline, or what it waits for.
+    /// Returns an outline that covers whatever was lost. The error tells the operator what the
+    /// inference waits for.
     pub(super) fn infer(&self) -> Result<Outline, String> {
         self.merge_outlines(&self.witnesses()?)
     }
@@ -36,22 +37,22 @@ impl Repair {
             witnesses.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
         let Inference { promises, sources } =
             (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
-        let mut sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
-        if Mutant::RepairTakesShortestLog.is_on() {
-            sources = sources.into_iter().min_by_key(|source| source.last()).into_iter().collect();
-        }
+        let sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
+        mutant!(RepairTakesShortestLog => let sources = only_shortest(sources));
         let mut outline = match self.rules.layout {
             Layout::Chain => longest_chain(&self.outline, &sources),
             Layout::Slots => highest_ballots(&self.outline, &sources),
         };
         let lives = self.peers.values().map(|peer| peer.inventory.peer_life);
-        (outline.life, outline.promises) =
-            (lives.fold(self.outline.life, u64::max) + LIVES_SKIPPED, promises);
+        // The lost records may have counted incarnations, whose numbers must not be used again.
+        outline.life = lives.fold(self.outline.life, u64::max) + LIVES_SKIPPED;
+        outline.promises = promises;
         if !(self.rules.terms)(&outline).has_loss {
             outline.decided = outline.decided.max(self.applied);
         }
         if !outline.is_sound(self.rules.layout) {
-            let (applied, last) = (outline.decided.0, outline.last().1.0);
+            let applied = outline.decided.0;
+            let (_, Index(last)) = outline.last();
             return Err(format!(
                 "it had applied entry {applied}, and the other members' logs end at entry {last}"
             ));
@@ -66,9 +67,7 @@ impl Repair {
             voters.extend(members.voters.iter().chain(&members.outgoing));
         }
         voters.remove(&self.me);
-        if Mutant::RepairTrustsOnePeer.is_on() {
-            voters.retain(|id| self.peers.contains_key(id));
-        }
+        mutant!(RepairTrustsOnePeer => voters.retain(|id| self.peers.contains_key(id)));
         voters
     }
 
@@ -105,19 +104,21 @@ impl Repair {
         let configurations = self.configurations();
         let voters = self.other_voters();
         let recent = self.recent_peers()?;
-        let is_hasty = Mutant::RepairTrustsOnePeer.is_on();
         let is_witness = |id: &NodeId| recent.contains(id) && self.peers[id].inventory.is_complete;
-        // Half of the voters meet every quorum, unless this replica has removed one. Its outline or
-        // its list of peers would show that.
         let is_covered = |members: &&Members| {
+            if joint_vote(members, |id| Some(is_witness(&id))) == Outcome::Won {
+                return true;
+            }
+            // Half of the voters also intersect every quorum, unless this replica has removed a
+            // voter. Its outline or its list of peers would show that.
             let has_removed_none = self.outline.life > 0
                 || members.voters.iter().all(|id| self.remembered.contains(id));
-            joint_vote(members, |id| Some(is_witness(&id))) == Outcome::Won
-                || has_removed_none
-                    && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
+            has_removed_none && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
         };
+        let covers_every_quorum = configurations.iter().all(is_covered);
+        mutant!(RepairTrustsOnePeer => let covers_every_quorum = true);
         let witnesses: Vec<NodeId> = self.peers.keys().copied().filter(is_witness).collect();
-        if witnesses.is_empty() || !is_hasty && !configurations.iter().all(is_covered) {
+        if witnesses.is_empty() || !covers_every_quorum {
             let damaged = names(voters.into_iter().filter(|id| !is_witness(id)).chain([self.me]));
             let known =
                 self.peers.values().map(|peer| &peer.inventory.outline).chain([&self.outline]);
@@ -146,11 +147,11 @@ impl Repair {
 /// a snapshot.
 fn longest_chain(own: &Outline, sources: &[&Outline]) -> Outline {
     let best = sources.iter().copied().max_by_key(|source| source.last()).unwrap_or(own);
-    let joint = own.base.at.max(best.base.at);
-    if own.epoch_at(joint) != best.epoch_at(joint) {
+    let junction = own.base.at.max(best.base.at);
+    if own.epoch_at(junction) != best.epoch_at(junction) {
         return best.clone();
     }
-    continued(own, joint, best.entries(), best.decided)
+    splice(own, junction, best.entries(), best.decided)
 }
 
 /// What phase 1 of Paxos would find: the decided values, and after them those of the highest
@@ -163,22 +164,31 @@ fn highest_ballots(own: &Outline, sources: &[&Outline]) -> Outline {
     for (at, epoch) in sources.iter().flat_map(|source| source.entries()) {
         slots.entry(at).and_modify(|highest| *highest = epoch.max(*highest)).or_insert(epoch);
     }
-    let (start, joint) =
-        if own.decided >= best.base.at { (own, own.decided) } else { (best, best.base.at) };
-    continued(start, joint, slots.into_iter(), best.decided)
+    if own.decided >= best.base.at {
+        // The own decided entries reach the peer's log, which may save a snapshot.
+        splice(own, own.decided, slots.into_iter(), best.decided)
+    } else {
+        splice(best, best.base.at, slots.into_iter(), best.decided)
+    }
 }
 
-/// A log up to the decided index `joint`, followed by other entries.
-fn continued(
+/// Returns the log `start` up to the decided index `junction`, followed by the later `entries`.
+fn splice(
     start: &Outline,
-    joint: Index,
+    junction: Index,
     entries: impl Iterator<Item = (Index, Epoch)>,
     decided: Index,
 ) -> Outline {
     let mut outline = start.clone();
-    outline.remove(Layout::Chain, joint.next());
-    entries
-        .filter(|(at, _)| *at > joint)
-        .for_each(|(at, epoch)| outline.set(Layout::Slots, at, epoch));
-    Outline { decided: decided.max(joint), ..outline }
+    // Whatever the protocol's layout, `Chain` removes a whole suffix and `Slots` sets one entry.
+    outline.remove(Layout::Chain, junction.next());
+    for (at, epoch) in entries.filter(|(at, _)| *at > junction) {
+        outline.set(Layout::Slots, at, epoch);
+    }
+    Outline { decided: decided.max(junction), ..outline }
+}
+
+/// Keeps the least advanced log. Only a mutant does that.
+fn only_shortest(sources: Vec<&Outline>) -> Vec<&Outline> {
+    sources.into_iter().min_by_key(|source| source.last()).into_iter().collect()
 }

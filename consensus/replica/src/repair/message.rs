@@ -6,7 +6,9 @@ use bytes::BytesMut;
 use synod_core::outline::{Entry, Layout, Outline, Span};
 use synod_core::repair::Rules;
 use synod_core::wire::{Reader, bounded};
-use synod_core::{Index, Members, Wire, WireError, wire_enum, wire_struct};
+use synod_core::{Index, Members, Wire, WireError, mutant, wire_enum, wire_struct};
+
+use crate::mutants::Mutant;
 
 /// Bytes of entries in one response to a member that repairs its log; a larger entry travels alone.
 const COPIES_BYTES_MAX: usize = 1 << 20;
@@ -19,7 +21,7 @@ pub enum RepairMessage {
         /// A number that no earlier survey of the sender had.
         round: u64,
     },
-    /// The response.
+    /// Answers a survey.
     Inventory {
         /// As in the survey.
         round: u64,
@@ -28,7 +30,7 @@ pub enum RepairMessage {
     },
     /// Asks for these entries.
     Fetch(Vec<Span>),
-    /// The first of them that the sender has.
+    /// Answers a fetch with the requested entries that the sender has, as many as fit.
     Copies(Vec<Entry>),
     /// Asks for a snapshot at this index or later.
     FetchSnapshot(Index),
@@ -104,6 +106,7 @@ impl Wire for Inventory {
 }
 
 impl Electorate {
+    /// Reads the configurations from an outline. The `founders` are in force if it names none.
     pub(crate) fn of(rules: &Rules, outline: &Outline, founders: &Arc<Members>) -> Electorate {
         let terms = (rules.terms)(outline);
         if let Some(in_force) = terms.members {
@@ -129,22 +132,31 @@ pub(crate) fn copies(
     outline: &Outline,
     held: impl Iterator<Item = Entry>,
 ) -> Option<RepairMessage> {
-    let copy = |entry: Entry| {
-        let epoch = Span::find(wanted, entry.at)?;
+    let mut entries = Vec::new();
+    let mut bytes = 0;
+    for mut entry in held {
+        let Some(wanted_epoch) = Span::find(wanted, entry.at) else { continue };
         let is_decided = entry.at <= outline.decided
             && Span::find(&outline.spans, entry.at) == Some(entry.epoch);
-        let fits = entry.epoch == epoch
-            || layout == Layout::Slots && (entry.epoch > epoch || is_decided)
-            || crate::mutants::Mutant::RepairCopiesByIndex.is_on();
-        let epoch = if layout == Layout::Slots { epoch.max(entry.epoch) } else { epoch };
-        fits.then_some(Entry { epoch, ..entry })
-    };
-    let mut bytes = 0;
-    let has_room = |entry: &Entry| {
+        let is_copy = match layout {
+            // An entry of another term at the same index may hold other commands.
+            Layout::Chain => entry.epoch == wanted_epoch,
+            Layout::Slots => entry.epoch >= wanted_epoch || is_decided,
+        };
+        mutant!(RepairCopiesByIndex => let is_copy = true);
+        if !is_copy {
+            continue;
+        }
         let is_first = bytes == 0;
         bytes += entry.value.bytes();
-        is_first || bytes <= COPIES_BYTES_MAX
-    };
-    let entries: Vec<Entry> = held.filter_map(copy).take_while(has_room).collect();
+        if !is_first && bytes > COPIES_BYTES_MAX {
+            break;
+        }
+        entry.epoch = match layout {
+            Layout::Chain => wanted_epoch,
+            Layout::Slots => wanted_epoch.max(entry.epoch),
+        };
+        entries.push(entry);
+    }
     (!entries.is_empty()).then_some(RepairMessage::Copies(entries))
 }

@@ -28,7 +28,7 @@ pub use message::{Inventory, RepairMessage};
 use synod_core::outline::{Base, Entry, Epoch, Fact, Layout, Outline, Span};
 use synod_core::quorum::{Outcome, joint_vote};
 use synod_core::repair::Rules;
-use synod_core::{Index, Members, NodeId, SnapshotRef, Value};
+use synod_core::{Index, Members, NodeId, SnapshotRef, Value, mutant};
 
 use self::newest_copy::OlderCopy;
 use crate::mutants::Mutant;
@@ -52,6 +52,7 @@ const OLDER_COPY_ADVICE: &str = "If all volumes were put back, every voter needs
 /// What is left of a replica's files.
 pub(crate) struct SalvagedState {
     pub(crate) outline: Outline,
+    /// Whether the outline reaches the end of the log. Otherwise any promise may be lost.
     pub(crate) is_complete: bool,
     /// Every readable entry, whether the log still has it or not.
     pub(crate) entries: Vec<Entry>,
@@ -67,8 +68,9 @@ pub(crate) struct SalvagedState {
 /// A peer's last answer.
 struct Peer {
     inventory: Inventory,
-    /// The round that it answers, and the one in which the peer's first answer came.
+    /// The round whose survey the inventory answers.
     round: u64,
+    /// The round in which the peer's first answer arrived.
     first_heard: u64,
 }
 
@@ -79,15 +81,18 @@ pub(crate) struct Repair {
     me: NodeId,
     rules: Rules,
     outline: Outline,
-    /// Whether the outline was complete on the disk, and whether it is complete now.
+    /// Whether the outline was complete on the disk.
     was_complete: bool,
+    /// Whether the outline is complete now, as it was found or by inference.
     is_outlined: bool,
     /// Set if the files are an intact, older copy, until the peers turn out to cover what that
     /// lacks.
     older_copy: Option<OlderCopy>,
     electorate: Electorate,
     applied: Index,
+    /// The entries that were readable, or were copied from peers.
     values: BTreeMap<(Index, Epoch), Value>,
+    /// The entries of the outline that have no value yet.
     missing: BTreeMap<Index, Epoch>,
     /// An intact snapshot, and its end.
     pub(crate) snapshot: Option<(SnapshotRef, Base)>,
@@ -158,15 +163,16 @@ impl Repair {
         repair
     }
 
-    /// The log may have lost more than its outline shows.
+    /// Returns to step 1, because the log may have lost more than its outline shows.
     pub(crate) fn distrust_end(&mut self) {
-        (self.was_complete, self.is_outlined) = (false, false);
+        self.was_complete = false;
+        self.is_outlined = false;
         self.values.retain(|(at, _), _| *at <= self.applied);
         self.find_missing();
     }
 
-    /// Whether a voter is silent, while a leader and a quorum are whole: they have every committed
-    /// entry then.
+    /// Whether a voter is silent, but the cluster does not need this replica's files: a leader and
+    /// a quorum with complete logs answer, so they have every committed entry.
     pub(crate) fn is_dispensable(&self) -> bool {
         let answer_of =
             |id| self.answering().find(|(peer, _)| *peer == id).map(|(_, inventory)| inventory);
@@ -180,9 +186,14 @@ impl Repair {
             && configurations.iter().all(|members| joint_vote(members, is_whole) == Outcome::Won)
     }
 
+    /// Recomputes `missing` after a change of the outline, which counts as progress.
     fn find_missing(&mut self) {
-        let entries = self.outline.entries().filter(|_| self.is_outlined);
-        self.missing = entries.filter(|id| !self.values.contains_key(id)).collect();
+        if self.is_outlined {
+            self.missing =
+                self.outline.entries().filter(|id| !self.values.contains_key(id)).collect();
+        } else {
+            self.missing.clear();
+        }
         self.progress = self.round;
     }
 
@@ -208,8 +219,8 @@ impl Repair {
                 .push((peer, RepairMessage::Survey { round: self.salt.wrapping_add(self.round) }));
             self.fetch_from(peer);
         }
-        if self.is_outlined && (!self.has_state() || self.rounds_stalled() > ROUNDS_BEFORE_SNAPSHOT)
-        {
+        let needs_snapshot = !self.has_state() || self.rounds_stalled() > ROUNDS_BEFORE_SNAPSHOT;
+        if self.is_outlined && needs_snapshot {
             self.ask_to_extend();
             self.fetch_snapshot();
         }
@@ -222,16 +233,22 @@ impl Repair {
 
     fn missing_spans(&self) -> Vec<Span> {
         let mut spans = Vec::new();
-        self.missing.iter().for_each(|(at, epoch)| Span::push(&mut spans, *at, *epoch));
+        for (at, epoch) in &self.missing {
+            Span::push(&mut spans, *at, *epoch);
+        }
         spans
     }
 
+    /// Asks a peer for copies of the missing entries.
     fn fetch_from(&mut self, peer: NodeId) {
         let mut spans = self.missing_spans();
         spans.truncate(FETCHED_SPANS_MAX);
-        self.outbox.extend((!spans.is_empty()).then_some((peer, RepairMessage::Fetch(spans))));
+        if !spans.is_empty() {
+            self.outbox.push((peer, RepairMessage::Fetch(spans)));
+        }
     }
 
+    /// The peers that have answered a recent survey, with their inventories.
     fn answering(&self) -> impl Iterator<Item = (NodeId, &Inventory)> + Clone {
         let recent =
             self.peers.iter().filter(|(_, peer)| self.round - peer.round <= ROUNDS_OF_SILENCE);
@@ -240,9 +257,10 @@ impl Repair {
 
     /// The index that a snapshot must reach to be of use.
     fn state_needed(&self) -> Option<Index> {
-        match self.has_state() {
-            true => self.missing.keys().next().copied(),
-            false => Some(self.outline.base.at.max(self.state_min)),
+        if self.has_state() {
+            self.missing.keys().next().copied()
+        } else {
+            Some(self.outline.base.at.max(self.state_min))
         }
     }
 
@@ -251,52 +269,71 @@ impl Repair {
     /// histories have different names.
     fn ask_to_extend(&mut self) {
         let may_be_ahead = !self.has_state() && (self.rules.terms)(&self.outline).has_loss;
-        let Some(needed) = self.state_needed().filter(|_| may_be_ahead) else { return };
+        if !may_be_ahead {
+            return;
+        }
+        let Some(needed) = self.state_needed() else { return };
         let is_behind =
             |peer: &Inventory| self.is_authority(peer) && peer.outline.last().1 < needed;
         let leader = self.answering().find(|(_, peer)| is_behind(peer)).map(|(id, _)| id);
-        self.outbox.extend(leader.map(|id| (id, RepairMessage::FetchSnapshot(needed.next()))));
+        if let Some(leader) = leader {
+            self.outbox.push((leader, RepairMessage::FetchSnapshot(needed.next())));
+        }
     }
 
-    /// Asks one peer at a time; the leader first, because it then keeps the entries after the
-    /// snapshot.
+    /// Asks one peer at a time for a snapshot. The leader comes first, because it then keeps the
+    /// entries after the snapshot.
     fn fetch_snapshot(&mut self) {
         let Some(needed) = self.state_needed() else { return };
+        // A peer that has the missing entry in its log can send a copy, which is far cheaper.
         let has_entry = |peer: &Inventory| {
             self.has_state()
                 && Span::find(&peer.outline.spans, needed) == self.missing.get(&needed).copied()
         };
-        let able = || self.answering().filter(|(_, peer)| peer.state >= needed && !has_entry(peer));
-        let kept = self.source.filter(|(_, heard)| self.round - heard < ROUNDS_FOR_SNAPSHOT);
-        let same = kept.and_then(|(source, _)| able().find(|(id, _)| *id == source));
-        let other = || match self.source {
-            Some((failed, _)) => able().find(|(id, _)| *id > failed).or(able().next()),
-            None => able().max_by_key(|(_, peer)| (peer.is_leader, peer.state)),
+        let candidates =
+            || self.answering().filter(|(_, peer)| peer.state >= needed && !has_entry(peer));
+        // Stay with the present source while its pieces arrive. Otherwise the peers take turns.
+        let active_source = match self.source {
+            Some((source, heard)) if self.round - heard < ROUNDS_FOR_SNAPSHOT => {
+                candidates().find(|(id, _)| *id == source)
+            }
+            _ => None,
         };
-        let Some((id, peer)) = same.or_else(other) else { return };
+        let is_new_source = active_source.is_none();
+        let next_source = || match self.source {
+            Some((failed, _)) => candidates().find(|(id, _)| *id > failed).or(candidates().next()),
+            None => candidates().max_by_key(|(_, peer)| (peer.is_leader, peer.state)),
+        };
+        let Some((id, peer)) = active_source.or_else(next_source) else { return };
         // One snapshot covers all that this peer no longer has in its log.
         let dropped = self.missing.range(..=peer.state.min(peer.outline.base.at)).next_back();
         let request =
             RepairMessage::FetchSnapshot(dropped.map_or(needed, |(at, _)| needed.max(*at)));
-        self.source = kept.filter(|_| same.is_some()).or(Some((id, self.round)));
+        if is_new_source {
+            self.source = Some((id, self.round));
+        }
         self.outbox.push((id, request));
     }
 
     /// A piece of a snapshot was written.
     pub(crate) fn on_piece(&mut self, from: NodeId) {
-        (self.source, self.progress) = (Some((from, self.round)), self.round);
+        self.source = Some((from, self.round));
+        self.progress = self.round;
     }
 
+    /// Handles a peer's snapshot that is completely on disk.
     pub(crate) fn on_snapshot(&mut self, from: NodeId, snapshot: SnapshotRef, base: Base) {
         let is_sound =
             base.members.as_ref().is_none_or(|members| Value::Members(members.clone()).is_sound());
         if is_sound && snapshot.at == base.at {
             self.arrived = Some((from, snapshot, base));
-            self.take_snapshot();
+            self.adopt_arrived_snapshot();
         }
     }
 
-    fn take_snapshot(&mut self) {
+    /// Makes the arrived snapshot the start of the log, if it covers something that is missing. It
+    /// waits until the outline is complete and has reached the snapshot's epoch.
+    fn adopt_arrived_snapshot(&mut self) {
         let terms = (self.rules.terms)(&self.outline);
         let arrived =
             self.arrived.take_if(|(.., base)| self.is_outlined && base.epoch <= terms.current);
@@ -314,9 +351,13 @@ impl Repair {
         }
     }
 
+    /// Handles a peer's answer to a survey, which may complete the outline or shorten it.
     pub(crate) fn on_inventory(&mut self, from: NodeId, round: u64, inventory: Inventory) {
-        let (round, known) = (round.wrapping_sub(self.salt), self.peers.get(&from));
-        let is_new = (known.map_or(0, |peer| peer.round) + 1..=self.round).contains(&round);
+        let round = round.wrapping_sub(self.salt);
+        let known = self.peers.get(&from);
+        // A delayed answer, or one to an earlier repair, may lack what the peer has done since.
+        let last_answered = known.map_or(0, |peer| peer.round);
+        let is_new = last_answered < round && round <= self.round;
         if !is_new || !inventory.outline.is_sound(self.rules.layout) {
             return;
         }
@@ -333,11 +374,12 @@ impl Repair {
             let term = |outline| (self.rules.terms)(outline).current;
             assert!(term(&outline) >= term(&self.outline), "a repair takes back no promise");
             assert!(outline.life > self.outline.life, "a repaired replica is a new incarnation");
-            (self.outline, self.is_outlined) = (outline, true);
+            self.outline = outline;
+            self.is_outlined = true;
             self.find_missing();
             self.fetch_from(from);
         }
-        self.take_snapshot();
+        self.adopt_arrived_snapshot();
     }
 
     /// Returns the outline to repair the log to, once the peers' answers allow one.
@@ -352,22 +394,22 @@ impl Repair {
 
     /// Whether this peer has every entry that this replica has helped to decide, or still may.
     fn is_authority(&self, peer: &Inventory) -> bool {
-        let (own, theirs) = ((self.rules.terms)(&self.outline), (self.rules.terms)(&peer.outline));
-        peer.is_leader && theirs.current >= own.leader_min || Mutant::RepairDropsOnAnyWord.is_on()
+        mutant!(RepairDropsOnAnyWord => return true);
+        let own = (self.rules.terms)(&self.outline);
+        let theirs = (self.rules.terms)(&peer.outline);
+        peer.is_leader && theirs.current >= own.leader_min
     }
 
-    /// Drops the missing entries that a leader does not have.
+    /// Drops the missing entries that a leader does not have. Only a leader's log proves that an
+    /// entry was not decided: any other peer may merely lag behind.
     fn drop_undecided(&mut self, peer: &Inventory) {
         if !self.is_authority(peer) {
             return;
         }
         let is_final = !(self.rules.terms)(&self.outline).has_loss;
-        let from = peer
-            .outline
-            .base
-            .at
-            .max(if is_final { self.outline.decided } else { Index::ZERO })
-            .next();
+        let protected_upto = if is_final { self.outline.decided } else { Index::ZERO };
+        // The leader's log says nothing about the entries up to its base.
+        let from = peer.outline.base.at.max(protected_upto).next();
         let lacks =
             |(at, epoch): &(&Index, &Epoch)| match (self.rules.layout, peer.outline.epoch_at(**at))
             {
@@ -381,17 +423,22 @@ impl Repair {
             "a decided entry is never dropped"
         );
         if !dropped.is_empty() {
-            dropped.into_iter().for_each(|at| self.outline.remove(self.rules.layout, at));
+            for at in dropped {
+                self.outline.remove(self.rules.layout, at);
+            }
             self.find_missing();
         }
     }
 
+    /// Fills in missing entries from a peer's copies, and asks that peer for more if any were
+    /// useful.
     pub(crate) fn on_copies(&mut self, from: NodeId, entries: Vec<Entry>) {
         let before = self.missing.len();
         for Entry { at, epoch, value } in entries.into_iter().filter(|entry| entry.value.is_sound())
         {
             match self.missing.get(&at) {
                 Some(lost) if *lost == epoch => {}
+                // In Paxos, if the lost value was chosen, every higher ballot has the same value.
                 Some(lost) if *lost < epoch && self.rules.layout == Layout::Slots => {
                     self.outline.set(Layout::Slots, at, epoch);
                 }
@@ -441,11 +488,14 @@ impl Repair {
         );
         let Outline { life, promises, base, decided, .. } = self.outline.clone();
         let mut facts = vec![Fact::Life(life), Fact::Promises(promises)];
-        facts.extend((base.at > Index::ZERO).then_some(Fact::Base(base)));
-        let entry = |(at, epoch)| {
-            Fact::Entry(Entry { at, epoch, value: self.values[&(at, epoch)].clone() })
-        };
-        facts.extend(self.outline.entries().map(entry).chain([Fact::Decided(decided)]));
+        if base.at > Index::ZERO {
+            facts.push(Fact::Base(base));
+        }
+        for (at, epoch) in self.outline.entries() {
+            let value = self.values[&(at, epoch)].clone();
+            facts.push(Fact::Entry(Entry { at, epoch, value }));
+        }
+        facts.push(Fact::Decided(decided));
         Some((facts, decided))
     }
 
@@ -460,19 +510,7 @@ impl Repair {
             }
             return format!("this member has lost records of unknown content: {reason}");
         }
-        let show = |Span { first, last, epoch }: &Span| match first == last {
-            true => format!("entry {} (term {})", first.0, epoch.number),
-            false => format!("entries {} to {} (term {})", first.0, last.0, epoch.number),
-        };
-        let (state, spans) =
-            (self.state_needed().filter(|_| !self.has_state()), self.missing_spans());
-        let mut lost: Vec<String> =
-            state.map(|at| format!("the state up to entry {}", at.0)).into_iter().collect();
-        lost.extend(spans.iter().take(SPANS_SHOWN).map(show));
-        lost.extend(
-            (spans.len() > SPANS_SHOWN).then(|| format!("{} entries in all", self.missing.len())),
-        );
-        let lost = lost.join(", ");
+        let lost = self.describe_missing();
         let members: BTreeSet<NodeId> =
             self.configurations().into_iter().flat_map(Members::all).collect();
         let is_silent =
@@ -480,15 +518,37 @@ impl Repair {
         let is_offered = self
             .state_needed()
             .is_some_and(|at| self.answering().any(|(_, peer)| peer.state >= at));
-        match names(members.into_iter().filter(is_silent)) {
-            _ if is_offered => format!("missing: {lost}; waiting for a peer's snapshot"),
-            silent if silent.is_empty() => {
-                format!("no member has an intact copy of {lost}; {LAST_RESORT}")
-            }
-            silent => {
-                format!("missing: {lost}; no answer from {silent} (down, or of an older release)")
+        if is_offered {
+            return format!("missing: {lost}; waiting for a peer's snapshot");
+        }
+        let silent = names(members.into_iter().filter(is_silent));
+        if silent.is_empty() {
+            format!("no member has an intact copy of {lost}; {LAST_RESORT}")
+        } else {
+            format!("missing: {lost}; no answer from {silent} (down, or of an older release)")
+        }
+    }
+
+    /// Lists the missing state and entries, for the operator.
+    fn describe_missing(&self) -> String {
+        let mut parts: Vec<String> = Vec::new();
+        if !self.has_state()
+            && let Some(at) = self.state_needed()
+        {
+            parts.push(format!("the state up to entry {}", at.0));
+        }
+        let spans = self.missing_spans();
+        for Span { first, last, epoch } in spans.iter().take(SPANS_SHOWN) {
+            if first == last {
+                parts.push(format!("entry {} (term {})", first.0, epoch.number));
+            } else {
+                parts.push(format!("entries {} to {} (term {})", first.0, last.0, epoch.number));
             }
         }
+        if spans.len() > SPANS_SHOWN {
+            parts.push(format!("{} entries in all", self.missing.len()));
+        }
+        parts.join(", ")
     }
 }
 

@@ -16,7 +16,7 @@
 use std::collections::BTreeSet;
 
 use synod_core::outline::{Entry, Outline};
-use synod_core::{Index, NodeId};
+use synod_core::{Index, NodeId, mutant};
 
 use super::Repair;
 use crate::mutants::Mutant;
@@ -50,7 +50,9 @@ impl Repair {
 
     /// Returns the outline of the newest copy, if this member may continue from it.
     pub(super) fn accept_loss(&mut self) -> Option<Outline> {
-        if self.older_copy.is_none() || Mutant::RepairWaitsForLostWrites.is_on() {
+        mutant!(RepairWaitsForLostWrites => return None);
+        let is_damaged = self.older_copy.is_none();
+        if is_damaged {
             return None;
         }
         let mut peers = self.recent_peers().ok()?;
@@ -59,9 +61,8 @@ impl Repair {
             return None;
         }
         let mut members = vec![self.me];
-        if !Mutant::RepairKeepsOwnCopy.is_on() {
-            members.extend(&peers);
-        }
+        members.extend(&peers);
+        mutant!(RepairKeepsOwnCopy => members.truncate(1));
         let outline = self.merge_outlines(&members).ok()?;
         self.use_unapplied_entries(&peers);
         Some(outline)

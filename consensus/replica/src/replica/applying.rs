@@ -1,6 +1,6 @@
 //! Applies deliveries to the state machine, in order and a bounded amount in each flush.
 
-use synod_core::{Audience, Batch, Delivery, Index, Machine, Time, empty_batch};
+use synod_core::{Audience, Batch, CommandId, Delivery, Index, Machine, Time, empty_batch, mutant};
 
 use super::{Replica, work_in};
 use crate::mutants::Mutant;
@@ -11,24 +11,29 @@ use crate::{Halt, World};
 const EXPECTED: usize = 64;
 
 impl<M: Machine> Replica<M> {
+    /// Applies deliveries until the backlog is empty, one must wait, or the budget is spent. The
+    /// budget keeps a long backlog from delaying heartbeats and votes.
     pub(super) fn apply_backlog<W: World<M>>(
         &mut self,
         now: Time,
         world: &mut W,
     ) -> Result<(), Halt> {
-        // Everything from the replica's own disk is applied in the first flush, so that clients
-        // never see an older state again.
+        // Without a total order, everything from the replica's own disk is applied in the first
+        // flush, so that clients never see an older state again.
         let is_new = std::mem::take(&mut self.is_new);
         let mut budget = if is_new && !self.properties().has_one_order {
             usize::MAX
         } else {
             self.limits.applies_max
         };
-        while budget > 0
-            && self.prefetch_next(now, world)
-            && let Some(delivery) = self.backlog.pop_front()
-        {
+        while budget > 0 {
+            let is_ready = self.prefetch_next(now, world);
+            if !is_ready {
+                break;
+            }
+            let Some(delivery) = self.backlog.pop_front() else { break };
             match delivery {
+                // After a repair, the protocol repeats deliveries that the machine has applied.
                 Delivery::Batch { at, .. } | Delivery::Members { at, .. }
                     if at <= self.repeats_upto => {}
                 Delivery::Batch { at, batch } => {
@@ -67,17 +72,20 @@ impl<M: Machine> Replica<M> {
         Ok(())
     }
 
+    /// Keeps an applied batch and the resulting state, if the protocol may rewind.
     fn remember(&mut self, at: Index, batch: &Batch) {
         if let Some(history) = &mut self.history {
             history.push(at, batch.clone(), self.machine.freeze());
         }
     }
 
+    /// Moves the applied position to `at`, which must be the next one.
     pub(super) fn advance(&mut self, at: Index) {
         assert_eq!(at, self.applied.next(), "deliveries come in order, without gaps");
         self.applied = at;
     }
 
+    /// Applies the commands of a batch, and replies to the clients that wait at this replica.
     fn apply<W: World<M>>(&mut self, at: Index, batch: &Batch, world: &mut W) -> Result<(), Halt> {
         self.count(batch);
         for commands in batch.chunks(EXPECTED) {
@@ -85,11 +93,7 @@ impl<M: Machine> Replica<M> {
                 tuning.expect(commands);
             }
             for command in commands {
-                let waits = command.id.origin == self.id
-                    && !self
-                        .history
-                        .as_mut()
-                        .is_some_and(|history| history.was_answered(command.id));
+                let waits = self.claim_reply(command.id);
                 let audience = if waits { Audience::Client } else { Audience::None };
                 let reply = self.machine.apply(at, command, audience);
                 self.check_known(at, &reply)?;
@@ -101,6 +105,19 @@ impl<M: Machine> Replica<M> {
         Ok(())
     }
 
+    /// Returns whether a client waits here for this command's reply. Call it once for each delivery
+    /// of the command.
+    fn claim_reply(&mut self, id: CommandId) -> bool {
+        if id.origin != self.id {
+            return false;
+        }
+        // A command that was undone and is delivered again must not be answered twice.
+        match &mut self.history {
+            Some(history) => !history.was_answered(id),
+            None => true,
+        }
+    }
+
     /// Counts a batch that is about to be applied. The protocol may drop it now, while its record
     /// still holds it.
     pub(super) fn count(&mut self, batch: &Batch) {
@@ -108,19 +125,21 @@ impl<M: Machine> Replica<M> {
         self.hold(bytes);
     }
 
-    /// Where peers may lie, or anybody may mine a block, one of them could stop all others with a
-    /// command that nobody knows. There it is refused like an invalid one.
+    /// Halts the replica if the machine could not execute a command. Other replicas may have
+    /// executed it, so skipping it would make the states diverge.
     pub(super) fn check_known(&self, at: Index, reply: &M::Reply) -> Result<(), Halt> {
         if M::is_unreadable(reply) {
             return Err(Halt::Unreadable { at });
         }
-        match M::is_unknown(reply)
-            && self.properties().peers_are_honest
-            && self.history.is_none()
-            && !Mutant::SkipsUnknownCommands.is_on()
-        {
-            true => Err(Halt::UnknownCommand { at }),
-            false => Ok(()),
+        if !M::is_unknown(reply) {
+            return Ok(());
         }
+        // Where peers may lie, or anybody may mine a block, one of them could stop all others with
+        // a command that nobody knows. There it is refused like an invalid one.
+        if !self.properties().peers_are_honest || self.history.is_some() {
+            return Ok(());
+        }
+        mutant!(SkipsUnknownCommands => return Ok(()));
+        Err(Halt::UnknownCommand { at })
     }
 }

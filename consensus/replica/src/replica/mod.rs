@@ -1,4 +1,7 @@
 //! One replica: a protocol and a machine, and the order in which effects leave.
+//!
+//! Inputs only change memory. Their effects gather in the protocol's *lanes*, one queue for each
+//! kind, until [`Replica::flush`] passes them to the world. So many inputs share one disk write.
 
 mod applying;
 mod limits;
@@ -14,7 +17,7 @@ use synod_core::{
     Answer, AnyMessage, AnyOptions, AnyProtocol, AnyRecord, Awaiting, Batch, Change, Command,
     Config, Delivery, Hint, Index, Input, Lsn, Machine, NodeId, Properties, Protocol, ProtocolType,
     ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef, Special, Status, Time,
-    batch_bytes,
+    batch_bytes, mutant,
 };
 
 pub use self::limits::Limits;
@@ -29,7 +32,7 @@ use crate::reads::Reads;
 use crate::unsynced::Unsynced;
 use crate::world::{Io, Packet, World};
 
-/// How much of [`Limits::applies_max`] a batch uses.
+/// How much of [`Limits::applies_max`] a batch uses: its commands or its KiB, whichever is more.
 fn work_in(batch: &Batch) -> usize {
     batch.len().max(batch_bytes(batch) >> 10).max(1)
 }
@@ -49,15 +52,21 @@ pub struct Replica<M: Machine> {
 
     /// Messages whose records are not durable yet.
     awaiting: Awaiting<(NodeId, AnyMessage)>,
+    /// The last record that the disk has reported as durable.
     durable: Lsn,
     unsynced: Unsynced,
+    /// Commands that the next flush proposes.
     pending: Vec<Command>,
     /// Commands to propose only while this replica leads.
     pending_as_leader: Vec<Command>,
     reads: Reads,
+    /// Deliveries that the machine has not applied yet, oldest first.
     backlog: VecDeque<Delivery>,
+    /// The disk read that the first delivery of the backlog waits for.
     prefetch: Option<Prefetch>,
+    /// The position of the last delivery that the machine has applied.
     applied: Index,
+    /// Decides when clients may be served after a start.
     opener: Opener,
     /// True until the first flush.
     is_new: bool,
@@ -108,6 +117,7 @@ impl<M: Machine> Replica<M> {
             }
         };
         let applied = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
+        // Only a protocol that may undo deliveries reports a settled position.
         let history = protocol.settled().map(|_| History::new(applied, machine.freeze()));
         Ok(Replica {
             id: config.id,
@@ -203,7 +213,7 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Every record up to `upto` is on disk.
+    /// Reports that every record up to `upto` is on disk.
     pub fn durable(&mut self, now: Time, upto: Lsn) {
         assert!(upto <= self.protocol.written(), "the disk cannot be ahead of what was written");
         if upto > self.durable {
@@ -238,10 +248,12 @@ impl<M: Machine> Replica<M> {
 
     /// When [`Replica::tick`] and [`Replica::flush`] are due at the latest.
     pub fn deadline(&self) -> Option<Time> {
-        let waits = !self.pending.is_empty() || !self.pending_as_leader.is_empty();
-        if !self.backlog.is_empty() && !self.is_merge_waiting() && self.prefetch.is_none()
-            || waits && !self.is_paused
-        {
+        let has_pending = !self.pending.is_empty() || !self.pending_as_leader.is_empty();
+        let can_propose = has_pending && !self.is_paused;
+        // A backlog that waits for a snapshot or a disk read is not due: the caller would spin.
+        let can_apply =
+            !self.backlog.is_empty() && !self.is_merge_waiting() && self.prefetch.is_none();
+        if can_apply || can_propose {
             return Some(Time::ZERO);
         }
         if let Some(repairing) = &self.repairing {
@@ -265,8 +277,11 @@ impl<M: Machine> Replica<M> {
     /// Whether so much waits for the disk that the replica accepts nothing new.
     pub fn is_saturated(&self) -> bool {
         let queued = self.prefetch.as_ref().map_or(0, |prefetch| prefetch.queued_bytes);
-        self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max
-            && !Mutant::QueuesForTheDisk.is_on()
+        // The peers can decide without this member. If its disk hangs, its queue would grow until
+        // memory runs out.
+        let is_queue_full = self.unsynced.bytes() + queued > self.limits.unsynced_bytes_max;
+        mutant!(QueuesForTheDisk => let is_queue_full = false);
+        is_queue_full
             || self.unsynced.is_overflowing
             || self.machine.is_saturated()
             || self.prefetch.as_ref().is_some_and(|prefetch| prefetch.is_overdue)
@@ -301,37 +316,57 @@ impl<M: Machine> Replica<M> {
     pub fn flush<W: World<M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         if !self.is_paused {
             self.propose_pending(now);
-            if self.repairing.is_none() && self.opener.asks(now) {
-                self.reads.ask(opening::BARRIER);
-            }
-            if let Some(barrier) = self.reads.next_barrier() {
-                self.step(now, Input::Read(barrier));
-            }
+            self.request_read_barrier(now);
         }
         if self.repairing.is_some() {
-            return self.flush_repair(now, world).map(|()| self.let_out(now, world));
+            self.flush_repair(now, world)?;
+            self.drain_lanes(now, world);
+            return Ok(());
         }
         self.protocol.flush(now);
-        self.let_out(now, world);
-        let before = self.applied;
+        // Records and messages leave first, so that disk and peers work while the machine applies.
+        self.drain_lanes(now, world);
+
+        let applied_before = self.applied;
         self.apply_backlog(now, world)?;
-        if self.applied > before && self.history.is_none() {
-            world
-                .io()
-                .applied(self.applied, self.protocol.written().max(self.snapshots.adopted_by));
+        // A restart treats the noted position as decided, so it is not noted if a rewind may
+        // follow.
+        if self.applied > applied_before && self.history.is_none() {
+            let depends_on = self.protocol.written().max(self.snapshots.adopted_by);
+            world.io().applied(self.applied, depends_on);
         }
-        let upto = if Mutant::ReadsBeforeApplied.is_on() { Index(u64::MAX) } else { self.applied };
-        for read in self.reads.readable(upto) {
-            match read {
-                opening::BARRIER => self.opener.confirmed(),
-                read => world.readable(read),
-            }
-        }
+        self.serve_reads(world);
         if self.has_applied_all() {
             self.opener.caught_up();
         }
         self.consider_snapshot(now, world);
         Ok(())
+    }
+
+    /// Asks the protocol for one read barrier, which all reads since the last request share.
+    fn request_read_barrier(&mut self, now: Time) {
+        if self.repairing.is_none() {
+            let is_opener_due = self.opener.asks(now);
+            if is_opener_due {
+                self.reads.ask(opening::BARRIER);
+            }
+        }
+        if let Some(barrier) = self.reads.next_barrier() {
+            self.step(now, Input::Read(barrier));
+        }
+    }
+
+    /// Serves the reads whose barrier the machine has reached. A read that was served earlier could
+    /// miss an acknowledged write.
+    fn serve_reads<W: World<M>>(&mut self, world: &mut W) {
+        let applied = self.applied;
+        mutant!(ReadsBeforeApplied => let applied = Index(u64::MAX));
+        for read in self.reads.readable(applied) {
+            match read {
+                opening::BARRIER => self.opener.confirmed(),
+                read => world.readable(read),
+            }
+        }
     }
 
     /// The last delivery that was applied.
@@ -385,6 +420,8 @@ impl<M: Machine> Replica<M> {
         (self.protocol.written(), self.durable)
     }
 
+    /// Passes an input to the protocol, unless a repair is in progress: a replica that may have
+    /// forgotten its promises must not vote or acknowledge.
     fn step(&mut self, now: Time, input: Input<AnyMessage>) {
         match self.repairing {
             None => self.protocol.step(now, input),
@@ -392,6 +429,7 @@ impl<M: Machine> Replica<M> {
         }
     }
 
+    /// Proposes the queued commands, or refuses them all if the replica is saturated.
     fn propose_pending(&mut self, now: Time) {
         let mut pending = std::mem::take(&mut self.pending);
         if self.is_saturated() {
@@ -428,6 +466,7 @@ impl<M: Machine> Replica<M> {
             let length = command.payload.len();
             let full = batch.len() >= self.limits.batch_commands_max
                 || bytes + length > self.limits.batch_bytes_max;
+            // A command above the size limit gets a batch of its own.
             if full && !batch.is_empty() {
                 propose(self, Arc::from(std::mem::take(&mut batch)));
                 bytes = 0;
@@ -440,34 +479,52 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Drains the lanes: records first, then the messages that wait for nothing, then those whose
-    /// records were durable already.
-    fn let_out<W: World<M>>(&mut self, now: Time, world: &mut W) {
+    /// Passes the protocol's effects on: records to the disk, messages to the network, deliveries
+    /// to the backlog and answers to the clients.
+    fn drain_lanes<W: World<M>>(&mut self, now: Time, world: &mut W) {
         self.hold(self.protocol.pending_records() * Unsynced::RECORD_BYTES);
+        // Records go first, because `send_when_durable` waits for the records that the disk has
+        // been given.
         self.write_records(world);
+        let mut failed_transfers = self.send_messages(now, world);
+        failed_transfers.extend(self.advance_transfers(now, world));
+        world.io().dispatch();
 
+        self.retain_for_peers(now);
+        for peer in failed_transfers {
+            self.step(now, Input::TransferFailed(peer));
+        }
+        self.collect_results(now, world);
+    }
+
+    /// Sends each message as soon as its condition holds. Returns the peers that were to get a
+    /// snapshot, if this replica has none.
+    fn send_messages<W: World<M>>(&mut self, now: Time, world: &mut W) -> Vec<NodeId> {
         let mut undeliverable = Vec::new();
         self.protocol.drain_messages(&mut |outbound| {
-            let (to, message) = (outbound.to, outbound.message);
+            let to = outbound.to;
+            let message = outbound.message;
             debug_assert_ne!(to, self.id, "a replica does not talk to itself");
             match outbound.condition {
                 SendCondition::Early => world.io().send(to, Packet::Protocol(message)),
                 SendCondition::LowPriority => {
                     world.io().send_low_priority(to, Packet::Protocol(message))
                 }
-                SendCondition::Durable(_) if Mutant::PromisesEarly.is_on() => {
-                    world.io().send(to, Packet::Protocol(message));
-                }
-                SendCondition::Durable(mark) if mark <= self.durable => {
-                    world.io().send(to, Packet::Protocol(message))
-                }
                 SendCondition::Durable(mark) => {
-                    if let Err(message) = world.io().send_when_durable(to, message) {
+                    // The message is a promise, such as a vote. If it left before its record is
+                    // durable, the replica could crash, forget the vote, and vote again.
+                    let is_durable = mark <= self.durable;
+                    mutant!(PromisesEarly => let is_durable = true);
+                    if is_durable {
+                        world.io().send(to, Packet::Protocol(message));
+                    } else if let Err(message) = world.io().send_when_durable(to, message) {
+                        // The world cannot hold the message back, so the replica does.
                         self.awaiting.push(mark, (to, message));
                     }
                 }
                 SendCondition::Snapshot => {
-                    if !self.snapshots.send(now, to, message, &self.machine) {
+                    let has_snapshot = self.snapshots.send(now, to, message, &self.machine);
+                    if !has_snapshot {
                         undeliverable.push(to);
                     }
                 }
@@ -476,6 +533,12 @@ impl<M: Machine> Replica<M> {
         while let Some((to, message)) = self.awaiting.pop(self.durable) {
             world.io().send(to, Packet::Protocol(message));
         }
+        undeliverable
+    }
+
+    /// Writes the received pieces of snapshots, and sends the packets of transfers and repairs.
+    /// Returns the peers whose transfers have failed.
+    fn advance_transfers<W: World<M>>(&mut self, now: Time, world: &mut W) -> Vec<NodeId> {
         for piece in self.snapshots.pieces.drain(..) {
             self.snapshots.unstaged += 1;
             world.io().stage(piece);
@@ -483,15 +546,14 @@ impl<M: Machine> Replica<M> {
         for (to, packet) in self.snapshots.packets.drain(..) {
             world.io().send(to, packet);
         }
-        undeliverable.extend(self.snapshots.transfers.pump(now, |effect| {
+        self.snapshots.transfers.pump(now, |effect| {
             self.snapshots.is_damaged |= effect.is_damage();
             effect.pass_to(world.io());
-        }));
-        world.io().dispatch();
-        self.retain_for_peers(now);
-        for peer in undeliverable {
-            self.step(now, Input::TransferFailed(peer));
-        }
+        })
+    }
+
+    /// Drains the lanes whose effects stay on this member: deliveries, notes and answers.
+    fn collect_results<W: World<M>>(&mut self, now: Time, world: &mut W) {
         let lanes = self.protocol.lanes();
         if let Some(prefetch) = &mut self.prefetch {
             prefetch.count(lanes.deliveries);
@@ -515,6 +577,7 @@ impl<M: Machine> Replica<M> {
                     }
                 }
                 Answer::Refused { batch, reason } => {
+                    // A client waits only at the replica where it submitted its command.
                     for command in batch.iter().filter(|command| command.id.origin == self.id) {
                         world.refuse(command.id, reason.clone());
                     }
@@ -544,7 +607,7 @@ fn refuse_read<M: Machine, W: World<M>>(
     }
 }
 
-/// Prints the protocol's own state, for traces.
+/// Prints the replica's ID and its applied position.
 impl<M: Machine> std::fmt::Debug for Replica<M> {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("Replica")

@@ -21,6 +21,7 @@ pub(super) struct Prefetch {
     /// The size of the batches that were delivered since it began.
     pub(super) queued_bytes: usize,
     begun_at: Time,
+    /// Whether the read has taken `PREFETCH_MAX` or longer.
     pub(super) is_overdue: bool,
 }
 
@@ -48,11 +49,14 @@ impl<M: Machine> Replica<M> {
                 Some(Prefetch { read, queued_bytes: 0, begun_at: now, is_overdue: false });
             world.io().fetch(job);
         }
-        self.prefetch.take_if(|prefetch| prefetch.read.take().is_some());
         let Some(prefetch) = &mut self.prefetch else { return true };
-        if now.since(prefetch.begun_at) >= PREFETCH_MAX
-            && !std::mem::replace(&mut prefetch.is_overdue, true)
-        {
+        let has_finished = prefetch.read.take().is_some();
+        if has_finished {
+            self.prefetch = None;
+            return true;
+        }
+        if now.since(prefetch.begun_at) >= PREFETCH_MAX && !prefetch.is_overdue {
+            prefetch.is_overdue = true;
             world.io().note(
                 "a read from the disk has stalled; replication is paused until it ends".to_owned(),
             );

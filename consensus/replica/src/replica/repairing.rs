@@ -40,12 +40,15 @@ pub(super) struct RepairState {
 
 /// Adds records to an outline, and returns their entries.
 fn replay(protocol: &AnyRepairable, outline: &mut Outline, records: &[AnyRecord]) -> Vec<Entry> {
-    let entry = |record| {
+    let mut entries = Vec::new();
+    for record in records {
         let fact = (protocol.fact)(record, &outline.promises);
         outline.apply(protocol.rules.layout, &fact);
-        if let Fact::Entry(entry) = fact { Some(entry) } else { None }
-    };
-    records.iter().filter_map(entry).collect()
+        if let Fact::Entry(entry) = fact {
+            entries.push(entry);
+        }
+    }
+    entries
 }
 
 /// Restores the machine from the snapshot. If anything is damaged, moves the records into a repair.
@@ -77,18 +80,23 @@ pub(super) fn restore(
     let protocol =
         protocol_type.repair.expect("only a protocol that can be repaired is given damaged files");
     let mut entries = replay(&protocol, &mut outline, &std::mem::take(&mut found.records));
-    entries.extend(others.iter().filter_map(|record| {
-        match (protocol.fact)(record, &outline.promises) {
-            Fact::Entry(entry) => Some(entry),
-            _ => None,
+    for record in &others {
+        if let Fact::Entry(entry) = (protocol.fact)(record, &outline.promises) {
+            entries.push(entry);
         }
-    }));
-    let (snapshot, applied) = (found.snapshot.clone(), found.applied);
+    }
+    let snapshot = found.snapshot.clone();
+    let applied = found.applied;
     let salvaged = SalvagedState { outline, is_complete, entries, snapshot, state_min, applied };
     Ok(Some(RepairState::new(config, protocol.rules, salvaged, cause)))
 }
 
 impl RepairState {
+    /// Whether the repair still collects from peers, and has not begun to write the repaired log.
+    fn is_collecting(&self) -> bool {
+        self.round_at.is_some()
+    }
+
     fn new<O>(
         config: &Config<O>,
         rules: Rules,
@@ -121,9 +129,11 @@ impl<M: Machine> Replica<M> {
     /// What a repair has long been waiting for, if the other members can continue without this
     /// one's files.
     pub fn avoidable_obstacle(&self) -> Option<String> {
-        let repair = &self.repairing.as_ref().filter(|it| it.round_at.is_some())?.repair;
-        (repair.rounds_stalled() >= ROUNDS_BEFORE_REPLACEMENT && repair.is_dispensable())
-            .then(|| repair.obstacle())
+        let repairing = self.repairing.as_ref()?;
+        let repair = &repairing.repair;
+        let is_stalled =
+            repairing.is_collecting() && repair.rounds_stalled() >= ROUNDS_BEFORE_REPLACEMENT;
+        if is_stalled && repair.is_dispensable() { Some(repair.obstacle()) } else { None }
     }
 
     /// Treats the log as one that has lost its end, although it is intact. Call it on a
@@ -138,7 +148,7 @@ impl<M: Machine> Replica<M> {
             self.protocol_type.repair.expect("only a protocol that can be repaired is asked to");
         if let Some(repairing) = &mut self.repairing {
             repairing.repair.distrust_end();
-            return repairing.round_at.is_some();
+            return repairing.is_collecting();
         }
         let is_idle = self.protocol.written() == self.durable
             && self.protocol.deliveries().is_empty()
@@ -163,7 +173,10 @@ impl<M: Machine> Replica<M> {
         // another leader.
         let (entries, unapplied) = entries.into_iter().partition(|entry| entry.at <= self.applied);
         let needs_state = outline.base.at > Index::ZERO || self.protocol.may_lose_decisions();
-        snapshot.take_if(|_| self.protocol.may_lose_decisions());
+        // If a failover may lose decisions, the own snapshot may belong to a lost history.
+        if self.protocol.may_lose_decisions() {
+            snapshot = None;
+        }
         let salvaged = SalvagedState {
             outline,
             is_complete: false,
@@ -199,7 +212,7 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Takes an input in the protocol's place.
+    /// Handles an input while the protocol is suspended: refuses requests, and drops messages.
     pub(super) fn step_in_repair(&mut self, now: Time, input: Input<AnyMessage>) {
         let (Some(repairing), Some(protocol)) = (&mut self.repairing, self.protocol_type.repair)
         else {
@@ -215,13 +228,13 @@ impl<M: Machine> Replica<M> {
             Input::Reconfigure(_) | Input::Transfer(_) => self
                 .protocol
                 .answer(Answer::Declined { reason: Refusal::NotLeader { leader: None } }),
-            Input::Installed { from, message, snapshot } if repairing.round_at.is_some() => {
+            Input::Installed { from, message, snapshot } if repairing.is_collecting() => {
                 if let Some(base) = (protocol.installed)(message) {
                     repairing.repair.on_snapshot(from, snapshot, base);
                 }
             }
-            // Only the repaired log is written, and a protocol takes all that it starts with for
-            // durable.
+            // Nothing but the repaired log is written, so that log is durable now. The protocol had
+            // to wait for this: it assumes that the records it was opened with are durable.
             Input::Durable(_) => {
                 assert!(
                     repairing.round_at.is_none(),
@@ -244,7 +257,8 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Takes a flush in the protocol's place.
+    /// Advances the repair: begins a round if one is due, and writes the repaired log once nothing
+    /// is missing.
     pub(super) fn flush_repair<W: World<M>>(
         &mut self,
         now: Time,
@@ -274,6 +288,7 @@ impl<M: Machine> Replica<M> {
         let Some((facts, applied)) = repair.result() else { return Ok(()) };
         self.accepted_loss = repair.accepted_loss();
 
+        // Nothing is missing. If the repaired log begins with a peer's snapshot, load that state.
         let snapshot = repair.snapshot.as_ref().map(|(snapshot, _)| snapshot.clone());
         if let Some(new) = &snapshot
             && repairing.restored.as_ref().is_none_or(|own| !Arc::ptr_eq(&own.source, &new.source))
@@ -288,6 +303,8 @@ impl<M: Machine> Replica<M> {
             "the repaired log leads to the machine's state"
         );
         self.repeats_upto = if self.applied > base { self.applied } else { Index::ZERO };
+
+        // Open the protocol as after a crash. Its checkpoint replaces the damaged log.
         let records = facts.into_iter().flat_map(protocol.records).collect();
         let found =
             Recovered { records, snapshot: snapshot.clone(), applied, ..Recovered::default() };
@@ -301,58 +318,82 @@ impl<M: Machine> Replica<M> {
         Ok(())
     }
 
+    /// Passes a peer's answer to this replica's repair, or answers a request of a peer's repair.
     pub(super) fn on_repair_message(&mut self, now: Time, from: NodeId, message: RepairMessage) {
-        let Some(protocol) = self.protocol_type.repair.filter(|_| from != self.id) else { return };
-        let response = match (message, self.repairing.as_mut().filter(|it| it.round_at.is_some())) {
-            (RepairMessage::Inventory { round, inventory }, Some(own)) => {
-                return own.repair.on_inventory(from, round, *inventory);
-            }
-            (RepairMessage::Copies(entries), Some(own)) => {
-                return own.repair.on_copies(from, entries);
-            }
-            (RepairMessage::Inventory { .. } | RepairMessage::Copies(_), None) => None,
-            (RepairMessage::Survey { round }, _) => Some(RepairMessage::Inventory {
-                round,
-                inventory: Box::new(self.repair_source(&protocol, from).inventory),
-            }),
-            (RepairMessage::Fetch(wanted), _) => {
-                let RepairSource { inventory, entries, .. } = self.repair_source(&protocol, from);
-                copies(protocol.rules.layout, &wanted, &inventory.outline, entries.into_iter())
-            }
-            (RepairMessage::FetchSnapshot(needed), _) => {
-                match self
-                    .repair_source(&protocol, from)
-                    .snapshot
-                    .filter(|(_, base)| base.at >= needed)
-                {
-                    Some((snapshot, base)) => {
-                        let whole = || self.machine.for_peer_job(&snapshot);
-                        self.snapshots.transfers.start(
-                            now,
-                            from,
-                            &snapshot,
-                            whole,
-                            (protocol.install)(base),
-                        );
-                    }
-                    None => {
-                        (protocol.extend)(&mut *self.protocol, needed);
-                        self.snapshots.is_wanted |=
-                            self.snapshots.writing.is_none() && self.applied >= needed
-                    }
+        let Some(protocol) = self.protocol_type.repair else { return };
+        if from == self.id {
+            return;
+        }
+        match message {
+            RepairMessage::Inventory { round, inventory } => {
+                if let Some(repair) = self.collecting_repair() {
+                    repair.on_inventory(from, round, *inventory);
                 }
-                None
             }
-        };
-        self.snapshots.packets.extend(response.map(|response| (from, Packet::Repair(response))));
+            RepairMessage::Copies(entries) => {
+                if let Some(repair) = self.collecting_repair() {
+                    repair.on_copies(from, entries);
+                }
+            }
+            RepairMessage::Survey { round } => {
+                let inventory = Box::new(self.repair_source(&protocol, from).inventory);
+                let response = RepairMessage::Inventory { round, inventory };
+                self.snapshots.packets.push((from, Packet::Repair(response)));
+            }
+            RepairMessage::Fetch(wanted) => {
+                let RepairSource { inventory, entries, .. } = self.repair_source(&protocol, from);
+                let response =
+                    copies(protocol.rules.layout, &wanted, &inventory.outline, entries.into_iter());
+                if let Some(response) = response {
+                    self.snapshots.packets.push((from, Packet::Repair(response)));
+                }
+            }
+            RepairMessage::FetchSnapshot(needed) => {
+                self.supply_snapshot(now, &protocol, from, needed)
+            }
+        }
     }
 
+    /// This replica's repair, as long as answers from peers can change its result.
+    fn collecting_repair(&mut self) -> Option<&mut Repair> {
+        let repairing = self.repairing.as_mut()?;
+        if repairing.is_collecting() { Some(&mut repairing.repair) } else { None }
+    }
+
+    /// Sends a damaged peer a snapshot that reaches `needed`. If there is none, prepares one for
+    /// the peer's next request.
+    fn supply_snapshot(
+        &mut self,
+        now: Time,
+        protocol: &AnyRepairable,
+        peer: NodeId,
+        needed: Index,
+    ) {
+        match self.repair_source(protocol, peer).snapshot {
+            Some((snapshot, base)) if base.at >= needed => {
+                let for_peer = || self.machine.for_peer_job(&snapshot);
+                let message = (protocol.install)(base);
+                self.snapshots.transfers.start(now, peer, &snapshot, for_peer, message);
+            }
+            _ => {
+                (protocol.extend)(&mut *self.protocol, needed);
+                if self.snapshots.writing.is_none() && self.applied >= needed {
+                    self.want_snapshot();
+                }
+            }
+        }
+    }
+
+    /// Collects what this replica can give to `peer`. A replica that is damaged itself answers too:
+    /// it may have the only intact copy of an entry.
     fn repair_source(&self, protocol: &AnyRepairable, peer: NodeId) -> RepairSource {
         if let Some(RepairState { repair, .. }) = self.repairing.as_deref() {
-            let (inventory, snapshot) = (repair.inventory(), repair.snapshot.clone());
+            let inventory = repair.inventory();
+            let snapshot = repair.snapshot.clone();
             return RepairSource { inventory, entries: repair.entries().collect(), snapshot };
         }
-        let (held, mut outline) = ((protocol.holdings)(&*self.protocol, peer), Outline::default());
+        let held = (protocol.holdings)(&*self.protocol, peer);
+        let mut outline = Outline::default();
         let entries = replay(protocol, &mut outline, &held.records);
         outline.apply(protocol.rules.layout, &Fact::Decided(self.protocol.status().decided));
         let inventory = Inventory {

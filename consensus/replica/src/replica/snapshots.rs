@@ -1,5 +1,17 @@
 //! The snapshots of a replica: when to take one, which one the log stands on, and transfers to and
 //! from peers.
+//!
+//! A *snapshot* is the machine's state at one position. A *checkpoint* is the set of records that
+//! rebuilds the protocol above that position. Once the checkpoint is durable, the log *stands on*
+//! the snapshot: a restart needs that file, and no earlier record.
+//!
+//! 1. `consider_snapshot` finds a snapshot due, and `freeze` has it written in the background.
+//! 2. `saved` reports the durable snapshot to the protocol.
+//! 3. `write_records` passes the checkpoint to the disk.
+//! 4. `checkpointed` learns that a crash can no longer lead back to an earlier snapshot.
+//!
+//! A peer's snapshot arrives through `on_snapshot_packet` and `installed`. If the protocol adopts
+//! it, steps 3 and 4 follow.
 
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -23,6 +35,13 @@ use crate::world::{Chunk, Io, Packet, Piece, TransferId, World};
 /// long enough not to burden a full disk.
 const SAVE_AGAIN_AFTER: Duration = Duration::from_secs(1);
 
+/// A checkpoint that was begun when its snapshot was taken, before that snapshot was saved.
+struct EarlyCheckpoint {
+    /// The position of the snapshot.
+    at: Index,
+    records: Vec<AnyRecord>,
+}
+
 /// The state of a replica's snapshots.
 pub(super) struct Snapshots {
     pub(super) growth: Growth,
@@ -39,12 +58,14 @@ pub(super) struct Snapshots {
     /// The last write failed, and the next attempt is not scheduled yet.
     write_failed: bool,
     write_again_at: Option<Time>,
+    /// Whether a snapshot was requested, regardless of the compaction policy.
     pub(super) is_wanted: bool,
+    /// Whether the next flush must write the checkpoint above `newest`.
     checkpoint_due: bool,
     /// Once this record is durable, so is the checkpoint of the last snapshot from a peer.
     pub(super) adopted_by: Lsn,
-    /// The checkpoint that was begun when the snapshot was taken: its position and its records.
-    ahead: Option<(Index, Vec<AnyRecord>)>,
+    /// The checkpoint that waits for its snapshot to be saved.
+    ahead: Option<EarlyCheckpoint>,
     pub(super) transfers: Transfers,
     lagging_peers: LaggingPeers,
     incoming: Incoming,
@@ -54,6 +75,7 @@ pub(super) struct Snapshots {
     pub(super) unstaged: usize,
     /// Packets of transfers that leave with the next flush.
     pub(super) packets: Vec<(NodeId, Packet)>,
+    /// Pieces of a peer's snapshot that go to the disk with the next flush.
     pub(super) pieces: Vec<Piece>,
 }
 
@@ -105,7 +127,7 @@ impl Snapshots {
         true
     }
 
-    /// A peer's snapshot becomes the newest one.
+    /// Makes a peer's snapshot the newest one. The caller writes its checkpoint.
     pub(super) fn stand_on(&mut self, snapshot: SnapshotRef) {
         self.bases.begun(snapshot.at);
         self.growth.restart(snapshot.at);
@@ -120,7 +142,9 @@ impl Snapshots {
 
     /// A repair writes the log again, so a snapshot that has failed is not tried again.
     pub(super) fn forget_retry(&mut self) {
-        (self.write_failed, self.write_again_at, self.ahead) = (false, None, None);
+        self.write_failed = false;
+        self.write_again_at = None;
+        self.ahead = None;
     }
 
     /// Deletes the ignored snapshots of peers, which may take the room that the next one needs.
@@ -132,12 +156,12 @@ impl Snapshots {
         let in_use: Vec<_> = self
             .received
             .iter()
-            .filter(|(_, it)| it.strong_count() > 0)
+            .filter(|(_, source)| source.strong_count() > 0)
             .map(|(at, _)| *at)
             .collect();
         for (at, _) in self.received.extract_if(.., |(at, _)| !in_use.contains(at)) {
-            if !self.bases.contains(at) && self.newest.as_ref().is_none_or(|newest| newest.at < at)
-            {
+            let is_after_newest = self.newest.as_ref().is_none_or(|newest| newest.at < at);
+            if is_after_newest && !self.bases.contains(at) {
                 io.discard(at);
             }
         }
@@ -153,17 +177,16 @@ impl<M: Machine> Replica<M> {
     /// Processes a packet of a snapshot transfer.
     pub(super) fn on_snapshot_packet(&mut self, now: Time, from: NodeId, packet: Packet) {
         match packet {
-            Packet::Chunk(chunk) if self.is_taken(chunk.at) => {
+            Packet::Chunk(chunk) if self.is_position_reserved(chunk.at) => {
                 self.snapshots.packets.push((from, Packet::Rejected { transfer: chunk.transfer }));
             }
             // The disk is far behind: the sender tries again.
             Packet::Chunk(Chunk { transfer, .. })
                 if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS =>
             {
-                let given = self.snapshots.incoming.given(from, transfer);
-                self.snapshots
-                    .packets
-                    .extend(given.map(|upto| (from, Packet::Held { transfer, upto })));
+                if let Some(upto) = self.snapshots.incoming.given(from, transfer) {
+                    self.snapshots.packets.push((from, Packet::Held { transfer, upto }));
+                }
             }
             Packet::Chunk(chunk) => {
                 let transfer = chunk.transfer;
@@ -205,9 +228,8 @@ impl<M: Machine> Replica<M> {
     /// Tells the protocol which entries the receivers of snapshots still need.
     pub(super) fn retain_for_peers(&mut self, now: Time) {
         let Snapshots { transfers, lagging_peers, .. } = &mut self.snapshots;
-        if lagging_peers.is_empty() && transfers.in_progress().next().is_none()
-            || Mutant::DropsLogBehindTransfer.is_on()
-        {
+        mutant!(DropsLogBehindTransfer => return);
+        if lagging_peers.is_empty() && transfers.in_progress().next().is_none() {
             return;
         }
         let retention =
@@ -216,11 +238,13 @@ impl<M: Machine> Replica<M> {
     }
 
     /// Whether the log stands, or may stand after a crash, on a snapshot at this position that may
-    /// hold another state.
-    fn is_taken(&self, at: Index) -> bool {
-        if self.properties().has_one_order
-            && (self.properties().peers_are_honest || Mutant::LiarReplacesSnapshot.is_on())
-        {
+    /// hold another state. Files are named after their position, so a peer's snapshot would replace
+    /// it.
+    fn is_position_reserved(&self, at: Index) -> bool {
+        let peers_are_honest = self.properties().peers_are_honest;
+        mutant!(LiarReplacesSnapshot => let peers_are_honest = true);
+        // With one order and honest peers, all snapshots at one position hold the same state.
+        if self.properties().has_one_order && peers_are_honest {
             return false;
         }
         let own = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
@@ -232,20 +256,20 @@ impl<M: Machine> Replica<M> {
             | Delivery::Special(Special::Replace(snapshot)) => snapshot.at == at,
             _ => false,
         });
-        own == Some(at)
-            || self.snapshots.writing == Some(at)
-            || self.snapshots.bases.contains(at) && !Mutant::PeerReplacesOlderSnapshot.is_on()
-            || taken_over
+        let is_needed_after_crash = self.snapshots.bases.contains(at);
+        mutant!(PeerReplacesOlderSnapshot => let is_needed_after_crash = false);
+        own == Some(at) || self.snapshots.writing == Some(at) || is_needed_after_crash || taken_over
     }
 
     /// Reserves this position for the snapshot that the log will stand on. If peers may lie, an
     /// incoming snapshot with the same position is aborted. The disk already has its earlier pieces
     /// and processes them first, so it cannot replace the new file.
-    fn claim_place(&mut self, at: Index) {
-        if !self.properties().peers_are_honest
-            && !Mutant::LiarReplacesSnapshot.is_on()
-            && let Some((from, transfer)) = self.snapshots.incoming.abandon_at(at)
-        {
+    fn reserve_position(&mut self, at: Index) {
+        if self.properties().peers_are_honest {
+            return;
+        }
+        mutant!(LiarReplacesSnapshot => return);
+        if let Some((from, transfer)) = self.snapshots.incoming.abandon_at(at) {
             self.snapshots.pieces.retain(|piece| piece.at != at);
             self.snapshots.packets.push((from, Packet::Rejected { transfer }));
         }
@@ -273,15 +297,18 @@ impl<M: Machine> Replica<M> {
         if self.snapshots.frozen == Some(snapshot.at)
             && self.machine.tuning().is_some_and(|tuning| tuning.refers_to_damage(snapshot.at))
         {
-            return self.save_failed();
+            // The checkpoint would drop the log, which may hold an intact copy of the damaged data.
+            self.save_failed();
+            return;
         }
         self.snapshots.growth.measured(snapshot.bytes);
         self.snapshots.newest = Some(snapshot.clone());
         self.snapshots.checkpoint_due = true;
-        if let Some(end) =
-            self.machine.tuning().map(|it| it.obsolete_log()).filter(|end| *end <= snapshot.at)
-        {
-            self.protocol.forget_log(end);
+        if let Some(tuning) = self.machine.tuning() {
+            let obsolete_upto = tuning.obsolete_log();
+            if obsolete_upto <= snapshot.at {
+                self.protocol.forget_log(obsolete_upto);
+            }
         }
         self.step(now, Input::Snapshot(snapshot));
     }
@@ -314,7 +341,9 @@ impl<M: Machine> Replica<M> {
         self.snapshots.packets.push((from, Packet::Arrived { transfer }));
         let newest = self.snapshots.newest.as_ref().map(|newest| newest.at);
         self.snapshots.received.retain(|(at, source)| {
-            source.strong_count() > 0 || Some(*at) > newest && *at != snapshot.at
+            let is_in_use = source.strong_count() > 0;
+            let may_need_discarding = Some(*at) > newest && *at != snapshot.at;
+            is_in_use || may_need_discarding
         });
         self.snapshots.received.push((snapshot.at, Arc::downgrade(&snapshot.source)));
         if let Some(message) = self.snapshots.incoming.finish(from, transfer) {
@@ -332,57 +361,71 @@ impl<M: Machine> Replica<M> {
     /// Passes the records to the disk, either as they are or as the checkpoint above a new
     /// snapshot.
     pub(super) fn write_records<W: World<M>>(&mut self, world: &mut W) {
-        // An adopted snapshot has its checkpoint already; restoring it needs no other.
-        let known = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
-        let restored =
-            self.protocol.deliveries().iter().rev().find_map(|delivery| match delivery {
-                Delivery::Restore(snapshot) | Delivery::Special(Special::Adopt(snapshot)) => {
-                    Some(Some(snapshot.clone()).filter(|snapshot| {
-                        self.properties().has_one_order || known != Some(snapshot.at)
-                    }))
-                }
-                Delivery::Special(Special::Replace(snapshot)) => Some(Some(snapshot.clone())),
-                _ => None,
-            });
-        if let Some(snapshot) = restored.flatten() {
-            self.claim_place(snapshot.at);
+        if let Some(snapshot) = self.newly_adopted_snapshot() {
+            self.reserve_position(snapshot.at);
             self.snapshots.stand_on(snapshot);
             self.snapshots.checkpoint_due = true;
-            // A checkpoint has no number of its own.
-            let awaits_next =
-                self.protocol.pending_records() == 0 && !Mutant::NotesSnapshotEarly.is_on();
+            // The snapshot must not be noted as applied before its checkpoint is durable. A
+            // checkpoint has no number of its own, so if it covers no new record, only the next
+            // record proves that.
+            let awaits_next = self.protocol.pending_records() == 0;
+            mutant!(NotesSnapshotEarly => let awaits_next = false);
             self.snapshots.adopted_by = Lsn(self.protocol.written().0 + u64::from(awaits_next));
         }
-        let upto = self.protocol.written();
-        let due = self
-            .snapshots
-            .newest
-            .as_ref()
-            .filter(|_| std::mem::take(&mut self.snapshots.checkpoint_due));
-        let ahead = due
-            .and_then(|snapshot| self.snapshots.ahead.take().filter(|(at, _)| *at == snapshot.at));
-        match (due, ahead) {
-            (Some(snapshot), Some((_, records))) => {
-                if self.protocol.pending_records() > 0 {
-                    world.io().persist(self.protocol.take_records(), upto);
+        if self.snapshots.checkpoint_due
+            && let Some(snapshot) = self.snapshots.newest.clone()
+        {
+            self.snapshots.checkpoint_due = false;
+            self.write_checkpoint(&snapshot, world);
+        } else {
+            self.append_records(world);
+        }
+    }
+
+    /// The last snapshot that the protocol has delivered in this turn, if it needs a checkpoint.
+    fn newly_adopted_snapshot(&self) -> Option<SnapshotRef> {
+        let newest = self.snapshots.newest.as_ref().map(|snapshot| snapshot.at);
+        for delivery in self.protocol.deliveries().iter().rev() {
+            match delivery {
+                Delivery::Restore(snapshot) | Delivery::Special(Special::Adopt(snapshot)) => {
+                    // An adopted snapshot has its checkpoint already; restoring it needs no other.
+                    if !self.properties().has_one_order && newest == Some(snapshot.at) {
+                        return None;
+                    }
+                    return Some(snapshot.clone());
                 }
-                self.snapshots.bases.begun(snapshot.at);
-                world.io().finish_checkpoint(snapshot, records);
+                Delivery::Special(Special::Replace(snapshot)) => return Some(snapshot.clone()),
+                _ => {}
             }
-            (Some(snapshot), None) => {
+        }
+        None
+    }
+
+    /// Appends the protocol's new records to the log.
+    fn append_records<W: World<M>>(&mut self, world: &mut W) {
+        if self.protocol.pending_records() > 0 {
+            let upto = self.protocol.written();
+            world.io().persist(self.protocol.take_records(), upto);
+        }
+    }
+
+    /// Restarts the log above `snapshot`.
+    fn write_checkpoint<W: World<M>>(&mut self, snapshot: &SnapshotRef, world: &mut W) {
+        self.snapshots.bases.begun(snapshot.at);
+        match self.snapshots.ahead.take() {
+            Some(early) if early.at == snapshot.at => {
+                // An early checkpoint does not cover the records that were written after it began.
+                self.append_records(world);
+                world.io().finish_checkpoint(snapshot, early.records);
+            }
+            _ => {
+                let upto = self.protocol.written();
                 // The checkpoint covers records that have not reached the log yet.
                 drop(self.protocol.take_records());
                 let mut records = self.protocol.checkpoint();
-                if Mutant::CheckpointForgets.is_on() {
-                    records.pop();
-                }
-                self.snapshots.bases.begun(snapshot.at);
+                mutant!(CheckpointForgets => records.pop());
                 world.io().checkpoint(snapshot, records, upto);
             }
-            (None, _) if self.protocol.pending_records() > 0 => {
-                world.io().persist(self.protocol.take_records(), upto)
-            }
-            (None, _) => {}
         }
     }
 
@@ -401,74 +444,83 @@ impl<M: Machine> Replica<M> {
         if self.properties().snapshots == SnapshotPlaces::AsDelivered {
             return;
         }
-        let failed = std::mem::take(&mut self.snapshots.write_failed);
-        let again = self.snapshots.write_again_at.take_if(|due| *due <= now).is_some();
-        if failed || again {
+        let has_failed = std::mem::take(&mut self.snapshots.write_failed);
+        let is_retry_due = self.snapshots.write_again_at.is_some_and(|due| due <= now);
+        if has_failed || is_retry_due {
             self.snapshots.discard_ignored(self.properties(), world.io());
-            // Used if this attempt ends without a result.
+            // This schedules the next attempt, in case no snapshot can be started below.
             self.snapshots.write_again_at = Some(now + SAVE_AGAIN_AFTER);
         }
-        // Deliveries that may be undone are not part of a snapshot: an earlier view is written.
-        let at = match &self.history {
-            None => self.applied,
-            Some(history) => {
-                match self.protocol.settled().and_then(|settled| history.view(settled)) {
-                    Some((at, _)) => *at,
-                    None => return,
-                }
-            }
-        };
+
+        let Some(at) = self.next_snapshot_position() else { return };
+        // The two snapshots would have the same file name, but possibly different states.
         if self.is_arriving(at) {
             return;
         }
-        let newer = self.snapshots.newest.as_ref().is_none_or(|snapshot| snapshot.at < at);
-        if !newer {
+        if self.snapshots.newest.as_ref().is_some_and(|newest| newest.at >= at) {
             self.snapshots.write_again_at = None;
-        }
-        // While a restore is queued or waits for the disk, the machine is behind the log: do not
-        // take a snapshot.
-        if !newer
-            || self.snapshots.writing.is_some()
-            || self.is_behind && !Mutant::SnapshotReplacesAdopted.is_on()
-            || !self.backlog.is_empty()
-            || at == Index::ZERO
-        {
             return;
         }
+        if self.snapshots.writing.is_some() || at == Index::ZERO {
+            return;
+        }
+        // While a restore is queued or waits for the disk, the machine is behind the log. A
+        // snapshot of its old state could replace the file of the adopted one.
+        let awaits_restore = self.is_behind;
+        mutant!(SnapshotReplacesAdopted => let awaits_restore = false);
+        if awaits_restore || !self.backlog.is_empty() {
+            return;
+        }
+
         let is_wanted = std::mem::take(&mut self.snapshots.is_wanted);
         let frees_space = self.machine.tuning().is_some_and(|tuning| tuning.wants_snapshot());
-        if !is_wanted && !again && !frees_space && !self.snapshots.growth.is_due(at) {
+        let is_needed = is_wanted || is_retry_due || frees_space;
+        if !is_needed && !self.snapshots.growth.is_due(at) {
             return;
         }
         self.snapshots.write_again_at = None;
-        let is_needed = is_wanted || again || frees_space;
-        let is_held = match self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need())
-        {
+
+        // A snapshot drops the log, from which the machine may have to repair a damaged value.
+        let log_need = self.machine.tuning().map_or(LogNeed::None, |tuning| tuning.log_need());
+        let must_keep_log = match log_need {
             LogNeed::None => false,
             LogNeed::Precaution => !is_needed && self.snapshots.growth.may_hold_log(),
             LogNeed::LastCopy => true,
         };
-        if is_held {
+        if must_keep_log {
             self.snapshots.is_wanted = is_needed;
             return;
         }
         self.freeze(at, now, world);
     }
 
+    /// The position at which a snapshot can be taken now. A snapshot holds no delivery that may be
+    /// undone, so a protocol that rewinds gets the newest settled view.
+    fn next_snapshot_position(&self) -> Option<Index> {
+        let Some(history) = &self.history else { return Some(self.applied) };
+        let settled = self.protocol.settled()?;
+        let (at, _) = history.view(settled)?;
+        Some(*at)
+    }
+
     /// Writes the state after the delivery at `at` in the background.
     pub(super) fn freeze<W: World<M>>(&mut self, at: Index, now: Time, world: &mut W) {
-        self.claim_place(at);
-        (self.snapshots.writing, self.snapshots.frozen) = (Some(at), Some(at));
+        self.reserve_position(at);
+        self.snapshots.writing = Some(at);
+        self.snapshots.frozen = Some(at);
         self.snapshots.growth.restart(at);
-        let at = if Mutant::SnapshotBehindItself.is_on() && at.0 > 1 { at.previous() } else { at };
+        mutant!(SnapshotBehindItself => let at = if at.0 > 1 { at.previous() } else { at });
         self.step(now, Input::Freezing(at));
         self.snapshots.ahead = None;
-        if let Some(mut records) = self.protocol.checkpoint_ahead()
-            && world.io().begin_checkpoint()
-        {
-            self.protocol.checkpoint_begun();
-            mutant!(CheckpointForgets => records.pop());
-            self.snapshots.ahead = Some((at, records));
+        // If the checkpoint begins now, the records that arrive while the snapshot is saved need
+        // not be written a second time.
+        if let Some(mut records) = self.protocol.checkpoint_ahead() {
+            let has_begun = world.io().begin_checkpoint();
+            if has_begun {
+                self.protocol.checkpoint_begun();
+                mutant!(CheckpointForgets => records.pop());
+                self.snapshots.ahead = Some(EarlyCheckpoint { at, records });
+            }
         }
         let frozen = match &mut self.history {
             None => self.machine.freeze(),

@@ -43,10 +43,9 @@ impl<M: Machine> Replica<M> {
                 return Ok(None);
             }
             Special::Merge { at, snapshot } => {
-                let (frozen_at, failed) =
-                    (snapshot.at, |source| Halt::Restore { at: snapshot.at, source });
+                let failed = |source| Halt::Restore { at: snapshot.at, source };
                 debug_assert!(
-                    at > self.applied && at > frozen_at,
+                    at > self.applied && at > snapshot.at,
                     "a merged state holds more than either"
                 );
                 let merging = self
@@ -62,7 +61,7 @@ impl<M: Machine> Replica<M> {
                 self.machine.restore(&snapshot).map_err(|source| Halt::Restore { at, source })?;
                 self.machine.taken_back();
                 self.applied = at;
-                // The deliveries that they were to see were undone.
+                // The barriers of waiting reads name positions in the history that was replaced.
                 for read in self.reads.take_confirmed() {
                     refuse_read(&mut self.opener, now, read, Refusal::LeaderChanged, world);
                 }
@@ -89,6 +88,8 @@ impl<M: Machine> Replica<M> {
         let (from, view, again) = history.rewind(at, self.id);
         self.machine.rewind(from, view).map_err(|source| Halt::Restore { at: from, source })?;
         self.machine.taken_back();
+        // The view may be older than `at`. The commands in between were answered already, so they
+        // are replayed without replies.
         let mut place = from;
         for batch in again {
             place = place.next();
@@ -100,6 +101,8 @@ impl<M: Machine> Replica<M> {
         Ok(())
     }
 
+    /// Applies a batch of causal broadcast. A machine that can merge gets each command's stamp,
+    /// with which it resolves concurrent writes.
     fn apply_stamped<W: World<M>>(
         &mut self,
         at: Index,
