@@ -1,7 +1,8 @@
 //! The simulator of the store, for each protocol.
 //!
 //! The simulated world is generic over the state machine, and each crate that runs it compiles it
-//! again. Only this file runs it for the store; other crates call a [`Simulator`].
+//! again. Only this file runs it for the store; other crates call a [`Simulator`]. All protocols
+//! share that one copy, because the protocol is a value and not a type parameter.
 
 use std::any::Any;
 use std::marker::PhantomData;

@@ -112,7 +112,7 @@ fn value_name(value: u64) -> Bytes {
     Bytes::from(value.to_string())
 }
 
-/// Padding may follow a space.
+/// Parses a decimal number, and ignores any padding after a space.
 fn number(text: &[u8]) -> Option<u64> {
     std::str::from_utf8(text.split(|byte| *byte == b' ').next()?).ok()?.parse().ok()
 }
@@ -290,6 +290,7 @@ impl From<Reply> for Said {
         let answer = match &reply.result {
             Err(error) => Answer::Error(*error),
             Ok(OpReply::DeleteRange(reply)) => Answer::Deleted(reply.deleted),
+            // Of the workload's transactions, only a swap can fail or have a single response.
             Ok(OpReply::Txn(txn)) if !txn.succeeded => match txn.responses.first() {
                 Some(TxnOpReply::Range(range)) => Answer::Swapped(Err(first_pair(range))),
                 _ => Answer::Done,

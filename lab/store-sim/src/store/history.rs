@@ -52,7 +52,7 @@ pub enum LeaseTiming {
 
 /// Converts the records of clients and watchers to a history.
 #[must_use]
-pub fn build(name: &str, records: &[Record], heard: &[WatchRecord], model: ModelKind) -> History {
+pub fn build(name: &str, records: &[Record], watches: &[WatchRecord], model: ModelKind) -> History {
     let read = records.iter().filter_map(|record| match record.ask {
         Ask::Get { key } if key >= SCRAP_KEYS => Some(key),
         _ => None,
@@ -60,12 +60,12 @@ pub fn build(name: &str, records: &[Record], heard: &[WatchRecord], model: Model
     let mut writer =
         Writer { builder: Builder::new(name, "synod-sim", model), scrap_read: read.collect() };
     for (id, record) in records.iter().enumerate() {
-        let told = if model == ModelKind::Etcd {
+        let operations = if model == ModelKind::Etcd {
             Vec::from_iter(writer.etcd(record))
         } else {
             writer.registers(record)
         };
-        for (key, call, outcome) in told {
+        for (key, call, outcome) in operations {
             let process: Process = writer.builder.process(Datum::Int(i64::from(record.process)));
             writer.builder.push(Operation {
                 process,
@@ -79,11 +79,12 @@ pub fn build(name: &str, records: &[Record], heard: &[WatchRecord], model: Model
             });
         }
     }
-    let streams = heard.iter().map(|heard| heard.stream(&mut writer.builder)).collect();
+    let streams = watches.iter().map(|watch| watch.stream(&mut writer.builder)).collect();
     writer.builder.history_mut().watches = streams;
     writer.builder.finish()
 }
 
+/// Converts the clients' records to the checker's operations.
 struct Writer {
     builder: Builder,
     /// The scrap keys that an experiment reads.
@@ -103,7 +104,8 @@ impl Writer {
         value.map_or(Value::NIL, |value| self.value(value))
     }
 
-    /// As registers, one for each key: a write of two keys becomes two consecutive writes.
+    /// Converts a record for the model with one register for each key. A write of two keys becomes
+    /// two consecutive writes.
     fn registers(&mut self, record: &Record) -> Vec<(Key, Call, Outcome)> {
         match record.ask {
             Ask::Get { key } => vec![self.register(record, key, Call::Read)],
@@ -119,8 +121,8 @@ impl Writer {
             }
             Ask::Delete { key } => vec![self.register(record, key, Call::Delete)],
             Ask::Both { first, second, value } => {
-                let (one, other) =
-                    (Call::Write(self.value(value)), Call::Write(self.value(value + 1)));
+                let one = Call::Write(self.value(value));
+                let other = Call::Write(self.value(value + 1));
                 vec![self.register(record, first, one), self.register(record, second, other)]
             }
             _ => Vec::new(),
@@ -134,12 +136,15 @@ impl Writer {
             }
             Ended::Said(Said { answer: Answer::Error(_), .. }) | Ended::Refused => Outcome::Failed,
             Ended::Said(_) => Outcome::Ok(Reply::Done),
+            // A read without a reply has no effect and gives no evidence.
             Ended::Unknown if call == Call::Read => Outcome::Failed,
             Ended::Unknown => Outcome::Unknown,
         };
         (self.key(key), call, outcome)
     }
 
+    /// Converts a record for the model of etcd's store. Returns `None` for a request that the
+    /// history leaves out.
     fn etcd(&mut self, record: &Record) -> Option<(Key, Call, Outcome)> {
         let range =
             |key| Range { key, end: RangeEnd::Single, revision: 0, limit: 0, serializable: false };
@@ -260,11 +265,12 @@ impl Writer {
 pub fn judge(
     name: &str,
     records: &[Record],
-    heard: &[WatchRecord],
+    watches: &[WatchRecord],
     consistency: Consistency,
     leases: LeaseTiming,
 ) -> Result<Judged, Broken> {
-    let history = build(name, records, heard, model(consistency));
+    let history = build(name, records, watches, model(consistency));
+    // The budget grows with the history, so that a long run can be judged, too.
     let steps_max = 3_000_000.max(records.len() as u64 * 20);
     let memory_max = (1 << 30).max(records.len() * 8192);
     let budget = Budget { steps_max, memory_max, ..Budget::default() };
@@ -292,7 +298,13 @@ pub fn judge(
             ));
         }
     };
-    for finding in synod_check::watch::check(&history) {
+    check_watches_and_leases(&history, leases)?;
+    Ok(judged)
+}
+
+/// Checks the guarantees of watches, and the timing of leases if the run's clocks allow that.
+fn check_watches_and_leases(history: &History, leases: LeaseTiming) -> Result<(), Broken> {
+    for finding in synod_check::watch::check(history) {
         let is_timing = finding.guarantee == "lease-timing";
         if is_timing && leases == LeaseTiming::NotJudged {
             continue;
@@ -304,7 +316,7 @@ pub fn judge(
             ));
         }
     }
-    Ok(judged)
+    Ok(())
 }
 
 fn show(history: &History, records: &[Record], place: u32) -> String {

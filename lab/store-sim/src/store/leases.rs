@@ -21,6 +21,7 @@ struct LeaseTerm {
     until: Time,
 }
 
+/// Compares the expiry of each lease with what its client was promised.
 pub(super) struct LeaseOracle {
     terms: BTreeMap<i64, LeaseTerm>,
     /// The proposed revocations of expired leases.
@@ -30,7 +31,7 @@ pub(super) struct LeaseOracle {
 }
 
 impl LeaseOracle {
-    pub(super) fn new<O>(plan: &Plan) -> LeaseOracle {
+    pub(super) fn new(plan: &Plan) -> LeaseOracle {
         LeaseOracle {
             terms: BTreeMap::new(),
             expiries: BTreeMap::new(),
@@ -51,17 +52,14 @@ impl LeaseOracle {
 
     /// Records the promised term of a lease, from the time of the client's request.
     pub(super) fn completed(&mut self, record: &Record) {
-        let (id, ttl) = match (record.ask, record.ended) {
-            (
-                _,
-                Ended::Said(Said { answer: Answer::Error(_), .. })
-                | Ended::Refused
-                | Ended::Unknown,
-            ) => {
-                return;
-            }
-            (Ask::Grant { id, ttl }, _) => (id, ttl),
-            (Ask::KeepAlive { id }, _) => match self.terms.get(&id) {
+        // Only a successful reply promises anything.
+        let Ended::Said(Said { answer, .. }) = record.ended else { return };
+        if matches!(answer, Answer::Error(_)) {
+            return;
+        }
+        let (id, ttl) = match record.ask {
+            Ask::Grant { id, ttl } => (id, ttl),
+            Ask::KeepAlive { id } => match self.terms.get(&id) {
                 Some(term) => (id, term.ttl),
                 None => return,
             },
@@ -76,6 +74,7 @@ impl LeaseOracle {
         term.until = term.until.max(until);
     }
 
+    /// Records that a member has proposed `command` because it considers the lease expired.
     pub(super) fn expiring(&mut self, command: CommandId, lease: i64) {
         self.expiries.insert(command, lease);
     }

@@ -12,7 +12,7 @@ use synod_kv::OpError;
 
 use super::{Answer, Ask, Ended, Pair, Record, SCRAP_KEYS, Said};
 
-/// The whole file.
+/// Returns the whole file: a header line, and one line of JSON for each operation.
 #[must_use]
 pub fn lines(name: &str, records: &[Record], model: ModelKind) -> String {
     let is_store = model == ModelKind::Etcd;
@@ -20,8 +20,8 @@ pub fn lines(name: &str, records: &[Record], model: ModelKind) -> String {
     let head = json!({ "synod": "history", "version": 1, "name": name, "model": word, "clock": clock, "initial": null });
     let mut out = format!("{head}\n");
     for record in records {
-        let told = if is_store { Vec::from_iter(store(record)) } else { registers(record) };
-        for line in told {
+        let operations = if is_store { Vec::from_iter(store(record)) } else { registers(record) };
+        for line in operations {
             let _ = writeln!(out, "{line}");
         }
     }
@@ -38,20 +38,21 @@ fn frame(record: &Record, mut line: Value) -> Value {
     line["start"] = json!(record.invoked.0);
     match record.ended {
         Ended::Said(_) => line["end"] = json!(record.completed.0),
-        Ended::Refused => (line["end"], line["type"]) = (json!(record.completed.0), json!("fail")),
+        Ended::Refused => {
+            line["end"] = json!(record.completed.0);
+            line["type"] = json!("fail");
+        }
         Ended::Unknown => line["type"] = json!("info"),
     }
     line
 }
 
+/// Returns the lines of a record in the model of registers.
 fn registers(record: &Record) -> Vec<Value> {
-    let read = matches!(record.ask, Ask::Get { .. });
-    if read && !matches!(record.ended, Ended::Said(Said { answer: Answer::Read(_), .. })) {
-        return Vec::new(); // A read without a reply says nothing.
-    }
     match record.ask {
         Ask::Put { key, .. } | Ask::Delete { key } if key >= SCRAP_KEYS => Vec::new(),
         Ask::Get { key: of } => {
+            // A read without a value in its reply gives no evidence.
             let Ended::Said(Said { answer: Answer::Read(pair), .. }) = record.ended else {
                 return Vec::new();
             };
@@ -67,7 +68,9 @@ fn registers(record: &Record) -> Vec<Value> {
         Ask::Both { first, second, value } => {
             let one = json!({ "f": "write", "key": key(first), "value": value });
             let other = json!({ "f": "write", "key": key(second), "value": value + 1 });
-            let (mut one, mut other) = (frame(record, one), frame(record, other));
+            let mut one = frame(record, one);
+            let mut other = frame(record, other);
+            // The operations of one process must not overlap.
             if one.get("end").is_some() {
                 one["end"] = json!(record.invoked.0);
                 other["start"] = json!(record.invoked.0 + 1);
@@ -78,6 +81,7 @@ fn registers(record: &Record) -> Vec<Value> {
     }
 }
 
+/// Returns the line of a record in the model of etcd's store, unless the history leaves it out.
 fn store(record: &Record) -> Option<Value> {
     let put = |of: u64, value: u64, lease: i64| json!({ "put": { "key": key(of), "value": value, "lease": lease } });
     let request = match record.ask {
@@ -118,6 +122,7 @@ fn store(record: &Record) -> Option<Value> {
     Some(frame(record, line))
 }
 
+/// Completes the line of an operation that had no effect.
 fn failed(record: &Record, line: Value) -> Option<Value> {
     Some(frame(&Record { ended: Ended::Refused, ..*record }, line))
 }

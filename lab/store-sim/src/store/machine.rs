@@ -29,10 +29,12 @@ pub struct SimulatedStore {
     pub(super) store: Store,
     /// Whether it belongs to an older release, which knows neither users nor snapshots with them.
     is_older: bool,
-    /// Until it applies commands, it may be in repair, and nobody knows which files its snapshot
-    /// names.
+    /// Whether the store has applied commands and maintained its files since it started. Before
+    /// that it may be in repair, and it is unknown which files its snapshot needs, so none may be
+    /// deleted.
     has_applied: bool,
-    /// It changes from start to start, so members read what they would not write.
+    /// Where new values go. This is drawn at each start, so members also read files that they wrote
+    /// with other settings.
     storage: Storage,
     repair: RepairHost,
     /// The prefix of a quota that a write has exceeded.
@@ -98,15 +100,17 @@ impl SimulatedStore {
         }
     }
 
+    /// Returns the size of the values, if they are in files that snapshots refer to.
     pub(super) fn file_usage(&self) -> Option<FileUsage> {
-        let numbers = self
-            .store
-            .files()
-            .filter(|it| it.are_linked() && self.storage != Storage::Memory)?
-            .numbers();
+        let files = self.store.files()?;
+        if !files.are_linked() || self.storage == Storage::Memory {
+            return None;
+        }
+        let numbers = files.numbers();
         Some(FileUsage { stored: numbers.file_bytes, waiting: numbers.unsealed_bytes })
     }
 
+    /// Writes the waiting values, reclaims the space of dead ones, and deletes unused files.
     fn tend_now(&mut self) {
         let Some(files) = self.store.files().cloned() else { return };
         self.has_applied = true;
@@ -159,6 +163,7 @@ impl Machine for SimulatedStore {
     }
 
     fn apply(&mut self, at: Index, command: &Command, audience: Audience) -> Said {
+        // An older release is simulated by refusing the commands that it would not know.
         if self.is_older && synod_kv::level::of_command(&command.payload) > Level::UNANNOUNCED {
             return Said {
                 revision: self.store.revision(),
@@ -193,7 +198,9 @@ impl Machine for SimulatedStore {
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        self.store.files().map_or(Ok(()), |files| linked::announce(source, files))?;
+        if let Some(files) = self.store.files() {
+            linked::announce(source, files)?;
+        }
         self.store.restore(source)?;
         self.repair.note_snapshot(&self.store);
         // A server finds damage when a client reads the value, and answers with an error; the
@@ -304,16 +311,23 @@ impl Auditable for SimulatedStore {
     }
 
     fn tend_volume(&mut self) {
-        match self.store.files().filter(|files| files.is_limited()) {
-            Some(_) if self.has_applied => self.tend_now(),
-            Some(files) => _ = files.seal(),
-            None => {}
+        let Some(files) = self.store.files() else { return };
+        if !files.is_limited() {
+            return;
+        }
+        if self.has_applied {
+            self.tend_now();
+        } else {
+            let _ = files.seal();
         }
     }
 
     fn converter(&self) -> Option<Converter> {
-        let files =
-            self.store.files().filter(|files| files.are_linked() && !self.is_older)?.clone();
+        let files = self.store.files()?;
+        if !files.are_linked() || self.is_older {
+            return None;
+        }
+        let files = files.clone();
         Some(Box::new(move |snapshot, out| {
             State::receive(snapshot, &files)?.save(snapshot.at, out)?;
             Ok(files.guard(snapshot.at))

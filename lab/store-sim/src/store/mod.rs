@@ -1,4 +1,8 @@
 //! The key-value store as the simulator's [`Subject`].
+//!
+//! `workload.rs` draws the requests of `ask.rs`, and `machine.rs` applies them to the production
+//! store. `leases.rs`, `quotas.rs` and `repair.rs` check their rules during the run. At its end,
+//! [`history`] passes what clients and watchers saw to the checker.
 
 mod ask;
 pub mod history;
@@ -153,6 +157,7 @@ impl Subject for StoreSubject {
         let name = |key| key_name(1_000_000 + key);
         let op = match command {
             SpaceCommand::Put(key, length) => {
+                // The oracles parse each value as a number, and ignore what follows a space.
                 let mut rng = Rng::new(key);
                 let value =
                     (*b"0 ").into_iter().chain((2..length).map(|_| rng.next_u64() as u8)).collect();
@@ -171,12 +176,14 @@ impl Subject for StoreSubject {
 
     fn mutants() -> Vec<Mutant> {
         let known = synod_kv::mutants::Mutant::ALL.iter();
-        known.map(|it| Mutant { part: "store", name: it.name(), story: it.story() }).collect()
+        known
+            .map(|mutant| Mutant { part: "store", name: mutant.name(), story: mutant.story() })
+            .collect()
     }
 
     #[cfg(feature = "mutants")]
     fn activate_mutant(name: Option<&str>) {
         let mut known = synod_kv::mutants::Mutant::ALL.iter().copied();
-        synod_kv::mutants::Mutant::activate(known.find(|it| Some(it.name()) == name));
+        synod_kv::mutants::Mutant::activate(known.find(|mutant| Some(mutant.name()) == name));
     }
 }

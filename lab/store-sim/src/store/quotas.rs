@@ -23,8 +23,8 @@ pub(super) fn change(rng: &mut Rng) -> Ask {
     Ask::Quota { prefix, limits: QuotaLimits { bytes: 700 * rng.below(3), keys: rng.below(3) } }
 }
 
-/// The prefix of a quota that the store's last revision has exceeded with a put. That must be the
-/// last command.
+/// Returns the prefix of a quota that a put has just exceeded. Call it right after a command that
+/// created a revision; `keys_before` has each quota's number of keys before that command.
 pub(super) fn exceeded(store: &Store, keys_before: &[u64]) -> Option<Bytes> {
     let options =
         UsageOptions { separator: b'/', depth: 0, top: 0, order: UsageOrder::Size, recent: 1 };
@@ -36,10 +36,15 @@ pub(super) fn exceeded(store: &Store, keys_before: &[u64]) -> Option<Bytes> {
             .usage;
         // No request of the workload both puts and deletes.
         let has_put = usage.writes > 0 && usage.keys >= *keys_before;
-        let has_too_many_bytes =
-            has_put && (1..usage.live_bytes + usage.history_bytes).contains(&quota.limits.bytes);
+        let bytes = usage.live_bytes + usage.history_bytes;
+        let has_too_many_bytes = has_put && is_over_limit(bytes, quota.limits.bytes);
         let has_too_many_keys =
-            usage.keys > *keys_before && (1..usage.keys).contains(&quota.limits.keys);
+            usage.keys > *keys_before && is_over_limit(usage.keys, quota.limits.keys);
         (has_too_many_bytes || has_too_many_keys).then(|| quota.prefix.clone())
     })
+}
+
+/// A limit of zero means that there is none.
+fn is_over_limit(amount: u64, limit: u64) -> bool {
+    limit > 0 && amount > limit
 }

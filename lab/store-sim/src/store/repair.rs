@@ -1,5 +1,8 @@
-//! Drives the store's repair of values as the server's task does, with a job taking one step; and
-//! knows which values the member's own log has.
+//! Drives the store's repair of damaged values, as a task of the server does. A job that one step
+//! starts completes in the next.
+//!
+//! The host is also an oracle: it knows which values the member's own log still has, and reports a
+//! repair that gives up on one of them.
 
 use std::cell::RefCell;
 use std::collections::BTreeMap;
@@ -25,13 +28,17 @@ pub(super) struct RepairHost {
 }
 
 impl RepairHost {
-    /// A snapshot has, or will have, the present state.
+    /// Records the revision of a snapshot that has, or will have, the store's present state.
     pub(super) fn note_snapshot(&self, store: &Store) {
         let mut revisions = self.revisions.borrow_mut();
+        // A restore can move the store backwards, which invalidates the later positions.
         revisions.split_off(&store.applied());
         revisions.insert(store.applied(), store.revision());
     }
 
+    /// Returns the blocks that a fault may damage, as file names and byte ranges. With `after`, it
+    /// returns only blocks that were written after the snapshot at that position, and expects from
+    /// then on that their repair succeeds.
     pub(super) fn parts(
         &mut self,
         store: &Store,
@@ -43,11 +50,15 @@ impl RepairHost {
         self.logged_after = after.map(revision);
         // Only a block's last revision is known, so the one before it must be after the snapshot
         // too.
-        let mut before = 0;
-        let logged = store.values().blocks().filter(|(.., last)| {
-            Some(std::mem::replace(&mut before, last.main)) > self.logged_after
-        });
-        logged.map(|(name, range, _)| (name, range)).collect()
+        let mut previous_revision = 0;
+        let mut parts = Vec::new();
+        for (name, range, last) in store.values().blocks() {
+            if self.logged_after.is_none_or(|snapshot| previous_revision > snapshot) {
+                parts.push((name, range));
+            }
+            previous_revision = last.main;
+        }
+        parts
     }
 
     pub(super) fn is_busy(&self) -> bool {
@@ -56,6 +67,8 @@ impl RepairHost {
             || self.repair.as_ref().is_some_and(ValueRepair::is_active)
     }
 
+    /// Passes the results of jobs, the peers' messages and the time to the repair, and returns what
+    /// it needs from its member.
     pub(super) fn step(
         &mut self,
         store: &mut Store,
@@ -63,15 +76,15 @@ impl RepairHost {
         interval: Duration,
         peers: &[NodeId],
     ) -> RepairEffects {
-        let (repair, mut effects) = (
-            self.repair.get_or_insert_with(|| ValueRepair::new(interval)),
-            RepairEffects::default(),
-        );
-        self.jobs.drain(..).for_each(|job| repair.finished(now, store, job.run()));
+        let repair = self.repair.get_or_insert_with(|| ValueRepair::new(interval));
+        for job in self.jobs.drain(..) {
+            repair.finished(now, store, job.run());
+        }
         for (from, message) in self.inbox.drain(..) {
             repair.receive(now, store, from, message).expect("a store has encoded it");
         }
         repair.tick(now, store, peers);
+        let mut effects = RepairEffects::default();
         while let Some(effect) = repair.next_effect() {
             match effect {
                 Effect::Send(to, message) => effects.messages.push((to, message)),

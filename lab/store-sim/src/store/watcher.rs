@@ -104,7 +104,7 @@ impl Watchers<SimulatedStore> for StoreWatchers {
     fn take_ready(&mut self, machine: &mut SimulatedStore) -> Vec<usize> {
         let ready = machine.store.hub().take_ready();
         let is_ready = |number: &usize| {
-            self.watchers[*number].stream.is_some_and(|(it, _)| ready.contains(&it))
+            self.watchers[*number].stream.is_some_and(|(stream, _)| ready.contains(&stream))
         };
         (0..self.watchers.len()).filter(is_ready).collect()
     }
@@ -116,32 +116,32 @@ impl Watchers<SimulatedStore> for StoreWatchers {
     fn poll(&mut self, number: usize, at: Time, machine: &mut SimulatedStore) -> bool {
         let watcher = &mut self.watchers[number];
         let Some((stream, record)) = watcher.stream else { return false };
-        let heard = &mut self.records[record];
+        let connection = &mut self.records[record];
         while let Some(output) = machine.store.hub().poll(stream) {
-            let mut saying = WatchMessage { at, revision: 0, events: Vec::new(), error: "" };
+            let mut response = WatchMessage { at, revision: 0, events: Vec::new(), error: "" };
             match output {
                 WatchOutput::Created { revision, .. } => {
                     if watcher.next == 0 {
                         // A watch without a revision begins after this one.
                         watcher.next = revision + 1;
-                        heard.from = watcher.next;
+                        connection.from = watcher.next;
                     }
                     continue;
                 }
                 WatchOutput::Events { revision, batches, .. } => {
-                    saying.revision = revision;
-                    saying.events = batches.iter().flat_map(|batch| parse(batch)).collect();
-                    let last = saying.events.iter().map(|event| event.revision).max();
+                    response.revision = revision;
+                    response.events = batches.iter().flat_map(|batch| parse(batch)).collect();
+                    let last = response.events.iter().map(|event| event.revision).max();
                     watcher.next = watcher.next.max(last.map_or(0, |last| last + 1));
                 }
                 WatchOutput::Progress { revision, .. } => {
-                    saying.revision = revision;
+                    response.revision = revision;
                     watcher.next = watcher.next.max(revision + 1);
                 }
                 WatchOutput::Compacted { compact_revision, .. } => {
                     watcher.next = compact_revision;
-                    saying.error = "compacted";
-                    heard.said.push(saying);
+                    response.error = "compacted";
+                    connection.said.push(response);
                     return false;
                 }
                 WatchOutput::Refused { .. }
@@ -149,39 +149,50 @@ impl Watchers<SimulatedStore> for StoreWatchers {
                 | WatchOutput::Revoked { .. }
                 | WatchOutput::TakenBack { .. } => return false,
             }
-            heard.said.push(saying);
+            connection.said.push(response);
         }
         true
     }
 }
 
-/// The events of a batch, each as field 11 of a WatchResponse: type 1, kv 2, prev_kv 3.
-fn parse(batch: &EventBatch) -> Vec<Event> {
-    let event = |span: std::ops::Range<usize>| {
-        let mut bytes = &batch.bytes[span];
-        take_varint(&mut bytes)?; // The tag of field 11.
-        take_varint(&mut bytes)?; // Its length.
-        let (mut is_delete, mut key, mut revision, mut now, mut before) = (false, 0, 0, None, None);
-        while !bytes.is_empty() {
-            let tag = take_varint(&mut bytes)?;
-            if tag == 0x08 {
-                is_delete = take_varint(&mut bytes)? == 1;
-                continue;
-            }
-            let length = usize::try_from(take_varint(&mut bytes)?).ok()?;
-            let (field, rest) = bytes.split_at_checked(length)?;
-            bytes = rest;
-            let pair = synod_kv::record::KeyValue::parse(field)?;
-            if tag == 0x12 {
-                (key, revision) = (key_number(pair.key)?, pair.modified);
-                now = Pair::parse(field).map(|(_, pair)| pair);
-            } else {
-                before = Pair::parse(field).map(|(_, pair)| pair);
-            }
+/// The protobuf tags of the fields `type` and `kv` of an event. Its only other field is `prev_kv`.
+const TYPE_TAG: u64 = 0x08;
+const KV_TAG: u64 = 0x12;
+
+/// Decodes one event, which the hub has encoded as field 11 of a `WatchResponse`.
+fn parse_event(mut bytes: &[u8]) -> Option<Event> {
+    take_varint(&mut bytes)?; // The tag of field 11.
+    take_varint(&mut bytes)?; // Its length.
+    let mut event = Event { key: 0, revision: 0, now: None, before: None };
+    let mut is_delete = false;
+    while !bytes.is_empty() {
+        let tag = take_varint(&mut bytes)?;
+        if tag == TYPE_TAG {
+            is_delete = take_varint(&mut bytes)? == 1;
+            continue;
         }
-        Some(Event { key, revision, now: now.filter(|_| !is_delete), before })
-    };
-    let events: Vec<Event> = batch.spans().filter_map(event).collect();
+        let length = usize::try_from(take_varint(&mut bytes)?).ok()?;
+        let (field, rest) = bytes.split_at_checked(length)?;
+        bytes = rest;
+        let pair = synod_kv::record::KeyValue::parse(field)?;
+        if tag == KV_TAG {
+            event.key = key_number(pair.key)?;
+            event.revision = pair.modified;
+            event.now = Pair::parse(field).map(|(_, pair)| pair);
+        } else {
+            event.before = Pair::parse(field).map(|(_, pair)| pair);
+        }
+    }
+    if is_delete {
+        event.now = None;
+    }
+    Some(event)
+}
+
+/// Decodes the events of a batch from the bytes that a real client would receive.
+fn parse(batch: &EventBatch) -> Vec<Event> {
+    let events: Vec<Event> =
+        batch.spans().filter_map(|span| parse_event(&batch.bytes[span])).collect();
     assert_eq!(events.len(), batch.ends.len(), "every event of the hub can be read");
     events
 }
@@ -191,9 +202,9 @@ impl WatchRecord {
     #[must_use]
     pub fn stream(&self, builder: &mut Builder) -> WatchStream {
         let first: Key = builder.key(Datum::text(""));
-        let responses = self.said.iter().map(|saying| {
+        let responses = self.said.iter().map(|response| {
             let mut value = |value: u64| -> Value { builder.value(Datum::Int(value as i64)) };
-            let told: Vec<(Event, Option<Value>, Option<Value>)> = saying
+            let with_values: Vec<(Event, Option<Value>, Option<Value>)> = response
                 .events
                 .iter()
                 .map(|event| {
@@ -204,7 +215,7 @@ impl WatchRecord {
                     )
                 })
                 .collect();
-            let events = told.into_iter().map(|(event, now, before)| {
+            let events = with_values.into_iter().map(|(event, now, before)| {
                 let key: Key = builder.key(Datum::text(format!("k{}", event.key)));
                 WatchEvent {
                     key,
@@ -226,10 +237,10 @@ impl WatchRecord {
                 if events.is_empty() { ResponseKind::Progress } else { ResponseKind::Events };
             WatchResponse {
                 events,
-                revision: saying.revision,
+                revision: response.revision,
                 kind,
-                time: saying.at.0 as i64,
-                error: saying.error.into(),
+                time: response.at.0 as i64,
+                error: response.error.into(),
             }
         });
         let responses: Vec<WatchResponse> = responses.collect();

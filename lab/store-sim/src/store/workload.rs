@@ -20,14 +20,57 @@ enum Vocabulary {
     Causal,
 }
 
+/// The kinds of requests that a mix draws from.
+#[derive(Clone, Copy)]
+enum RequestKind {
+    Get,
+    Put,
+    Delete,
+    Swap,
+    Both,
+    Compact,
+    Grant,
+    PutWithLease,
+    KeepAlive,
+    Revoke,
+    Look,
+}
+
+/// The kinds in the order of [`Mix::weights`].
+const KINDS: [RequestKind; 11] = [
+    RequestKind::Get,
+    RequestKind::Put,
+    RequestKind::Delete,
+    RequestKind::Swap,
+    RequestKind::Both,
+    RequestKind::Compact,
+    RequestKind::Grant,
+    RequestKind::PutWithLease,
+    RequestKind::KeepAlive,
+    RequestKind::Revoke,
+    RequestKind::Look,
+];
+
 /// A mix of requests. Each has its own weights, so that rare requests are frequent in some seeds.
 #[derive(Clone, Copy)]
 struct Mix {
-    /// The weights, out of a thousand, of get, put, delete, swap, both, compact, grant, put with a
-    /// lease, renew, revoke, and look.
+    /// The weight of each of the [`KINDS`], out of a thousand.
     weights: [u64; 11],
     /// The longest lease, in seconds.
     ttl_max: u64,
+}
+
+impl Mix {
+    fn draw(&self, rng: &mut Rng) -> RequestKind {
+        let mut draw = rng.below(1000);
+        for (kind, weight) in KINDS.into_iter().zip(self.weights) {
+            if draw < weight {
+                return kind;
+            }
+            draw -= weight;
+        }
+        RequestKind::Put
+    }
 }
 
 const TYPICAL: Mix = Mix { weights: [440, 290, 70, 80, 40, 10, 20, 20, 20, 4, 6], ttl_max: 5 };
@@ -49,15 +92,21 @@ const MIX_WITH_QUOTAS: usize = 1;
 struct ClientState {
     /// The last key that it saw, and its value.
     last_seen: Option<(u64, u64)>,
+    /// The last lease that it has requested; 0 if there is none.
     lease: i64,
 }
 
+/// The source of requests in one run. No value is written twice, so that the checker can tell which
+/// write a read has seen.
 pub(super) struct Workload {
     vocabulary: Vocabulary,
     has_quotas: bool,
     mix: Mix,
+    /// The number of keys.
     keys: u64,
+    /// The last value that was handed out.
     values: u64,
+    /// The last lease ID that was handed out.
     leases: i64,
     clients: BTreeMap<usize, ClientState>,
 }
@@ -69,20 +118,20 @@ impl Workload {
             (Order::Total, Finality::Certain) => Vocabulary::Store,
             (Order::Total, _) => Vocabulary::Registers,
         };
-        let (mix, keys) = (MIXES[plan.workload], plan.keys);
         let has_quotas = plan.workload == MIX_WITH_QUOTAS && vocabulary == Vocabulary::Store;
         Workload {
             vocabulary,
             has_quotas,
-            mix,
-            keys,
+            mix: MIXES[plan.workload],
+            keys: plan.keys,
             values: 0,
             leases: 0,
             clients: BTreeMap::new(),
         }
     }
 
-    /// A unique value. The next number is unique, too.
+    /// Returns a unique value. The next number is reserved, too, for the second write of
+    /// [`Ask::Both`].
     fn value(&mut self) -> u64 {
         self.values += 2;
         self.values
@@ -98,6 +147,7 @@ impl Workload {
         Ask::Put { key, value: self.value(), lease: 0 }
     }
 
+    /// Draws a client's next request. `newest` is the highest revision in any reply so far.
     pub(super) fn choose(&mut self, client: usize, newest: i64, rng: &mut Rng) -> Ask {
         if self.has_quotas && rng.below(40) == 0 {
             return quotas::change(rng);
@@ -106,33 +156,33 @@ impl Workload {
         let key =
             if self.has_quotas && rng.below(3) == 0 { quotas::key(rng) } else { self.key(rng) };
         let other = (key + 1 + rng.below(self.keys.max(2) - 1)) % self.keys.max(2);
-        let mut draw = rng.below(1000);
-        let choice = self.mix.weights.iter().position(|weight| {
-            let is_chosen = draw < *weight;
-            draw = draw.wrapping_sub(*weight);
-            is_chosen
-        });
+        let kind = self.mix.draw(rng);
         let state = self.clients.entry(client).or_default();
-        let ask = match choice {
-            Some(0) => Ask::Get { key },
-            Some(2) => Ask::Delete { key },
-            Some(3) => {
+        let ask = match kind {
+            RequestKind::Get => Ask::Get { key },
+            RequestKind::Delete => Ask::Delete { key },
+            RequestKind::Swap => {
                 // The last value seen is a likely expected value; without one, a guess that must
                 // fail.
                 let (key, expected) = state.last_seen.unwrap_or((key, u64::MAX >> 1));
                 Ask::Swap { key, expected, value }
             }
-            Some(4) => Ask::Both { first: key, second: other, value },
-            Some(5) => Ask::Compact { revision: newest - rng.below(30) as i64 },
-            Some(6) => {
+            RequestKind::Both => Ask::Both { first: key, second: other, value },
+            RequestKind::Compact => Ask::Compact { revision: newest - rng.below(30) as i64 },
+            RequestKind::Grant => {
                 self.leases += 1;
                 state.lease = self.leases;
                 Ask::Grant { id: self.leases, ttl: 1 + rng.below(self.mix.ttl_max) as i64 }
             }
-            Some(7) if state.lease > 0 => Ask::Put { key, value, lease: state.lease },
-            Some(8) if state.lease > 0 => Ask::KeepAlive { id: state.lease },
-            Some(9) if state.lease > 0 => Ask::Revoke { id: state.lease },
-            Some(10) => Ask::Look { key, revision: (newest - rng.below(40) as i64).max(1), value },
+            RequestKind::PutWithLease if state.lease > 0 => {
+                Ask::Put { key, value, lease: state.lease }
+            }
+            RequestKind::KeepAlive if state.lease > 0 => Ask::KeepAlive { id: state.lease },
+            RequestKind::Revoke if state.lease > 0 => Ask::Revoke { id: state.lease },
+            RequestKind::Look => {
+                Ask::Look { key, revision: (newest - rng.below(40) as i64).max(1), value }
+            }
+            // A plain put also replaces a request that needs a lease, if the client has none.
             _ => Ask::Put { key, value, lease: 0 },
         };
         match self.vocabulary {
