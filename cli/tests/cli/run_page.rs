@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_core::{NodeId, Time};
-use synod_sim::diagram::{Run, page};
+use synod_sim::diagram::{RecordedRun, page};
 use synod_sim::faults::FaultSet;
 use synod_sim::swarm::RunOptions;
 use synod_sim::trace::{Filter, Recorder, TraceEvent, TraceKind};
@@ -150,7 +150,7 @@ fn a_failure_is_told_first() {
     // Few seeds fail; the search begins near one that does.
     let failed = (250..2250).map(run).find(|outcome| outcome.violation.is_some());
     let outcome = failed.expect("two liars of four replicas break agreement");
-    let run = Run {
+    let run = RecordedRun {
         protocol: "pbft",
         command: "synod simulate",
         term: pbft.term_names(),
@@ -180,7 +180,7 @@ fn texts_stay_texts() {
             what: TraceKind::Note(format!("{n} {hostile}")),
         })
         .collect();
-    let run = Run {
+    let run = RecordedRun {
         protocol: hostile,
         command: hostile,
         term: |term| format!("term {term}"),

@@ -20,57 +20,50 @@ use synod_replica::{Chunk, Packet};
 const MEMORY_MAX: usize = 64;
 
 /// A liar's earlier messages.
+#[derive(Default)]
 pub struct Memory {
-    said: Vec<(NodeId, Packet)>,
+    /// A random sample of the true packets, each with its receiver.
+    sent: Vec<(NodeId, Packet)>,
 }
 
 /// The number of each replica's latest messages that the liars keep.
 const HEARD_MAX: usize = 64;
 
 /// The messages that all liars together have received, by sender.
+#[derive(Default)]
 pub struct SharedInbox {
-    by: BTreeMap<NodeId, VecDeque<AnyMessage>>,
-}
-
-impl Default for SharedInbox {
-    fn default() -> Self {
-        SharedInbox { by: BTreeMap::new() }
-    }
+    by_sender: BTreeMap<NodeId, VecDeque<AnyMessage>>,
 }
 
 impl SharedInbox {
     /// Adds a message that a liar has received.
     pub fn hear(&mut self, from: NodeId, message: AnyMessage) {
-        let messages = self.by.entry(from).or_default();
+        let messages = self.by_sender.entry(from).or_default();
         if messages.len() == HEARD_MAX {
             messages.pop_front();
         }
         messages.push_back(message);
     }
 
-    /// The messages of this replica, latest first.
+    /// Returns the messages from `node`, latest first. `T` must be the protocol's message type.
     pub fn of<T: Any>(&self, node: NodeId) -> impl Iterator<Item = &T> {
-        self.by
+        self.by_sender
             .get(&node)
             .into_iter()
             .flat_map(|messages| messages.iter().rev())
             .map(AnyMessage::typed)
     }
 
-    /// The messages of all replicas, the latest of each first.
+    /// Returns the messages from all senders, the latest of each sender first. `T` must be the
+    /// protocol's message type.
     pub fn all<T: Any>(&self) -> impl Iterator<Item = &T> {
-        self.by.values().flat_map(|messages| messages.iter().rev()).map(AnyMessage::typed)
-    }
-}
-
-impl Default for Memory {
-    fn default() -> Self {
-        Memory { said: Vec::new() }
+        self.by_sender.values().flat_map(|messages| messages.iter().rev()).map(AnyMessage::typed)
     }
 }
 
 impl Memory {
-    /// What a liar sends instead of `packet`.
+    /// Returns the packets that a liar sends instead of `packet`, each with its receiver. `bend`
+    /// falsifies a message of the protocol.
     pub fn twist(
         &mut self,
         to: NodeId,
@@ -80,27 +73,17 @@ impl Memory {
         lie_frequency: LieFrequency,
         bend: impl FnOnce(&AnyMessage, &mut Rng) -> Option<AnyMessage>,
     ) -> Vec<(NodeId, Packet)> {
-        if self.said.len() < MEMORY_MAX {
-            self.said.push((to, packet.clone()));
+        if self.sent.len() < MEMORY_MAX {
+            self.sent.push((to, packet.clone()));
         } else {
             let place = rng.below(MEMORY_MAX as u64) as usize;
-            self.said[place] = (to, packet.clone());
+            self.sent[place] = (to, packet.clone());
         }
-        let draw = rng.below(10);
-        let draw = if lie_frequency == LieFrequency::Always { 3 } else { draw };
-        match draw {
-            0 => Vec::new(),
-            1 => {
-                // An old message again, and the true one.
-                let (_, old) = self.said[rng.below(self.said.len() as u64) as usize].clone();
-                vec![(to, old), (to, packet)]
-            }
-            2 => {
-                // Another replica's message.
-                let (_, other) = self.said[rng.below(self.said.len() as u64) as usize].clone();
-                vec![(to, other)]
-            }
-            3..7 => {
+        match Tactic::draw(rng, lie_frequency) {
+            Tactic::Silence => Vec::new(),
+            Tactic::Replay => vec![(to, self.recall(rng)), (to, packet)],
+            Tactic::Substitute => vec![(to, self.recall(rng))],
+            Tactic::Falsify => {
                 let bent = match &packet {
                     Packet::Protocol(message) => bend(message, rng).map(Packet::Protocol),
                     Packet::Chunk(chunk) if states == States::Bent => {
@@ -110,7 +93,43 @@ impl Memory {
                 };
                 vec![(to, bent.unwrap_or(packet))]
             }
-            _ => vec![(to, packet)],
+            Tactic::Truth => vec![(to, packet)],
+        }
+    }
+
+    /// Returns a random remembered packet. The memory must not be empty.
+    fn recall(&self, rng: &mut Rng) -> Packet {
+        let (_, packet) = &self.sent[rng.below(self.sent.len() as u64) as usize];
+        packet.clone()
+    }
+}
+
+/// What a liar does with one outgoing packet.
+enum Tactic {
+    /// It sends nothing.
+    Silence,
+    /// It sends an earlier packet, and then the true one.
+    Replay,
+    /// It sends only an earlier packet, which may have been meant for another peer.
+    Substitute,
+    /// It changes the packet's content, if it can.
+    Falsify,
+    /// It sends the packet unchanged.
+    Truth,
+}
+
+impl Tactic {
+    fn draw(rng: &mut Rng, frequency: LieFrequency) -> Tactic {
+        let draw = rng.below(10);
+        if frequency == LieFrequency::Always {
+            return Tactic::Falsify;
+        }
+        match draw {
+            0 => Tactic::Silence,
+            1 => Tactic::Replay,
+            2 => Tactic::Substitute,
+            3..7 => Tactic::Falsify,
+            _ => Tactic::Truth,
         }
     }
 }
@@ -122,7 +141,7 @@ impl Memory {
     /// A forged snapshot that the receiver did not ask for, with a valid checksum and `message`
     /// attached.
     pub(crate) fn false_state(&self, at: Index, message: AnyMessage, rng: &mut Rng) -> Chunk {
-        let given = self.said.iter().rev().find_map(|(_, packet)| match packet {
+        let given = self.sent.iter().rev().find_map(|(_, packet)| match packet {
             Packet::Chunk(chunk) if chunk.offset == 0 && chunk.end.is_some() => {
                 Some(chunk.data.to_vec())
             }
@@ -133,9 +152,10 @@ impl Memory {
             let place = rng.below(data.len() as u64) as usize;
             data[place] ^= 1 << rng.below(8);
         }
-        // Above all IDs of its real transfers.
+        // The highest bit keeps this ID above those of the liar's real transfers.
         let transfer = rng.next_u64() | 1 << 63;
-        let (total, end) = (data.len() as u64, Some((crc32c::crc32c(&data), message)));
+        let total = data.len() as u64;
+        let end = Some((crc32c::crc32c(&data), message));
         Chunk { transfer, at, total, offset: 0, data: data.into(), compressed: None, end }
     }
 }
@@ -159,10 +179,13 @@ pub enum States {
     Bent,
 }
 
-/// A false snapshot with a valid checksum; `None` if it has several chunks.
+/// Flips a bit of a snapshot, and gives it a matching checksum. Returns `None` unless `chunk` is
+/// the whole snapshot, because the checksum covers all chunks.
 fn another_state(chunk: &Chunk, rng: &mut Rng) -> Option<Chunk> {
-    let (_, message) =
-        chunk.end.as_ref().filter(|_| chunk.offset == 0 && !chunk.data.is_empty())?;
+    let (_, message) = chunk.end.as_ref()?;
+    if chunk.offset != 0 || chunk.data.is_empty() {
+        return None;
+    }
     let mut data = chunk.data.to_vec();
     let place = rng.below(data.len() as u64) as usize;
     data[place] ^= 1 << rng.below(8);
@@ -170,7 +193,7 @@ fn another_state(chunk: &Chunk, rng: &mut Rng) -> Option<Chunk> {
     Some(Chunk { data: data.into(), compressed: None, end, ..chunk.clone() })
 }
 
-/// A message that a liar may change.
+/// The circumstances in which a liar falsifies a message.
 pub struct Lie<'a> {
     /// The liar.
     pub from: NodeId,

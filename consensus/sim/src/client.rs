@@ -16,10 +16,11 @@ use crate::subject::{RecordOf, ReplyOf, Subject};
 pub struct Client {
     /// The replica that it uses.
     pub node: NodeId,
+    /// The client's identity in the history. The operations of one process never overlap.
     process: u32,
     /// The number of its operation: late replies and timeouts of earlier ones are ignored.
     pub turn: u64,
-    /// Its operation in flight: its place in the records.
+    /// The index in [`Clients::records`] of the operation in flight.
     pub open: Option<usize>,
     /// Its session token, where there is no total order: the vector clock of everything that it has
     /// seen.
@@ -45,6 +46,7 @@ pub struct Clients<S: Subject> {
     pub roaming: Roaming,
     /// The source of all random choices of clients.
     pub rng: Rng,
+    /// The number of process IDs assigned so far.
     processes: u32,
     /// The greatest position in any reply so far.
     newest: i64,
@@ -70,12 +72,12 @@ impl<S: Subject> Clients<S> {
 
     /// Adds a client that uses one replica; returns its index.
     pub fn hire(&mut self, node: NodeId) -> usize {
-        let process = self.process();
+        let process = self.new_process();
         self.clients.push(Client { node, process, turn: 0, open: None, token: Vector::default() });
         self.clients.len() - 1
     }
 
-    fn process(&mut self) -> u32 {
+    fn new_process(&mut self) -> u32 {
         self.processes += 1;
         self.processes
     }
@@ -92,48 +94,49 @@ impl<S: Subject> Clients<S> {
         let node = if moves { nodes[self.rng.below(nodes.len() as u64) as usize] } else { before };
         self.clients[client].node = node;
         if self.roaming == Roaming::AsSomebodyElse && node != before {
-            self.clients[client].process = self.process();
+            self.clients[client].process = self.new_process();
         }
         (node, subject.choose(client, self.newest, &mut self.rng))
     }
 
-    /// The replica of these clients lost its memory: they continue as new processes, if sessions
-    /// matter.
+    /// Notes that `node` has lost its memory. If sessions are bound to a replica, its clients
+    /// continue as new processes.
     pub fn forgotten_by(&mut self, node: NodeId) {
         if self.roaming == Roaming::AsItself {
             return;
         }
         for client in 0..self.clients.len() {
             if self.clients[client].node == node {
-                self.clients[client].process = self.process();
+                self.clients[client].process = self.new_process();
             }
         }
     }
 
-    /// Records the start of an operation.
+    /// Records the start of an operation, and returns its [number](Client::turn).
     pub fn begin(&mut self, client: usize, now: Time, node: NodeId, ask: S::Ask) -> u64 {
-        let (record, floor) = (self.records.len(), self.newest);
-        let chosen = &mut self.clients[client];
-        chosen.turn += 1;
-        chosen.open = Some(record);
-        let (process, turn, ended) = (chosen.process, chosen.turn, Ended::Unknown);
+        let client = &mut self.clients[client];
+        client.turn += 1;
+        client.open = Some(self.records.len());
         self.records.push(Record {
-            process,
+            process: client.process,
             node,
             ask,
-            ended,
+            ended: Ended::Unknown,
             invoked: now,
             completed: now,
-            floor,
+            floor: self.newest,
         });
-        turn
+        client.turn
     }
 
     /// The request of a client, if it still waits for the operation with this number.
     #[must_use]
     pub fn waiting(&self, client: usize, turn: u64) -> Option<&S::Ask> {
-        let chosen = &self.clients[client];
-        chosen.open.filter(|_| chosen.turn == turn).map(|place| &self.records[place].ask)
+        let client = &self.clients[client];
+        if client.turn != turn {
+            return None;
+        }
+        client.open.map(|index| &self.records[index].ask)
     }
 
     /// Records the end of an operation, and returns it.
@@ -152,7 +155,7 @@ impl<S: Subject> Clients<S> {
             Ended::Said(reply) => self.newest = self.newest.max(S::position(reply)),
             Ended::Refused => {}
             // The operation may still take effect later, so the client continues as a new process.
-            Ended::Unknown => self.clients[client].process = self.process(),
+            Ended::Unknown => self.clients[client].process = self.new_process(),
         }
         Some(record)
     }

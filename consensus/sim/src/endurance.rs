@@ -39,7 +39,8 @@ pub struct LongRunResult<S: Subject> {
 }
 
 impl LongRun {
-    /// Runs it. `watch` gets the number of days that are over and of commands that are decided.
+    /// Simulates the cluster until the last day or the first violation. After each day, `watch`
+    /// gets the number of days and of decided commands so far.
     ///
     /// # Errors
     /// If the protocol does not support the options.
@@ -59,18 +60,19 @@ impl LongRun {
             days += 1;
             watch(days, world.decided());
         }
-        let books = world.books().cloned().unwrap_or_default();
+        let operator = world.books().cloned().unwrap_or_default();
         let outcome = world.retire();
-        let summary = self.summary(family.name(), days, planned, &books, &outcome);
+        let summary = self.summary(family.name(), days, planned, &operator, &outcome);
         Ok(LongRunResult { outcome, summary })
     }
 
+    /// Formats the result as a Markdown page.
     fn summary<S: Subject>(
         &self,
         protocol: &str,
         days: u64,
         planned: usize,
-        books: &Operator,
+        operator: &Operator,
         outcome: &Outcome<S>,
     ) -> String {
         let mut out = format!(
@@ -116,22 +118,23 @@ impl LongRun {
         row("stops with a named error", counts.stopped.to_string());
         row("snapshots saved, received", format!("{}, {}", counts.saved, counts.installed));
         row("damaged frames refused", counts.frames_refused.to_string());
-        row("machines replaced by the operator", books.replaced.to_string());
-        row("machines switched off", books.retired.to_string());
-        row("damage spared, because the cluster was not whole", books.spared.to_string());
+        row("machines replaced by the operator", operator.replaced.to_string());
+        row("machines switched off", operator.retired.to_string());
+        row("damage spared, because the cluster was not whole", operator.spared.to_string());
         row(
             "longest time without a decision",
-            format!("{:.0} s", books.longest_pause.as_secs_f64()),
+            format!("{:.0} s", operator.longest_pause.as_secs_f64()),
         );
         row("the healed core decided again after", recovery);
         row("faults planned", planned.to_string());
         for (kind, count) in &counts.faults {
             row(&format!("fault: {}", kind.name()), count.to_string());
         }
-        let passed: Vec<_> = outcome.coverage.sites.iter().filter(|(_, _, cut)| *cut > 0).collect();
+        let disk_crash_points =
+            outcome.coverage.sites.iter().filter(|(_, _, cut)| *cut > 0).count();
         row(
             "crash points at which the power was cut",
-            format!("{}", passed.len() + counts.send_crashes.len()),
+            (disk_crash_points + counts.send_crashes.len()).to_string(),
         );
         out
     }

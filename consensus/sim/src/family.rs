@@ -1,7 +1,9 @@
 //! The description of a protocol for the simulator.
 //!
 //! A protocol is described by implementing [`Family`] for an empty type; [`crate::families`] does
-//! so for ours.
+//! so for ours. The simulator itself is not generic over the family:
+//! [`erase`](crate::any_family::erase) turns the type into the object that it calls. A new item of
+//! this trait therefore needs a counterpart in [`AnyFamily`](crate::any_family::AnyFamily).
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -15,16 +17,16 @@ pub trait Family: Sized + 'static {
     /// The protocol itself.
     type Protocol: Described;
 
-    /// Its name on the command line.
+    /// The protocol's name on the command line.
     const NAME: &'static str = Self::Protocol::NAME;
 
-    /// Its order of deliveries.
+    /// The order in which the protocol delivers commands.
     const ORDER: Order = Self::Protocol::ORDER;
 
     /// The order by which replicas are compared at every step of a script.
     const SCRIPTS: Order = Self::ORDER;
 
-    /// The consistency level of its reads: of fenced ones, or of local ones if it has no fences.
+    /// The consistency level of reads that are answered as [`Family::READS`] says.
     const LEVEL: Consistency;
 
     /// How reads are answered.
@@ -41,8 +43,8 @@ pub trait Family: Sized + 'static {
     /// Whether a replica can tell a false snapshot from a true one.
     const STATES: States = States::True;
 
-    /// The promise in this message that its sender must keep across crashes, given its present
-    /// state.
+    /// Returns what `sender` must remember across crashes once it has sent this message. For
+    /// example, a Raft replica that acknowledges an entry promises that the entry is on its disk.
     fn promise(
         _message: &<Self::Protocol as Protocol>::Message,
         _sender: &Self::Protocol,
@@ -50,8 +52,8 @@ pub trait Family: Sized + 'static {
         None
     }
 
-    /// What a replica has forgotten of a promise, if anything. Checked after a restart, and
-    /// whenever it makes another promise.
+    /// Describes how a replica has broken a promise; `None` if it has kept it. The simulator checks
+    /// this after a restart, and whenever the replica makes another promise.
     fn forgot(_promised: &Promise, _protocol: &Self::Protocol) -> Option<String> {
         None
     }
@@ -142,13 +144,14 @@ pub trait Family: Sized + 'static {
         Ok(())
     }
 
-    /// Role and term, if they are cheap to get.
+    /// Returns a replica's role and term. Override this if the full status is expensive, or if its
+    /// term can have several leaders.
     fn role_and_term(protocol: &Self::Protocol) -> (Role, u64) {
         let status = protocol.status();
         (status.role, status.term)
     }
 
-    /// How people call the term with this number.
+    /// Returns the protocol's name for a term, such as `term 3` or `view 3`.
     #[must_use]
     fn term(number: u64) -> String {
         format!("term {number}")
@@ -211,7 +214,7 @@ pub enum Finality {
     /// are counted and reported.
     Revocable,
     /// A chain with more work may undo them (proof of work); the replica that replied then mines
-    /// them again. Commands that are lost for good are counted, too.
+    /// them again. Commands that are lost permanently are counted, too.
     Probable,
 }
 
@@ -250,9 +253,9 @@ pub enum Disruption {
 /// How much clock drift the protocol tolerates.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Clocks {
-    /// Any.
+    /// Clocks may run at any speed, and may jump.
     Free,
-    /// At most about this many parts per million.
+    /// The speeds of clocks may differ by about this many parts per million.
     Bounded(u32),
 }
 
@@ -270,7 +273,7 @@ pub enum Sessions {
 /// How a client's reads are answered.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Reads {
-    /// With a fence from the protocol.
+    /// After a read barrier: the protocol names a position, and the replica first applies up to it.
     Fenced,
     /// At once, from the state of the replica that is asked.
     Local,

@@ -30,7 +30,7 @@ macro_rules! kinds {
                 match self { $(FaultKind::$kind => $name,)* }
             }
 
-            /// One line for people.
+/// Returns a one-line description.
             #[must_use]
             pub fn story(self) -> &'static str {
                 match self { $(FaultKind::$kind => $story,)* }
@@ -84,6 +84,7 @@ kinds! {
     VolumeSnapshots "volume-snapshots" "Snapshots of all volumes, taken at different moments, are put back.",
 }
 
+/// The kinds that are an operator's accidents with a data directory.
 pub(crate) const ACCIDENTS: [FaultKind; 6] = [
     FaultKind::Rollback,
     FaultKind::LateMount,
@@ -174,7 +175,9 @@ impl fmt::Display for FaultSet {
             return f.write_str("all");
         }
         let names: Vec<&str> = self.kinds().map(FaultKind::name).collect();
-        f.write_str(if names.is_empty() { "none" } else { "" })?;
+        if names.is_empty() {
+            return f.write_str("none");
+        }
         f.write_str(&names.join(","))
     }
 }
@@ -249,7 +252,7 @@ pub enum Side {
     After,
 }
 
-/// The packets that count.
+/// The packets that [`Fault::CrashAtSend`] counts until it strikes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Packets {
     /// All.
@@ -269,8 +272,13 @@ pub enum Until {
     Lead,
 }
 
-/// A fault. `target`: its victim; `lasts`, `down`: its duration; `draw`: a random number for open
-/// choices; `loss`: what a power failure destroys; `skip`: how many events pass before it.
+/// A fault. Fields of the same name mean the same in every variant:
+///
+/// - `target` is the victim.
+/// - `lasts` is the duration of the fault, and `down` the time until a restart.
+/// - `draw` is a random number for the choices that can be made only when the fault strikes.
+/// - `loss` is what a power failure destroys.
+/// - `skip` is the number of events that pass before the fault strikes.
 #[allow(missing_docs, reason = "the fields mean the same in every variant, and are told above")]
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Fault {
@@ -339,7 +347,7 @@ pub enum Fault {
     NewCommand { draw: u64 },
 }
 
-/// A trap as part of a plan.
+/// The future disk call at which a fault strikes, and the effect on that call.
 pub type DiskTrap = Trap;
 
 impl fmt::Display for Planned {

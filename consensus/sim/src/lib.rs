@@ -19,8 +19,12 @@
 //! | [`shrink`], [`report`] | minimal failures, the figures |
 //! | [`trace`], [`diagram`] | recorded runs, as text and as pictures |
 //!
-//! The simulator is generic over the state machine, and reaches the protocol through
-//! [`any_family`]. It does not depend on the key-value store.
+//! The simulator is generic over the state machine, and does not depend on the key-value store. It
+//! reaches the protocol through the trait object of [`any_family`], so all protocols share one
+//! compiled copy.
+//!
+//! To follow one run, start at [`seed::run`]. It draws a plan with [`swarm::draw`], and executes
+//! the plan in a [`world::World`]. Then read [`oracle::ledger`], which checks agreement.
 
 pub mod any_family;
 pub mod byzantine;

@@ -47,7 +47,7 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
         None
     }
 
-    /// Its own files, if it repairs them.
+    /// Returns the state machine's own files, if it has any and repairs them itself.
     fn own_files(&mut self) -> Option<&mut dyn OwnFiles> {
         None
     }
@@ -55,7 +55,7 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
     /// Called before a flush, for what a server's threads do about a lack of disk space.
     fn tend_volume(&mut self) {}
 
-    /// Set if a peer's snapshot goes to the machine's own files.
+    /// Returns a converter if the state machine stores a peer's snapshot in its own files.
     fn converter(&self) -> Option<Converter> {
         None
     }
@@ -65,7 +65,7 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
         None
     }
 
-    /// What it has applied, without a total order.
+    /// Returns the vector clock of the applied commands, if there is no total order.
     fn vector(&self) -> Option<&Vector> {
         None
     }
@@ -110,8 +110,8 @@ pub struct Audited<M> {
     pub pasts: Vec<Vector>,
     /// What had been applied before the present delivery.
     past: Vector,
-    /// A command whose clock was below the floor that no future command should violate: its clock,
-    /// and the floor.
+    /// Evidence that a command's clock did not exceed [`Auditable::floor`]: the clock, and the
+    /// floor.
     pub late: Option<(u64, u64)>,
     /// Bytes that make each snapshot larger, as a large state would.
     pub ballast: u64,
@@ -154,6 +154,7 @@ impl<M: Auditable> Audited<M> {
         }
     }
 
+    /// Adds a command that the state machine has just applied to the chain and to the trail.
     fn audit(&mut self, at: Index, command: &Command) {
         let payload = digest(&command.payload);
         self.count += 1;
@@ -162,12 +163,20 @@ impl<M: Auditable> Audited<M> {
         {
             self.chain = mix(self.chain, number);
         }
-        let (count, id, chain) = (self.count, command.id, self.chain);
-        if self.seen.as_mut().is_some_and(|seen| !seen.insert(id)) {
-            self.doubled = Some(id);
+        if let Some(seen) = &mut self.seen {
+            let is_new = seen.insert(command.id);
+            if !is_new {
+                self.doubled = Some(command.id);
+            }
         }
-        self.trail.push(Applied { at, count, id, payload, chain });
-        self.inner.reached(count, chain);
+        self.trail.push(Applied {
+            at,
+            count: self.count,
+            id: command.id,
+            payload,
+            chain: self.chain,
+        });
+        self.inner.reached(self.count, self.chain);
     }
 }
 
@@ -203,7 +212,7 @@ impl<M: Auditable> Machine for Audited<M> {
     }
 
     fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
-        let own = Contained::read(snapshot)?.inner;
+        let own = AuditedSnapshot::read(snapshot)?.inner;
         let header = snapshot.read(0, (snapshot.bytes - own.bytes) as usize)?;
         let inner = self.inner.for_peer(&own)?;
         Ok(SnapshotRef::in_memory(
@@ -213,14 +222,16 @@ impl<M: Auditable> Machine for Audited<M> {
     }
 
     fn freeze(&self) -> Self::Frozen {
-        let (inner, seen) = (self.inner.freeze(), self.seen.clone().unwrap_or_default());
+        let inner = self.inner.freeze();
+        let seen = self.seen.clone().unwrap_or_default();
         FrozenAudited { inner, count: self.count, chain: self.chain, seen, ballast: self.ballast }
     }
 
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()> {
-        let theirs = Contained::read(source)?;
+        let theirs = AuditedSnapshot::read(source)?;
         self.inner.restore(&theirs.inner)?;
-        (self.count, self.chain) = (theirs.count, theirs.chain);
+        self.count = theirs.count;
+        self.chain = theirs.chain;
         if let Some(known) = &mut self.seen {
             *known = theirs.seen;
         }
@@ -255,12 +266,13 @@ impl<M: Auditable> Merging<M::Reply, FrozenAudited<M::Frozen>> for Audited<M> {
     }
 
     fn merge(&self, other: &SnapshotRef, at: Index) -> io::Result<FrozenAudited<M::Frozen>> {
-        let theirs = Contained::read(other)?;
+        let theirs = AuditedSnapshot::read(other)?;
         let inner = self.inner.as_merging().expect(MERGES).merge(&theirs.inner, at)?;
         let mut seen = self.seen.clone().unwrap_or_default();
         seen.extend(theirs.seen);
-        // Without a total order there is no chain.
-        let (count, chain) = (seen.len() as u64, mix(self.chain, theirs.chain));
+        let count = seen.len() as u64;
+        // Without a total order the ledger does not compare chains.
+        let chain = mix(self.chain, theirs.chain);
         Ok(FrozenAudited { inner, count, chain, seen, ballast: self.ballast })
     }
 }
@@ -273,7 +285,8 @@ impl<M: Auditable> Application for Audited<M> {
     }
 }
 
-/// Collects a peer's snapshot, where a server passes it to a thread.
+/// Collects a peer's snapshot in memory and converts it at the end. A server passes it to a thread
+/// instead.
 pub(crate) struct BufferedIntake {
     pub(crate) at: Index,
     pub(crate) bytes: Vec<u8>,
@@ -288,22 +301,22 @@ impl Intake for BufferedIntake {
 
     fn finish(self: Box<Self>, out: &mut dyn io::Write) -> io::Result<FileGuard> {
         let whole = SnapshotRef::in_memory(self.at, self.bytes.into());
-        let inner = Contained::read(&whole)?.inner;
+        let inner = AuditedSnapshot::read(&whole)?.inner;
         out.write_all(&whole.read(0, (whole.bytes - inner.bytes) as usize)?)?;
         (self.convert)(&inner, out)
     }
 }
 
 /// The header of a snapshot, and the state machine's part of it.
-struct Contained {
+struct AuditedSnapshot {
     count: u64,
     chain: u64,
     seen: BTreeSet<CommandId>,
     inner: SnapshotRef,
 }
 
-impl Contained {
-    fn read(source: &SnapshotRef) -> io::Result<Contained> {
+impl AuditedSnapshot {
+    fn read(source: &SnapshotRef) -> io::Result<AuditedSnapshot> {
         let numbers = |offset: u64, count: usize| -> io::Result<Vec<u64>> {
             let bytes = source.read(offset, count * 8)?;
             let parts = bytes.chunks_exact(8);
@@ -319,36 +332,40 @@ impl Contained {
         let [count, chain, seen, ballast] = header[..] else {
             return Err(io::ErrorKind::UnexpectedEof.into());
         };
+        // A liar may have changed the header, so the lengths are checked before they are used. A
+        // command ID takes 16 bytes.
         if seen > source.bytes / 16 || ballast > source.bytes {
             return Err(io::ErrorKind::InvalidData.into());
         }
         let seen = seen as usize;
         let header = (HEADER_NUMBERS as u64 + 2 * seen as u64) * 8 + ballast;
         let rest = source.bytes.checked_sub(header).ok_or(io::ErrorKind::UnexpectedEof)?;
-        let names = numbers(HEADER_NUMBERS as u64 * 8, seen * 2)?;
-        let name = |pair: &[u64]| CommandId { origin: NodeId(pair[0]), number: pair[1] };
-        let seen = names.chunks_exact(2).map(name).collect();
-        let behind = Arc::new(Behind { header, whole: source.source.clone() });
-        Ok(Contained {
+        let ids = numbers(HEADER_NUMBERS as u64 * 8, seen * 2)?;
+        let command_id = |pair: &[u64]| CommandId { origin: NodeId(pair[0]), number: pair[1] };
+        let seen = ids.chunks_exact(2).map(command_id).collect();
+        let body = Arc::new(SnapshotBody { header, whole: source.source.clone() });
+        Ok(AuditedSnapshot {
             count,
             chain,
             seen,
-            inner: SnapshotRef { at: source.at, bytes: rest, source: behind },
+            inner: SnapshotRef { at: source.at, bytes: rest, source: body },
         })
     }
 }
 
-/// Before the state machine's own snapshot: count, chain, the number of command IDs that follow,
-/// and the ballast after those.
+/// A snapshot begins with this many little-endian `u64`: the count, the chain, the number of
+/// command IDs, and the bytes of ballast. The IDs, the ballast and the state machine's own snapshot
+/// follow.
 const HEADER_NUMBERS: usize = 4;
 
 /// A snapshot without its header.
-struct Behind {
+struct SnapshotBody {
+    /// The number of bytes to skip.
     header: u64,
     whole: Arc<dyn SnapshotSource>,
 }
 
-impl SnapshotSource for Behind {
+impl SnapshotSource for SnapshotBody {
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
         self.whole.read_at(offset + self.header, buffer)
     }
@@ -383,7 +400,7 @@ impl<Z> FrozenAudited<Z> {
         for number in header.into_iter().chain(names) {
             out.write_all(&number.to_le_bytes())?;
         }
-        // Compression must not make it lighter.
+        // The ballast is pseudorandom, so that compression does not shrink it.
         let ballast: Vec<_> =
             (0..self.ballast.div_ceil(8)).map(|word| mix(1, word).to_le_bytes()).collect();
         out.write_all(&ballast.as_flattened()[..self.ballast as usize])

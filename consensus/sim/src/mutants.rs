@@ -18,7 +18,11 @@ pub fn all<S: Subject>() -> Vec<Mutant> {
         macro_rules! add {
             ($($part:literal $layer:ident)*) => { $(
                 let known = $layer::mutants::Mutant::ALL.iter();
-                all.extend(known.map(|it| Mutant { part: $part, name: it.name(), story: it.story() }));
+                all.extend(known.map(|mutant| Mutant {
+                    part: $part,
+                    name: mutant.name(),
+                    story: mutant.story(),
+                }));
             )* };
         }
         add!("log" synod_wal "replica" synod_replica "node" synod_node);
@@ -35,7 +39,11 @@ pub fn of<S: Subject>(family: &'static dyn AnyFamily) -> Vec<Mutant> {
         name,
         story,
     });
-    own.chain(all::<S>().into_iter().filter(|_| family.name() == "raft")).collect()
+    let mut mutants: Vec<Mutant> = own.collect();
+    if family.name() == "raft" {
+        mutants.extend(all::<S>());
+    }
+    mutants
 }
 
 /// The mutant of this name, if there is one.
@@ -62,13 +70,14 @@ impl<S: Subject> Drop for ActiveMutant<S> {
     }
 }
 
+/// Activates the named mutant in the layer that has it, and deactivates those of all other layers.
 fn activate<S: Subject>(name: Option<&str>) {
     #[cfg(feature = "mutants")]
     {
         macro_rules! activate {
             ($($layer:ident)*) => { $(
                 let mut known = $layer::mutants::Mutant::ALL.iter().copied();
-                $layer::mutants::Mutant::activate(known.find(|it| Some(it.name()) == name));
+                $layer::mutants::Mutant::activate(known.find(|mutant| Some(mutant.name()) == name));
             )* };
         }
         activate!(synod_wal synod_replica synod_node);

@@ -63,8 +63,10 @@ impl Rates {
     pub fn delay(&self, rng: &mut Rng) -> Duration {
         let bits = rng.next_u64();
         let doublings = bits.trailing_zeros().min(self.doublings_max);
-        let span = (self.delay_step.as_nanos() as u64) << doublings;
-        self.delay_min + Duration::from_nanos(((u128::from(bits) * u128::from(span)) >> 64) as u64)
+        let range_nanos = (self.delay_step.as_nanos() as u64) << doublings;
+        // The low bits have chosen the range, and the high bits choose a point in it.
+        let extra_nanos = (u128::from(bits) * u128::from(range_nanos)) >> 64;
+        self.delay_min + Duration::from_nanos(extra_nanos as u64)
     }
 }
 
@@ -107,17 +109,19 @@ pub struct Network {
 /// One direction between two replicas.
 #[derive(Clone, Copy, Debug, Default)]
 struct Link {
-    /// The number of cuts; the link works only without any.
+    /// The number of cuts. Partitions may overlap, and the link works only when all have ended.
     cuts: u16,
     clogged_until: Time,
     /// The connections for messages and for snapshot chunks.
     lanes: [Lane; 2],
 }
 
+/// One connection of a link, with its own queue and its own order of packets.
 #[derive(Clone, Copy, Debug, Default)]
 struct Lane {
     /// When the packets sent so far have left.
     free_at: Time,
+    /// The arrival time of the latest packet, which the next must not overtake if order is kept.
     last_arrival: Time,
 }
 
@@ -168,7 +172,8 @@ impl Network {
     /// Removes all cuts and clogs.
     pub fn heal_all(&mut self) {
         for link in self.links.iter_mut().flatten() {
-            (link.cuts, link.clogged_until) = (0, Time::ZERO);
+            link.cuts = 0;
+            link.clogged_until = Time::ZERO;
         }
     }
 
@@ -185,16 +190,23 @@ impl Network {
         link.clogged_until = link.clogged_until.max(until);
     }
 
+    /// Draws whether a fault with this rate hits a packet. A rate of zero uses no random number.
+    fn strikes(&mut self, rate: f64) -> bool {
+        rate > 0.0 && self.rng.chance(rate)
+    }
+
     /// Draws the fate of a packet that is sent now.
     pub fn fate(&mut self, now: Time, from: NodeId, to: NodeId, load: Load) -> PacketOutcome {
         let rates = self.rates;
-        if self.link(from, to).cuts > 0 || rates.loss > 0.0 && self.rng.chance(rates.loss) {
+        let is_lost = self.link(from, to).cuts > 0 || self.strikes(rates.loss);
+        if is_lost {
             return PacketOutcome::Lost;
         }
         let delay = rates.delay(&mut self.rng);
         let link = self.link(from, to);
         let lane = &mut link.lanes[usize::from(load.is_bulk)];
         let mut leaves = now;
+        // On a link with limited bandwidth, the packet waits until earlier ones have left.
         if !load.takes.is_zero() {
             if lane.free_at > now + load.takes * QUEUED_PACKETS {
                 return PacketOutcome::Lost;
@@ -207,9 +219,9 @@ impl Network {
             at = at.max(Time(lane.last_arrival.0 + 1));
             lane.last_arrival = at;
         }
-        let again = (rates.duplication > 0.0 && self.rng.chance(rates.duplication))
-            .then(|| at + rates.delay(&mut self.rng));
-        let form = if rates.corruption > 0.0 && self.rng.chance(rates.corruption) {
+        let is_duplicated = self.strikes(rates.duplication);
+        let again = is_duplicated.then(|| at + rates.delay(&mut self.rng));
+        let form = if self.strikes(rates.corruption) {
             Form::Corrupt
         } else if self.rng.chance(rates.encoded) {
             Form::Encoded

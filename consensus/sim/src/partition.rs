@@ -64,6 +64,7 @@ impl Shape {
         leader: Option<NodeId>,
         rng: &mut Rng,
     ) -> Vec<(NodeId, NodeId)> {
+        // The shapes are defined on positions in a random order. Position 0 is the special replica.
         let mut order = nodes.to_vec();
         for i in (1..order.len()).rev() {
             order.swap(i, rng.below(i as u64 + 1) as usize);
@@ -80,15 +81,20 @@ impl Shape {
         }
         let place = |node: NodeId| order.iter().position(|other| *other == node).unwrap_or(0);
         let chosen = leader.filter(|leader| order.contains(leader)).unwrap_or(order[0]);
-        let sense = rng.below(2);
+        let cuts_outgoing = rng.below(2) == 0;
         let minority = 1 + rng.below((n as u64 / 2).max(1)) as usize;
         let is_cut = |from: NodeId, to: NodeId| {
             let (a, b) = (place(from), place(to));
             match self {
                 Shape::OneAlone | Shape::Flapping => a == 0 || b == 0,
                 Shape::Halves => (a < minority) != (b < minority),
-                // With fewer than three replicas there is no bridge, only a cut.
-                Shape::Bridge => (a != 0 || n < 3) && b != 0 && (a <= n / 2) != (b <= n / 2),
+                Shape::Bridge => {
+                    // With fewer than three replicas there is no bridge, only a cut.
+                    let is_from_bridge = a == 0 && n >= 3;
+                    let is_to_bridge = b == 0;
+                    let crosses_groups = (a <= n / 2) != (b <= n / 2);
+                    crosses_groups && !is_from_bridge && !is_to_bridge
+                }
                 // With three replicas, two neighbours are all others: the ring is then cut in one
                 // direction.
                 Shape::MajoritiesRing if n <= 3 => (b + n - a) % n == 1,
@@ -97,7 +103,7 @@ impl Shape {
                     apart.min(n - apart) > (n / 2).div_ceil(2)
                 }
                 Shape::OneWay => a < minority && b >= minority,
-                Shape::LeaderOneWay if sense == 0 => from == chosen,
+                Shape::LeaderOneWay if cuts_outgoing => from == chosen,
                 Shape::LeaderOneWay => to == chosen,
                 Shape::Chained => a.abs_diff(b) > 1,
             }

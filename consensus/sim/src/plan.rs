@@ -20,7 +20,7 @@ pub struct Plan {
     pub family: &'static dyn AnyFamily,
     /// The initial number of replicas.
     pub nodes: u64,
-    /// The protocol's options.
+    /// The protocol's options. Their concrete type must be the one that `family` expects.
     pub options: AnyOptions,
     /// The longest election timeout under these options.
     pub election: Duration,
@@ -84,7 +84,7 @@ pub struct Plan {
     pub preferred: Vec<NodeId>,
     /// The memory that a member's writes may hold while they wait for its disk.
     pub unsynced_bytes_max: usize,
-    /// The faults.
+    /// The single faults, in the order of time.
     pub planned: Vec<Planned>,
     /// The mutant of log, replica, node or state machine ([`crate::mutants`]) that all replicas run
     /// with.
@@ -107,7 +107,8 @@ impl Plan {
         self.faults.has_accident()
     }
 
-    /// The number of voters that a growing cluster reaches.
+    /// Returns the number of voters that a growing cluster reaches: 3 or 5. The number of keys only
+    /// serves as a random bit.
     pub(crate) fn grown_voters(&self) -> usize {
         3 + 2 * (self.keys as usize % 2)
     }

@@ -83,7 +83,7 @@ pub struct Failure {
     pub replay: String,
     /// The command that reproduces it with the fewest faults.
     pub smallest: String,
-    /// The number of faults in that.
+    /// The number of faults that remain after shrinking.
     pub faults_left: usize,
 }
 
@@ -244,20 +244,10 @@ impl Report {
         let mut hashes: BTreeMap<u64, String> =
             sum.seeds.iter().map(|seed| (seed.seed, seed.hash.clone())).collect();
         for other in reports {
-            let nodes =
-                |report: &Report| report.nodes.map_or("any".to_owned(), |nodes| nodes.to_string());
-            for (what, one, two) in [
-                ("protocol", sum.protocol.clone(), other.protocol.clone()),
-                ("faults", sum.faults_allowed.clone(), other.faults_allowed.clone()),
-                ("number of replicas", nodes(&sum), nodes(&other)),
-                ("seconds", sum.safety_seconds.to_string(), other.safety_seconds.to_string()),
-            ] {
-                if one != two {
-                    return Err(MergeError::Different { what, one, other: two });
-                }
-            }
+            sum.check_same_campaign(&other)?;
             for seed in &other.seeds {
-                if let Some(known) = hashes.insert(seed.seed, seed.hash.clone())
+                let previous = hashes.insert(seed.seed, seed.hash.clone());
+                if let Some(known) = previous
                     && known != seed.hash
                 {
                     return Err(MergeError::Hash {
@@ -267,31 +257,53 @@ impl Report {
                     });
                 }
             }
-            sum.seeds.extend(other.seeds);
-            sum.failures.extend(other.failures);
-            sum.simulated_seconds += other.simulated_seconds;
-            sum.progress_shares += other.progress_shares;
-            sum.recovery_elections += other.recovery_elections;
-            sum.worst_recovery_elections =
-                sum.worst_recovery_elections.max(other.worst_recovery_elections);
-            for (name, more) in other.counts {
-                *sum.counts.entry(name).or_default() += more;
-            }
-            for (name, more) in other.faults {
-                *sum.faults.entry(name).or_default() += more;
-            }
-            for (name, more) in other.partitions {
-                *sum.partitions.entry(name).or_default() += more;
-            }
-            for (name, more) in other.crash_points {
-                let point = sum.crash_points.entry(name).or_default();
-                point.passed += more.passed;
-                point.cut += more.cut;
-            }
+            sum.add_report(other);
         }
         sum.seeds.sort_by_key(|seed| seed.seed);
         sum.failures.sort_by_key(|failure| failure.seed);
         Ok(sum)
+    }
+
+    /// Fails if the reports ran with different settings, because a sum of their figures would
+    /// describe neither campaign.
+    fn check_same_campaign(&self, other: &Report) -> Result<(), MergeError> {
+        let nodes =
+            |report: &Report| report.nodes.map_or("any".to_owned(), |nodes| nodes.to_string());
+        for (what, ours, theirs) in [
+            ("protocol", self.protocol.clone(), other.protocol.clone()),
+            ("faults", self.faults_allowed.clone(), other.faults_allowed.clone()),
+            ("number of replicas", nodes(self), nodes(other)),
+            ("seconds", self.safety_seconds.to_string(), other.safety_seconds.to_string()),
+        ] {
+            if ours != theirs {
+                return Err(MergeError::Different { what, one: ours, other: theirs });
+            }
+        }
+        Ok(())
+    }
+
+    fn add_report(&mut self, other: Report) {
+        self.seeds.extend(other.seeds);
+        self.failures.extend(other.failures);
+        self.simulated_seconds += other.simulated_seconds;
+        self.progress_shares += other.progress_shares;
+        self.recovery_elections += other.recovery_elections;
+        self.worst_recovery_elections =
+            self.worst_recovery_elections.max(other.worst_recovery_elections);
+        for (name, more) in other.counts {
+            *self.counts.entry(name).or_default() += more;
+        }
+        for (name, more) in other.faults {
+            *self.faults.entry(name).or_default() += more;
+        }
+        for (name, more) in other.partitions {
+            *self.partitions.entry(name).or_default() += more;
+        }
+        for (name, more) in other.crash_points {
+            let point = self.crash_points.entry(name).or_default();
+            point.passed += more.passed;
+            point.cut += more.cut;
+        }
     }
 
     /// All figures as a table, and the failures.

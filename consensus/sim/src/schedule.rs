@@ -9,98 +9,133 @@ use crate::faults::{Cue, Fault, FaultKind, Packets, Planned, Side, Target, Until
 use crate::partition::Shape;
 use crate::plan::Plan;
 
+/// The events for which a fault may wait. A cue is listed several times to make it more likely.
+const CUES: [Cue; 10] = [
+    Cue::Lead,
+    Cue::Lead,
+    Cue::Lead,
+    Cue::Snapshot,
+    Cue::Members,
+    Cue::Members,
+    Cue::Apart,
+    Cue::Apart,
+    Cue::Asked,
+    Cue::Asked,
+];
+
 /// Draws the times of the faults: each kind at its own rate, over the whole safety phase.
 pub(crate) fn schedule(rng: &mut Rng, plan: &Plan) -> Vec<Planned> {
     let mut planned = Vec::new();
-    // The more kinds a seed has, the rarer each: a cluster that never decides anything shows
-    // little.
-    let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
     for kind in FaultKind::ALL.iter().copied() {
-        if (matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull)
-            || kind.is_accident())
-            && !plan.faults.has(kind)
-        {
+        // Each kind has its own generator. Most kinds fork it even if they are unused, so that
+        // leaving a kind out does not move the faults of the others. Changing the exceptions would
+        // change the plans of existing seeds.
+        let forks_only_if_used = kind.is_accident()
+            || matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull);
+        if forks_only_if_used && !plan.faults.has(kind) {
             continue;
         }
         let mut rng = rng.fork();
         if !plan.faults.has(kind) {
             continue;
         }
-        // The mean time between two faults of a kind. Faults with many variants, or that only
-        // matter in combination, are more frequent.
-        let often = matches!(
-            kind,
-            FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot
-        );
-        let pace = plan.election * (1 + rng.below(16) as u32) / if often { 2 } else { 1 };
-        let pace = match kind {
-            FaultKind::Rollback | FaultKind::LateMount | FaultKind::Revert => {
-                (pace / 4).min(plan.safety / 6)
-            }
-            FaultKind::Growth => plan.election,
-            FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
-            FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
-            _ => pace * crowding / 4,
-        };
+        let pace = draw_pace(kind, &mut rng, plan);
         let mut at = Time::ZERO + pace / 2;
         loop {
             at = at + rng.span(pace / 8, pace * 2);
             if at.since(Time::ZERO) >= plan.safety {
                 break;
             }
-            let lurks = rng.chance(plan.lurking) && kind != FaultKind::Growth;
-            let cues = [
-                Cue::Lead,
-                Cue::Lead,
-                Cue::Lead,
-                Cue::Snapshot,
-                Cue::Members,
-                Cue::Members,
-                Cue::Apart,
-                Cue::Apart,
-                Cue::Asked,
-                Cue::Asked,
-            ];
-            let cue = cues[rng.below(cues.len() as u64) as usize];
-            // Half of them at once, before the cue has other effects.
-            let after =
-                rng.span(Duration::ZERO, plan.election / 10).saturating_sub(plan.election / 20);
+            let waits_for_cue = rng.chance(plan.lurking) && kind != FaultKind::Growth;
+            let cue = CUES[rng.below(CUES.len() as u64) as usize];
+            let after = draw_delay_after_cue(&mut rng, plan.election);
             if let Some(fault) = fault(kind, &mut rng, plan) {
-                let (cue, after) = if lurks { (cue, after) } else { (Cue::Clock, Duration::ZERO) };
+                let (cue, after) =
+                    if waits_for_cue { (cue, after) } else { (Cue::Clock, Duration::ZERO) };
                 planned.push(Planned { at, cue, after, kind, fault });
             }
         }
     }
     if plan.faults.has(FaultKind::Partition) && plan.lurking > 0.0 {
-        planned.extend(left_out(rng, &planned, plan.election));
+        planned.extend(partitions_during_changes(rng, &planned, plan.election));
     }
     planned.sort_by_key(|planned| planned.at);
     planned
 }
 
-/// Every other time that a leader is asked for a transfer or a configuration change, it is
-/// partitioned from the result; or, once the members change, the others are.
-fn left_out(rng: &mut Rng, planned: &[Planned], election: Duration) -> Vec<Planned> {
-    let asks =
-        planned.iter().filter(|it| matches!(it.kind, FaultKind::Members | FaultKind::Transfer));
-    asks.filter_map(|ask| {
-        // Half of them at once, while the request is still in flight.
-        let after = rng.span(Duration::ZERO, election / 10).saturating_sub(election / 20);
-        let fault = Fault::LeaveOut { lasts: rng.span(election / 2, election * 4) };
-        let at = Time(ask.at.0.saturating_sub(1));
-        let changes = ask.kind == FaultKind::Members && rng.chance(0.4);
-        let cue = if changes { Cue::Members } else { Cue::Asked };
-        let planned = Planned { at, cue, after, kind: FaultKind::Partition, fault };
-        rng.chance(0.5).then_some(planned)
-    })
-    .collect()
+/// Draws the typical time between two faults of one kind.
+fn draw_pace(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Duration {
+    let mut pace = plan.election * (1 + rng.below(16) as u32);
+    // Faults with many variants, or that only matter in combination, are more frequent.
+    if matches!(
+        kind,
+        FaultKind::CrashPoint | FaultKind::Members | FaultKind::Transfer | FaultKind::Rot
+    ) {
+        pace /= 2;
+    }
+    match kind {
+        FaultKind::Rollback | FaultKind::LateMount | FaultKind::Revert => {
+            (pace / 4).min(plan.safety / 6)
+        }
+        FaultKind::Growth => plan.election,
+        FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
+        FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
+        _ => {
+            // The more kinds a seed has, the rarer each is: a cluster that never decides anything
+            // reveals few bugs.
+            let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
+            pace * crowding / 4
+        }
+    }
 }
 
+/// Draws the time from a cue to its fault. Half of the delays are zero, so that the fault strikes
+/// while the messages of the cue are still in flight.
+fn draw_delay_after_cue(rng: &mut Rng, election: Duration) -> Duration {
+    rng.span(Duration::ZERO, election / 10).saturating_sub(election / 20)
+}
+
+/// Draws a [`Fault::LeaveOut`] for about half of the planned configuration changes and transfers of
+/// leadership, so that some member does not learn the result.
+fn partitions_during_changes(
+    rng: &mut Rng,
+    planned: &[Planned],
+    election: Duration,
+) -> Vec<Planned> {
+    let mut partitions = Vec::new();
+    for change in planned {
+        if !matches!(change.kind, FaultKind::Members | FaultKind::Transfer) {
+            continue;
+        }
+        let after = draw_delay_after_cue(rng, election);
+        let fault = Fault::LeaveOut { lasts: rng.span(election / 2, election * 4) };
+        // The partition must already wait for its cue when the change is requested.
+        let at = Time(change.at.0.saturating_sub(1));
+        let waits_for_new_members = change.kind == FaultKind::Members && rng.chance(0.4);
+        let cue = if waits_for_new_members { Cue::Members } else { Cue::Asked };
+        if rng.chance(0.5) {
+            partitions.push(Planned { at, cue, after, kind: FaultKind::Partition, fault });
+        }
+    }
+    partitions
+}
+
+/// Draws one of the replicas that may lose their disk permanently, if the plan has any.
+fn draw_victim(rng: &mut Rng, plan: &Plan) -> Option<Target> {
+    if plan.victims.is_empty() {
+        return None;
+    }
+    let index = rng.below(plan.victims.len() as u64) as usize;
+    Some(Target::Node(plan.victims[index]))
+}
+
+/// Draws one fault of this kind. Returns `None` if the kind is not a scheduled event (packet loss,
+/// for example, is a rate of the network), or if it destroys data and the plan has no victim.
 pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault> {
     let election = plan.election;
     let target =
         if rng.chance(0.4) { Target::Leader(rng.next_u64()) } else { Target::Any(rng.next_u64()) };
-    // One in three is back before the others notice, with its messages still in flight.
+    // Some processes restart before their peers notice, with their old messages still in flight.
     let down = if rng.chance(0.3) {
         rng.span(election / 400, election / 20)
     } else {
@@ -113,14 +148,11 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
     };
     let draw = rng.next_u64();
     let loss = Loss::ALL[rng.below(Loss::ALL.len() as u64) as usize];
-    let victim = |rng: &mut Rng| {
-        let count = plan.victims.len() as u64;
-        (count > 0).then(|| Target::Node(plan.victims[rng.below(count) as usize]))
-    };
     // A disk that fails at every start would do nothing else if it were retried at once.
     let repair = down.max(election / 2);
-    let harm =
-        |rng: &mut Rng, damage| Some(Fault::Harm { target: victim(rng)?, damage, down: repair });
+    let harm = |rng: &mut Rng, damage| {
+        Some(Fault::Harm { target: draw_victim(rng, plan)?, damage, down: repair })
+    };
     match kind {
         FaultKind::Partition => {
             let shape = Shape::ALL[rng.below(Shape::ALL.len() as u64) as usize];
@@ -165,9 +197,9 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
         }
         FaultKind::DiskError => {
             // Lasting failures hit no more replicas than the protocol tolerates.
-            let (target, effect) = match victim(rng).filter(|_| rng.chance(0.4)) {
-                Some(victim) => (victim, Effect::FailForEver),
-                None => (target, Effect::FailOnce),
+            let (target, effect) = match draw_victim(rng, plan) {
+                Some(victim) if rng.chance(0.4) => (victim, Effect::FailForEver),
+                _ => (target, Effect::FailOnce),
             };
             Some(Fault::DiskError { target, trap: trap(rng, effect), down: repair })
         }
@@ -207,7 +239,8 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
     }
 }
 
-/// A trap for a future call: for any that changes something, or for one kind, which may be rare.
+/// Draws the future disk call at which `effect` strikes. Half of the traps wait for a rare kind of
+/// call, such as a rename, which a uniform choice would hardly ever hit.
 fn trap(rng: &mut Rng, effect: Effect) -> Trap {
     let rare = [
         Call::Create,

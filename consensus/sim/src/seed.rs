@@ -45,6 +45,7 @@ pub fn run_observed<S: Subject>(
     let plan = swarm::draw::<S>(family, seed, wishes)?;
     let safety = plan.safety;
     let _mutant = ActiveMutant::<S>::new(plan.defect);
+    // A panic drops the world. This clone shares its recording, and keeps the events.
     let recorded = recorder.clone();
     let result = catch_unwind(AssertUnwindSafe(|| {
         let mut world = World::<S>::with_config(config, seed, plan, recorder);

@@ -1,9 +1,9 @@
 //! Shrinks a failing seed to the fewest faults with which it still fails.
 //!
-//! First whole kinds of faults are left out, then single faults of the plan (by halves, then by
-//! quarters, and so on: delta debugging, Zeller 2002), then the time after the failure. A smaller
-//! plan counts only if the *same* property is violated. All random numbers of a plan are drawn
-//! whether they are used or not, so that leaving one fault out does not change the others.
+//! First the time after the failure is left out, then whole kinds of faults, then single faults of
+//! the plan (by halves, then by quarters, and so on: delta debugging, Zeller 2002). A smaller plan
+//! counts only if the *same* property is violated. Single faults are removed after the whole plan
+//! is drawn, so leaving one out does not change the others.
 
 use std::time::Duration;
 
@@ -53,74 +53,63 @@ pub fn shrink<S: Subject>(
         faults: plan.planned.len(),
         faults_before: plan.planned.len(),
     };
+    // Runs the seed with `candidate`. If it violates the same property, the candidate becomes the
+    // best, and the result is true.
     let mut runs = 0;
-    let mut may_run = || {
+    let mut attempt = |candidate: RunOptions, best: &mut Shrunk| -> Result<bool, RunOptionsError> {
         runs += 1;
-        runs <= RUNS_MAX && may_continue()
+        if runs > RUNS_MAX || !may_continue() {
+            return Ok(false);
+        }
+        let outcome = seed::run::<S>(family, config, seed, &candidate, Recorder::default())?;
+        match outcome.violation {
+            Some(violation) if violation.property == best.violation.property => {
+                best.violation = violation;
+                best.wishes = candidate;
+                Ok(true)
+            }
+            _ => Ok(false),
+        }
     };
-    // Requests the drawn kinds by name, so that a calmer seed still draws them.
-    if !attempt::<S>(family, config, seed, &mut best, &mut may_run, |_| {})? {
+
+    // Pin the cluster size and the kinds of faults that the seed drew. That can change the plan, so
+    // the failure must be confirmed.
+    let still_fails = attempt(best.wishes.clone(), &mut best)?;
+    if !still_fails {
         best.wishes = wishes.clone();
     }
+
+    // End the safety phase just after the violation.
     if violation.at < Time::ZERO + best.wishes.safety && violation.at > Time::ZERO {
-        let seconds = violation.at.since(Time::ZERO).as_secs() + 1;
-        attempt::<S>(family, config, seed, &mut best, &mut may_run, |wishes| {
-            wishes.safety = Duration::from_secs(seconds)
-        })?;
+        let safety = Duration::from_secs(violation.at.since(Time::ZERO).as_secs() + 1);
+        attempt(RunOptions { safety, ..best.wishes.clone() }, &mut best)?;
     }
+
+    // Leave out whole kinds of faults.
     for kind in best.wishes.faults.kinds().collect::<Vec<_>>() {
-        attempt::<S>(family, config, seed, &mut best, &mut may_run, |wishes| {
-            wishes.faults = wishes.faults.without(kind)
-        })?;
+        let faults = best.wishes.faults.without(kind);
+        attempt(RunOptions { faults, ..best.wishes.clone() }, &mut best)?;
     }
-    let mut kept: Vec<usize> =
-        (0..swarm::draw::<S>(family, seed, &best.wishes)?.planned.len()).collect();
+
+    // Leave out ever smaller chunks of the remaining faults.
+    let fault_count = swarm::draw::<S>(family, seed, &best.wishes)?.planned.len();
+    let mut kept: Vec<usize> = (0..fault_count).collect();
     let mut chunk = kept.len().div_ceil(2);
     while chunk > 0 {
-        let mut at = 0;
-        while at < kept.len() {
-            let fewer: Vec<usize> = kept
-                .iter()
-                .enumerate()
-                .filter(|(i, _)| *i < at || *i >= at + chunk)
-                .map(|(_, n)| *n)
-                .collect();
-            let tried = fewer.clone();
-            if attempt::<S>(family, config, seed, &mut best, &mut may_run, |wishes| {
-                wishes.keep = Some(tried)
-            })? {
+        let mut start = 0;
+        while start < kept.len() {
+            let end = (start + chunk).min(kept.len());
+            let fewer: Vec<usize> = [&kept[..start], &kept[end..]].concat();
+            let candidate = RunOptions { keep: Some(fewer.clone()), ..best.wishes.clone() };
+            let still_fails = attempt(candidate, &mut best)?;
+            if still_fails {
                 kept = fewer;
             } else {
-                at += chunk;
+                start += chunk;
             }
         }
         chunk /= 2;
     }
     best.faults = kept.len();
     Ok(best)
-}
-
-/// Whether the same property is violated with changed options; if so, they become the best.
-fn attempt<S: Subject>(
-    family: &'static dyn AnyFamily,
-    config: &S::Config,
-    seed: u64,
-    best: &mut Shrunk,
-    may_run: &mut impl FnMut() -> bool,
-    change: impl FnOnce(&mut RunOptions),
-) -> Result<bool, RunOptionsError> {
-    if !may_run() {
-        return Ok(false);
-    }
-    let mut wishes = best.wishes.clone();
-    change(&mut wishes);
-    let outcome = seed::run::<S>(family, config, seed, &wishes, Recorder::default())?;
-    match outcome.violation {
-        Some(violation) if violation.property == best.violation.property => {
-            best.violation = violation;
-            best.wishes = wishes;
-            Ok(true)
-        }
-        _ => Ok(false),
-    }
 }

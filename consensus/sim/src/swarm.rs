@@ -4,10 +4,14 @@
 //! rarely. A seed here draws a *subset* of the allowed faults, then rates for each, a workload, a
 //! disk, a network and the protocol's options; so some seeds are all crashes, some all partitions,
 //! some nearly without faults.
+//!
+//! A seed must always give the same plan, or a reported failure cannot be replayed. Adding,
+//! removing or reordering a draw from `rng` changes every later draw. That is why some numbers are
+//! drawn and then discarded, and why some choices use a hash of the seed instead.
 
 use std::time::Duration;
 
-use synod_core::{Described as _, NodeId, Order, Rng, Time};
+use synod_core::{AnyOptions, Described as _, NodeId, Order, Rng, Time};
 
 pub use synod_node::Detection;
 use synod_node::manages_members;
@@ -108,45 +112,19 @@ pub fn draw<S: Subject>(
         None => usual_nodes(&mut rng, *possible.start(), *possible.end()),
     };
     let mut options = family.options(&mut rng.fork());
-    let mut defect = None;
-    for (name, value) in &wishes.options {
-        if name == "mutant" && defect.is_none() {
-            defect = mutants::named::<S>(value);
-            if defect.is_some() {
-                continue;
-            }
-        }
-        if !family.protocol().set_option(&mut options, name, value) {
-            let (name, value) = (name.clone(), value.clone());
-            return Err(RunOptionsError::Option { protocol: family.name(), name, value });
-        }
-    }
+    let defect = override_options::<S>(family, &mut options, &wishes.options)?;
     if let Some(cause) = family.protocol().conflict_of(&options) {
         return Err(RunOptionsError::Conflict { seed, cause });
     }
+    let properties = &family.protocol().properties;
     let election = family.election_timeout(&options);
 
-    // One seed in eight has no faults, one in eight has all; the others draw each kind with even
-    // odds.
-    let mood = rng.below(8);
-    let mut faults = FaultSet::NONE;
-    for kind in FaultKind::ALL.iter().filter(|kind| !kind.is_accident()) {
-        let drawn = match mood {
-            0 => false,
-            // It excludes the loss of members, so it is not in every seed with all faults.
-            _ if *kind == FaultKind::Decay => crate::machine::mix(3, seed).is_multiple_of(3),
-            _ if *kind == FaultKind::ReadError => crate::machine::mix(3, seed).is_multiple_of(6),
-            1 => true,
-            _ if *kind == FaultKind::NearlyFull => crate::machine::mix(11, seed).is_multiple_of(4),
-            _ => rng.chance(0.4),
-        };
-        if drawn && wishes.faults.has(*kind) {
-            faults = faults.with(*kind);
-        }
-    }
+    let intensity = Intensity::draw(&mut rng);
+    let mut faults = draw_fault_kinds(&mut rng, intensity, wishes.faults, seed);
 
     // Under proof of work, competing histories and lost disks are part of the protocol.
-    if mood > 0 && wishes.liars.is_none() && family.finality(&options) != Finality::Probable {
+    let forks_by_design = family.finality(&options) == Finality::Probable;
+    if intensity != Intensity::Calm && wishes.liars.is_none() && !forks_by_design {
         faults = with_accidents(faults, wishes.faults, seed);
     }
     let has_one_history =
@@ -155,23 +133,31 @@ pub fn draw<S: Subject>(
         faults = faults.without(FaultKind::OlderRelease);
     }
     // Most clusters have their size from the start, so that all faults meet them at once.
-    let is_grown = rng.chance(0.25) && wishes.nodes.is_none() || wishes.nodes == Some(1);
-    if !(is_grown && family.protocol().properties.changes_members && family.order() == Order::Total)
-    {
+    let drew_growth = rng.chance(0.25);
+    let starts_alone = match wishes.nodes {
+        Some(nodes) => nodes == 1,
+        None => drew_growth,
+    };
+    let can_grow = properties.changes_members && family.order() == Order::Total;
+    if !starts_alone || !can_grow {
         faults = faults.without(FaultKind::Growth);
     }
-    let nodes = if faults.has(FaultKind::Growth) { 1 } else { nodes };
-    if !family.protocol().properties.is_repairable || nodes == 1 && !faults.has(FaultKind::Growth) {
+    let grows = faults.has(FaultKind::Growth);
+    let nodes = if grows { 1 } else { nodes };
+    // Decay is repaired from the copy of a peer.
+    let stays_alone = nodes == 1 && !grows;
+    if !properties.is_repairable || stays_alone {
         faults = faults.without(FaultKind::Decay);
     }
-    if !family.protocol().properties.has_one_order {
+    if !properties.has_one_order {
         faults = faults.without(FaultKind::ReadError);
     }
-    let is_requested = rng.chance(0.5) || faults.has(FaultKind::Growth);
-    let mut older = victims(&mut rng.fork(), nodes, nodes as usize);
-    older.truncate(
-        rng.between(1, nodes) as usize * usize::from(faults.has(FaultKind::OlderRelease)),
-    );
+    let is_requested = rng.chance(0.5) || grows;
+    let mut older = pick_nodes(&mut rng.fork(), nodes, nodes as usize);
+    older.truncate(rng.between(1, nodes) as usize);
+    if !faults.has(FaultKind::OlderRelease) {
+        older.clear();
+    }
 
     let clocks = family.clocks(&options);
     if clocks != Clocks::Free {
@@ -188,31 +174,25 @@ pub fn draw<S: Subject>(
     // One in four takes a snapshot after every decision, for example in the middle of a
     // configuration change.
     let snapshot_every = [1, 6, 60, 60][rng.below(4) as usize].min(rng.between(3, 60));
-    let rates = network(&mut rng.fork(), faults, election);
-    let slow = rng.between(1, 20);
-    let victims = victims(&mut rng, nodes, family.protocol().properties.losses_max(nodes as usize));
-    let liars_max = wishes.liars.unwrap_or(family.protocol().properties.liars_max(nodes as usize));
-    let liars = if faults.has(FaultKind::Byzantine) || wishes.liars.is_some() {
-        let mut liars = self::victims(&mut rng.fork(), nodes, liars_max);
-        liars.truncate(if wishes.liars.is_some() {
-            liars_max
-        } else {
-            rng.below(liars_max as u64 + 1) as usize
-        });
-        liars
-    } else {
-        Vec::new()
+    let rates = draw_network(&mut rng.fork(), faults, election);
+    let disk_slowness = rng.between(1, 20);
+    let expendable = pick_nodes(&mut rng, nodes, properties.losses_max(nodes as usize));
+    let liars = match wishes.liars {
+        Some(count) => pick_nodes(&mut rng.fork(), nodes, count),
+        None if faults.has(FaultKind::Byzantine) => {
+            let liars_max = properties.liars_max(nodes as usize);
+            let mut liars = pick_nodes(&mut rng.fork(), nodes, liars_max);
+            liars.truncate(rng.below(liars_max as u64 + 1) as usize);
+            liars
+        }
+        None => Vec::new(),
     };
     // Liars use up the faults that the protocol tolerates, so no other replica may be lost
-    // permanently. And with configuration changes, a majority of the new members may be a minority
-    // of the present ones.
+    // permanently.
     let victims =
-        match (liars.is_empty(), faults.has(FaultKind::Members) || faults.has(FaultKind::Growth)) {
-            // A repair may need an answer from every voter.
-            _ if faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError) => liars.clone(),
-            (true, false) if !faults.has_accident() => victims,
-            _ => liars.clone(),
-        };
+        if liars.is_empty() && allows_permanent_loss(faults) { expendable } else { liars.clone() };
+
+    // The fields are drawn in the order in which they are written here.
     let mut plan = Plan {
         family,
         nodes,
@@ -221,7 +201,10 @@ pub fn draw<S: Subject>(
         faults,
         rates,
         calm: Rates::calm(election / 400, election / 400),
-        disk: (Duration::from_micros(50 * slow), Duration::from_micros(400 * slow)),
+        disk: (
+            Duration::from_micros(50 * disk_slowness),
+            Duration::from_micros(400 * disk_slowness),
+        ),
         drift_ppm,
         snapshot_every: if faults.has(FaultKind::Snapshots) { snapshot_every } else { 2000 },
         applies_max: if rng.chance(0.2) { rng.between(1, 16) as usize } else { 8192 },
@@ -244,12 +227,12 @@ pub fn draw<S: Subject>(
         changes: if is_requested { Changes::Requested } else { Changes::Direct },
         is_automatic: is_requested
             && has_one_history
-            && manages_members(&family.protocol().properties)
+            && manages_members(properties)
             && !seed.is_multiple_of(3),
         waits_for_leader: rng.chance(0.5),
         detection: [Detection::Off, Detection::Fixed, Detection::Adaptive, Detection::Adaptive]
             [rng.below(4) as usize],
-        preferred: (1..=nodes).map(NodeId).filter(|_| rng.chance(0.1)).collect(),
+        preferred: draw_preferred_leaders(&mut rng, nodes),
         unsynced_bytes_max: if rng.chance(0.5) && faults.has(FaultKind::StuckDisk) {
             8 << 10
         } else {
@@ -263,19 +246,108 @@ pub fn draw<S: Subject>(
     plan.passers = plan.clients > 1;
     plan.planned = schedule(&mut rng.fork(), &plan);
     if let Some(keep) = &wishes.keep {
-        let mut number = 0;
-        plan.planned.retain(|_| {
-            number += 1;
-            keep.contains(&(number - 1))
-        });
+        let numbered = std::mem::take(&mut plan.planned).into_iter().enumerate();
+        let kept = numbered.filter(|(number, _)| keep.contains(number));
+        plan.planned = kept.map(|(_, planned)| planned).collect();
     }
     Ok(plan)
+}
+
+/// Replaces drawn options by those that the user has given. Returns the requested mutant if it
+/// belongs to a layer other than the protocol, because the protocol's options cannot hold such a
+/// mutant.
+fn override_options<S: Subject>(
+    family: &'static dyn AnyFamily,
+    options: &mut AnyOptions,
+    given: &[(String, String)],
+) -> Result<Option<&'static str>, RunOptionsError> {
+    let mut mutant = None;
+    for (name, value) in given {
+        if name == "mutant" && mutant.is_none() {
+            mutant = mutants::named::<S>(value);
+            if mutant.is_some() {
+                continue;
+            }
+        }
+        let is_accepted = family.protocol().set_option(options, name, value);
+        if !is_accepted {
+            return Err(RunOptionsError::Option {
+                protocol: family.name(),
+                name: name.clone(),
+                value: value.clone(),
+            });
+        }
+    }
+    Ok(mutant)
+}
+
+/// How many kinds of faults a seed has.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Intensity {
+    /// The seed has no faults.
+    Calm,
+    /// The seed has a random subset of the kinds.
+    Mixed,
+    /// The seed has nearly all kinds.
+    Full,
+}
+
+impl Intensity {
+    fn draw(rng: &mut Rng) -> Intensity {
+        match rng.below(8) {
+            0 => Intensity::Calm,
+            1 => Intensity::Full,
+            _ => Intensity::Mixed,
+        }
+    }
+}
+
+/// Draws the kinds of faults of a seed, except for accidents. A kind is drawn even if it is not
+/// `allowed`, so that forbidding one kind does not change the choice of the others.
+fn draw_fault_kinds(rng: &mut Rng, intensity: Intensity, allowed: FaultSet, seed: u64) -> FaultSet {
+    let mut faults = FaultSet::NONE;
+    for kind in FaultKind::ALL.iter().copied().filter(|kind| !kind.is_accident()) {
+        let is_drawn = match (intensity, kind) {
+            (Intensity::Calm, _) => false,
+            // These two kinds exclude the loss of members, so even a full seed may lack them.
+            (_, FaultKind::Decay) => crate::machine::mix(3, seed).is_multiple_of(3),
+            (_, FaultKind::ReadError) => crate::machine::mix(3, seed).is_multiple_of(6),
+            (Intensity::Full, _) => true,
+            (Intensity::Mixed, FaultKind::NearlyFull) => {
+                crate::machine::mix(11, seed).is_multiple_of(4)
+            }
+            (Intensity::Mixed, _) => rng.chance(0.4),
+        };
+        if is_drawn && allowed.has(kind) {
+            faults = faults.with(kind);
+        }
+    }
+    faults
+}
+
+/// Returns whether a run with these faults may also destroy the disks of honest replicas.
+fn allows_permanent_loss(faults: FaultSet) -> bool {
+    // A repair may need an answer from every voter.
+    let needs_repairs = faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError);
+    // A minority of the present members may be a majority of a later configuration.
+    let changes_members = faults.has(FaultKind::Members) || faults.has(FaultKind::Growth);
+    !needs_repairs && !changes_members && !faults.has_accident()
+}
+
+fn draw_preferred_leaders(rng: &mut Rng, nodes: u64) -> Vec<NodeId> {
+    let mut preferred = Vec::new();
+    for id in 1..=nodes {
+        if rng.chance(0.1) {
+            preferred.push(NodeId(id));
+        }
+    }
+    preferred
 }
 
 /// Adds accidents to one seed in five, or to most seeds if the members never change. They exclude
 /// some faults: a member can be shown to have a wrong directory only by peers that have known it,
 /// and have kept their own.
-fn with_accidents(faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
+fn with_accidents(mut faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
     let excluded = [
         FaultKind::Members,
         FaultKind::OlderRelease,
@@ -285,13 +357,15 @@ fn with_accidents(faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
         FaultKind::Wipe,
     ];
     let mut rng = Rng::new(crate::machine::mix(4, seed));
-    let has_turn = rng.chance(0.2)
-        || !allowed.has(FaultKind::Members)
-            && !faults.has(FaultKind::Decay)
-            && !faults.has(FaultKind::ReadError);
-    let drawn =
-        ACCIDENTS.into_iter().filter(|kind| rng.chance(0.6) && has_turn && allowed.has(*kind));
-    let faults = drawn.fold(faults, FaultSet::with);
+    let needs_repairs = faults.has(FaultKind::Decay) || faults.has(FaultKind::ReadError);
+    let displaces_little = !allowed.has(FaultKind::Members) && !needs_repairs;
+    let may_have_accidents = rng.chance(0.2) || displaces_little;
+    for kind in ACCIDENTS {
+        let is_drawn = rng.chance(0.6);
+        if is_drawn && may_have_accidents && allowed.has(kind) {
+            faults = faults.with(kind);
+        }
+    }
     if faults.has_accident() {
         excluded.into_iter().fold(faults, FaultSet::without)
     } else {
@@ -299,13 +373,16 @@ fn with_accidents(faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
     }
 }
 
+/// Draws a cluster size from `low` to `high`, with a bias towards the sizes that people deploy.
 fn usual_nodes(rng: &mut Rng, low: u64, high: u64) -> u64 {
     // With an even number, adding and removing one member give majorities that may not overlap.
     let sizes = [3, 3, 3, 5, 5, 1, 2, 4, 4, 7];
     sizes[rng.below(sizes.len() as u64) as usize].clamp(low, high)
 }
 
-fn victims(rng: &mut Rng, nodes: u64, count: usize) -> Vec<NodeId> {
+/// Picks `count` of the replicas `1..=nodes` at random. The number of draws does not depend on
+/// `count`.
+fn pick_nodes(rng: &mut Rng, nodes: u64, count: usize) -> Vec<NodeId> {
     let mut all: Vec<NodeId> = (1..=nodes).map(NodeId).collect();
     for i in (1..all.len()).rev() {
         all.swap(i, rng.below(i as u64 + 1) as usize);
@@ -314,9 +391,11 @@ fn victims(rng: &mut Rng, nodes: u64, count: usize) -> Vec<NodeId> {
     all
 }
 
-fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
+/// Draws the network of the safety phase. Its delays are proportional to the election timeout.
+fn draw_network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
     let mut rates = Rates::calm(election / 400, election / 400);
-    let (step, doublings) = (20 + rng.below(200) as u32, rng.between(3, 8) as u32);
+    let steps_per_election = 20 + rng.below(200) as u32;
+    let doublings = rng.between(3, 8) as u32;
     let cube = |share: f64| share * share * share;
     let mut share = |kind: FaultKind, max: f64| {
         let drawn = rng.unit() * max;
@@ -328,7 +407,7 @@ fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
     rates.corruption = share(FaultKind::Corrupt, 0.02);
     rates.encoded = 0.02 + share(FaultKind::Corrupt, 0.2);
     if faults.has(FaultKind::Delay) {
-        rates.delay_step = election / step;
+        rates.delay_step = election / steps_per_election;
         rates.doublings_max = doublings;
     }
     if faults.has(FaultKind::Reorder) {
@@ -349,10 +428,10 @@ fn network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
 pub fn long_life<S: Subject>(
     family: &'static dyn AnyFamily,
     seed: u64,
-    span: Duration,
+    duration: Duration,
     pace: Duration,
 ) -> Result<Plan, RunOptionsError> {
-    let slow = [
+    let wide_area_options = [
         ("election_timeout", "10s"),
         ("election_jitter", "10s"),
         ("heartbeat", "1s"),
@@ -363,14 +442,20 @@ pub fn long_life<S: Subject>(
         ("check_quorum", "on"),
         ("lease_reads", "off"),
     ];
+    // Each protocol knows only some of these options, and `draw` would refuse the others.
     let mut scratch = family.options(&mut Rng::new(seed));
-    let slow =
-        slow.iter().filter(|(name, value)| family.protocol().set_option(&mut scratch, name, value));
+    let mut options = Vec::new();
+    for (name, value) in wide_area_options {
+        let is_known = family.protocol().set_option(&mut scratch, name, value);
+        if is_known {
+            options.push((name.to_owned(), value.to_owned()));
+        }
+    }
     let wishes = RunOptions {
         nodes: Some(3.clamp(*family.nodes().start(), *family.nodes().end())),
         faults: FaultSet::NONE,
-        safety: span,
-        options: slow.map(|(name, value)| ((*name).to_owned(), (*value).to_owned())).collect(),
+        safety: duration,
+        options,
         ..RunOptions::default()
     };
     let mut plan = draw::<S>(family, seed, &wishes)?;
@@ -391,22 +476,36 @@ pub fn long_life<S: Subject>(
     // Beats would multiply the events of a year.
     plan.detection = Detection::Off;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));
-    (plan.rates.loss, plan.rates.duplication, plan.rates.corruption) = (0.001, 0.001, 0.0001);
-    (plan.rates.doublings_max, plan.rates.encoded) = (6, 0.01);
+    plan.rates.loss = 0.001;
+    plan.rates.duplication = 0.001;
+    plan.rates.corruption = 0.0001;
+    plan.rates.doublings_max = 6;
+    plan.rates.encoded = 0.01;
     plan.calm = plan.rates;
     plan.drift_ppm = 200;
     plan.snapshot_every = 1000;
     plan.applies_max = 8192;
-    (plan.clients, plan.watchers, plan.keys, plan.workload) = (4, 1, 6, 0);
-    (plan.patience, plan.loyal, plan.passers) = (plan.election * 4, false, false);
+    plan.clients = 4;
+    plan.watchers = 1;
+    plan.keys = 6;
+    plan.workload = 0;
+    plan.patience = plan.election * 4;
+    plan.loyal = false;
+    plan.passers = false;
     plan.think = Duration::from_secs(120);
     plan.operations_max = usize::MAX;
     plan.victims = (1..=plan.nodes).map(NodeId).collect();
-    let mut rng = Rng::new(seed ^ 0x1009_11fe);
-    plan.planned.clear();
+    plan.planned = schedule_long_run(&mut Rng::new(seed ^ 0x1009_11fe), &plan, pace);
+    Ok(plan)
+}
+
+/// Draws the faults of a long run, in the order of time. `pace` is the mean time between two faults
+/// of one kind.
+fn schedule_long_run(rng: &mut Rng, plan: &Plan, pace: Duration) -> Vec<Planned> {
+    let mut planned = Vec::new();
     for kind in plan.faults.kinds() {
         let mut rng = rng.fork();
-        let harms = matches!(
+        let damages_disk = matches!(
             kind,
             FaultKind::Rot
                 | FaultKind::Misdirect
@@ -414,24 +513,18 @@ pub fn long_life<S: Subject>(
                 | FaultKind::Wipe
                 | FaultKind::ZeroedEnd
         );
-        let pace = if harms { pace * 10 } else { pace };
+        let pace = if damages_disk { pace * 10 } else { pace };
         let mut at = Time::ZERO;
         loop {
             at = at + rng.span(Duration::ZERO, pace * 2);
-            if at.since(Time::ZERO) >= span {
+            if at.since(Time::ZERO) >= plan.safety {
                 break;
             }
-            if let Some(fault) = fault(kind, &mut rng, &plan) {
-                plan.planned.push(Planned {
-                    at,
-                    cue: Cue::Clock,
-                    after: Duration::ZERO,
-                    kind,
-                    fault,
-                });
+            if let Some(fault) = fault(kind, &mut rng, plan) {
+                planned.push(Planned { at, cue: Cue::Clock, after: Duration::ZERO, kind, fault });
             }
         }
     }
-    plan.planned.sort_by_key(|planned| planned.at);
-    Ok(plan)
+    planned.sort_by_key(|planned| planned.at);
+    planned
 }

@@ -33,13 +33,13 @@ pub fn campaign<S: Subject>(
     let mut report = Report::new(family.name(), wishes);
     for seed in seeds {
         let outcome = run::<S>(family, config, seed, wishes, Recorder::default())?;
-        let go_on = watch(seed, &outcome);
+        let proceed = watch(seed, &outcome);
         let failure = match &outcome.violation {
             Some(violation) => Some(Failure::of::<S>(family, config, seed, wishes, violation)?),
             None => None,
         };
         report.add(seed, &outcome, failure);
-        if go_on == Proceed::No {
+        if proceed == Proceed::No {
             break;
         }
     }

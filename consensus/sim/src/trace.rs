@@ -177,8 +177,8 @@ pub struct Recorder {
 #[derive(Debug, Default)]
 struct Recording {
     happenings: Vec<TraceEvent>,
-    /// The place of the [`TraceKind::Omitted`] that tells how many events are missing.
-    full: Option<usize>,
+    /// The index of the [`TraceKind::Omitted`] that counts the missing events, once there are any.
+    omitted_index: Option<usize>,
 }
 
 impl Recorder {
@@ -208,7 +208,7 @@ impl Recorder {
         self.take()
     }
 
-    /// The events since the last call, which are recorded no longer.
+    /// Removes and returns the events that were recorded since the last call.
     #[must_use]
     pub fn take(&self) -> Vec<TraceEvent> {
         self.recording
@@ -219,8 +219,10 @@ impl Recorder {
 }
 
 impl Recording {
-    fn add(&mut self, happening: TraceEvent) {
-        let room = match happening.what {
+    /// Records an event, or only counts it if the recording is too full for events of its
+    /// importance.
+    fn add(&mut self, event: TraceEvent) {
+        let room = match event.what {
             TraceKind::Violated(_) => usize::MAX,
             TraceKind::Stands { .. }
             | TraceKind::Injected { .. }
@@ -231,11 +233,11 @@ impl Recording {
             _ => HAPPENINGS_MAX,
         };
         if self.happenings.len() < room {
-            self.happenings.push(happening);
+            self.happenings.push(event);
             return;
         }
-        let place = *self.full.get_or_insert_with(|| {
-            self.happenings.push(TraceEvent { what: TraceKind::Omitted(0), ..happening });
+        let place = *self.omitted_index.get_or_insert_with(|| {
+            self.happenings.push(TraceEvent { what: TraceKind::Omitted(0), ..event });
             self.happenings.len() - 1
         });
         if let Some(TraceEvent { what: TraceKind::Omitted(count), .. }) =
@@ -246,8 +248,8 @@ impl Recording {
     }
 }
 
-/// The number of recorded events: about half a gigabyte of memory. What comes later is counted
-/// only, except for the turns of the story.
+/// The number of recorded events: about half a gigabyte of memory. Later events are only counted,
+/// except for violations, faults, starts and changes of role.
 pub const HAPPENINGS_MAX: usize = 2_000_000;
 
 /// The number of changes of role, faults and starts that are recorded beyond [`HAPPENINGS_MAX`], so
@@ -272,13 +274,16 @@ pub struct Filter {
 impl Filter {
     /// Whether an event is shown.
     #[must_use]
-    pub fn shows(&self, happening: &TraceEvent) -> bool {
-        (self.nodes.is_empty() || happening.node.is_some_and(|node| self.nodes.contains(&node)))
-            && (self.kinds.is_empty()
-                || self.kinds.iter().any(|kind| kind == happening.what.kind()))
-            && self.from.is_none_or(|from| happening.at >= from)
-            && self.to.is_none_or(|to| happening.at <= to)
-            && self.text.as_ref().is_none_or(|text| happening.what.text().contains(text.as_str()))
+    pub fn shows(&self, event: &TraceEvent) -> bool {
+        let has_node =
+            self.nodes.is_empty() || event.node.is_some_and(|node| self.nodes.contains(&node));
+        let has_kind =
+            self.kinds.is_empty() || self.kinds.iter().any(|kind| kind == event.what.kind());
+        has_node
+            && has_kind
+            && self.from.is_none_or(|from| event.at >= from)
+            && self.to.is_none_or(|to| event.at <= to)
+            && self.text.as_ref().is_none_or(|text| event.what.text().contains(text.as_str()))
     }
 }
 
@@ -286,15 +291,15 @@ impl Filter {
 #[must_use]
 pub fn text(happenings: &[TraceEvent], filter: &Filter) -> String {
     let mut out = String::new();
-    for happening in happenings.iter().filter(|happening| filter.shows(happening)) {
-        let at = happening.at.0;
-        let node = happening.node.map_or_else(|| "--".to_owned(), |node| format!("{node:?}"));
+    for event in happenings.iter().filter(|event| filter.shows(event)) {
+        let at = event.at.0;
+        let node = event.node.map_or_else(|| "--".to_owned(), |node| format!("{node:?}"));
         let _ = writeln!(
             out,
             "{}.{:09} {node} {}",
             at / 1_000_000_000,
             at % 1_000_000_000,
-            happening.what.text()
+            event.what.text()
         );
     }
     out
@@ -306,13 +311,13 @@ pub fn shiviz(happenings: &[TraceEvent], filter: &Filter) -> String {
     let mut clocks: BTreeMap<NodeId, BTreeMap<NodeId, u64>> = BTreeMap::new();
     let mut flights: BTreeMap<u64, BTreeMap<NodeId, u64>> = BTreeMap::new();
     let mut out = String::from("(?<host>\\S*) (?<clock>{.*})\\n(?<event>.*)\n\n");
-    for happening in happenings {
-        let Some(node) = happening.node else { continue };
-        if matches!(happening.what, TraceKind::Lost { .. }) {
+    for event in happenings {
+        let Some(node) = event.node else { continue };
+        if matches!(event.what, TraceKind::Lost { .. }) {
             continue;
         }
         let clock = clocks.entry(node).or_default();
-        if let TraceKind::Arrived { flight, .. } = &happening.what
+        if let TraceKind::Arrived { flight, .. } = &event.what
             && let Some(sent) = flights.get(flight)
         {
             for (peer, count) in sent {
@@ -321,14 +326,14 @@ pub fn shiviz(happenings: &[TraceEvent], filter: &Filter) -> String {
             }
         }
         // An event that is not shown must not advance its clock, or ShiViz misses an event.
-        if filter.shows(happening) {
+        if filter.shows(event) {
             *clock.entry(node).or_default() += 1;
             let entries: Vec<String> =
                 clock.iter().map(|(peer, count)| format!("\"{peer:?}\": {count}")).collect();
-            let text = happening.what.text().replace('\n', " ");
+            let text = event.what.text().replace('\n', " ");
             let _ = writeln!(out, "{node:?} {{{}}}\n{text}", entries.join(", "));
         }
-        if let TraceKind::Sent { flight, .. } = &happening.what {
+        if let TraceKind::Sent { flight, .. } = &event.what {
             flights.insert(*flight, clock.clone());
         }
     }

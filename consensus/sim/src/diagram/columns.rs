@@ -51,11 +51,8 @@ impl Texts {
     pub fn push(&mut self, text: &str) {
         let (form, numbers) = taken_apart(text);
         let next = self.forms.len() as u64;
-        let number = match self.forms.get(&form) {
-            Some(number) => *number,
-            None => *self.forms.entry(form).or_insert(next),
-        };
-        self.column.push(number);
+        let form_number = *self.forms.entry(form).or_insert(next);
+        self.column.push(form_number);
         for number in numbers {
             self.column.push(number);
         }
@@ -73,7 +70,8 @@ impl Texts {
 
 /// The form of a text, and its numbers. Leading zeros stay in the form.
 fn taken_apart(text: &str) -> (String, Vec<u64>) {
-    let (mut form, mut numbers) = (String::with_capacity(text.len()), Vec::new());
+    let mut form = String::with_capacity(text.len());
+    let mut numbers = Vec::new();
     let mut rest = text;
     while let Some(start) = rest.find(|letter: char| letter.is_ascii_digit()) {
         let (before, from) = rest.split_at(start);
@@ -97,6 +95,7 @@ fn taken_apart(text: &str) -> (String, Vec<u64>) {
     (form, numbers)
 }
 
+/// Appends literal text. A [`HOLE`] in it is replaced, or the page would insert a number there.
 fn push_plain(form: &mut String, text: &str) {
     form.extend(
         text.chars()

@@ -100,7 +100,7 @@ impl ExternalRun {
             .events
             .iter()
             .map(|event| event.at + event.took)
-            .chain(self.faults.iter().map(|it| it.to));
+            .chain(self.faults.iter().map(|fault| fault.to));
         let end = ends.max().unwrap_or_default();
         // The page draws a row's line while it has a role, and shows the gaps as downtime.
         let mut uptimes = Vec::new();
@@ -119,7 +119,7 @@ impl ExternalRun {
         let faults = self
             .faults
             .iter()
-            .map(|it| json!([row(it.row), nanos(it.from), nanos(it.to), it.name]));
+            .map(|fault| json!([row(fault.row), nanos(fault.from), nanos(fault.to), fault.name]));
         let mut data = json!({
             "command": self.command,
             "verdict": self.verdict,

@@ -28,7 +28,7 @@ use timeline::{Timeline, is_leader};
 
 /// A recorded run.
 #[derive(Clone, Copy)]
-pub struct Run<'a> {
+pub struct RecordedRun<'a> {
     /// The protocol.
     pub protocol: &'a str,
     /// The command that repeats the run.
@@ -58,13 +58,13 @@ const KINDS: [&str; 10] = [
 /// The page for a run. The filter picks events of the picture; the story is always that of the
 /// whole run.
 #[must_use]
-pub fn page(run: &Run<'_>, filter: &Filter) -> String {
+pub fn page(run: &RecordedRun<'_>, filter: &Filter) -> String {
     page_with_phrases(run, filter, &[])
 }
 
 /// As [`page`], with phrases for the operations and replies of the run's state machine.
 #[must_use]
-pub fn page_with_phrases(run: &Run<'_>, filter: &Filter, phrases: &[Phrase]) -> String {
+pub fn page_with_phrases(run: &RecordedRun<'_>, filter: &Filter, phrases: &[Phrase]) -> String {
     fill(&data(run, filter, &Phrasebook::new(phrases)))
 }
 
@@ -93,7 +93,9 @@ fn fill(data: &serde_json::Value) -> String {
     page
 }
 
-fn data(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> serde_json::Value {
+/// Returns everything that the page shows, as `data.js` reads it. Row 0 stands for the whole
+/// cluster, and times are in nanoseconds.
+fn data(run: &RecordedRun<'_>, filter: &Filter, book: &Phrasebook) -> serde_json::Value {
     let timeline = Timeline::of(run.happenings);
     let story = story::tell(run, &timeline);
     let row = |node: Option<NodeId>| {
@@ -110,9 +112,14 @@ fn data(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> serde_json::Value 
             &event.text,
         );
     }
-    let period = |it: &timeline::RolePeriod| {
-        let rank = if is_leader(&it.role) { 2 } else { u64::from(it.role.ends_with("Candidate")) };
-        json!([row(Some(it.node)), it.from.0, it.to.0, rank, it.role, (run.term)(it.term)])
+    let period = |period: &timeline::RolePeriod| {
+        let timeline::RolePeriod { node, role, term, from, to } = period;
+        // Leaders have rank 2, candidates 1, and all others 0.
+        let rank = if is_leader(role) { 2 } else { u64::from(role.ends_with("Candidate")) };
+        json!([row(Some(*node)), from.0, to.0, rank, role, (run.term)(*term)])
+    };
+    let fault = |fault: &timeline::FaultPeriod| {
+        json!([row(fault.node), fault.from.0, fault.to.0, fault.kind.name()])
     };
     let line = |line: &Line| json!([line.text, line.at.map(|(from, to)| [from.0, to.0])]);
     let mut data = json!({
@@ -127,7 +134,7 @@ fn data(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> serde_json::Value 
         "leaders": timeline.has_leaders,
         "reigns": timeline.reigns.iter().map(period).collect::<Vec<_>>(),
         "standings": timeline.roles.iter().map(period).collect::<Vec<_>>(),
-        "faults": timeline.faults.iter().map(|it| json!([row(it.node), it.from.0, it.to.0, it.kind.name()])).collect::<Vec<_>>(),
+        "faults": timeline.faults.iter().map(fault).collect::<Vec<_>>(),
         "kinds": KINDS,
         "happenings": run.happenings.len(),
         "complete": run.happenings.iter().all(|happening| filter.shows(happening)),
@@ -154,7 +161,9 @@ impl Columns {
     /// a flight time.
     fn push(&mut self, at: u64, kind: u64, (from, to): (u64, u64), took: u64, text: &str) {
         self.count += 1;
-        self.at.push(at - std::mem::replace(&mut self.last, at));
+        // The difference from the previous time takes fewer bytes than the time itself.
+        self.at.push(at - self.last);
+        self.last = at;
         self.kind.push(kind);
         self.from.push(from);
         if kind < MESSAGES {
@@ -189,16 +198,19 @@ struct Event {
 const MESSAGES: u64 = 2;
 
 /// The events to draw, by time. A message is drawn if any of its events passes the filter.
-fn events(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Event> {
+fn events(run: &RecordedRun<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Event> {
     struct Flight {
+        /// The index of the message in `events`.
         place: usize,
+        /// Whether the message has arrived or was lost.
         is_over: bool,
         is_shown: bool,
     }
     let mut flights: BTreeMap<u64, Flight> = BTreeMap::new();
     let mut events: Vec<(Event, bool)> = Vec::with_capacity(run.happenings.len() / 2);
     for happening in run.happenings {
-        let (at, shows) = (happening.at.0, filter.shows(happening));
+        let at = happening.at.0;
+        let shows = filter.shows(happening);
         match &happening.what {
             TraceKind::Sent { flight, to, text } => {
                 flights.insert(
@@ -220,7 +232,7 @@ fn events(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Event> {
                 let Some(flight) = flights.get_mut(flight) else { continue };
                 flight.is_shown |= shows;
                 let mut place = flight.place;
-                if std::mem::replace(&mut flight.is_over, true) {
+                if flight.is_over {
                     // The network delivers some messages twice.
                     let (first, _) = &events[place];
                     let text = first.text.split(" (lost: ").next().unwrap_or_default().to_owned();
@@ -228,6 +240,7 @@ fn events(run: &Run<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Event> {
                     place = events.len();
                     events.push((again, true));
                 }
+                flight.is_over = true;
                 let (event, is_shown) = &mut events[place];
                 *is_shown = flight.is_shown;
                 event.took = at - event.at;
@@ -289,7 +302,7 @@ mod tests {
     /// time.
     #[test]
     fn messages_meet_their_ends() {
-        let run = Run {
+        let run = RecordedRun {
             protocol: "raft",
             command: "",
             term: |term| format!("term {term}"),
@@ -320,7 +333,7 @@ mod tests {
     /// The page loads nothing, and what comes from a run or a command line cannot end its script.
     #[test]
     fn the_page_is_closed() {
-        let run = Run {
+        let run = RecordedRun {
             protocol: "raft",
             command: "synod simulate --option x=</script><img src=x>",
             term: |term| format!("term {term}"),

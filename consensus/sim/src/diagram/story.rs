@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use synod_core::{NodeId, Time};
 
-use super::Run;
+use super::RecordedRun;
 use super::timeline::{Timeline, is_leader};
 use crate::oracle::Violation;
 use crate::phrasebook::Phrasebook;
@@ -47,8 +47,8 @@ pub struct Line {
 
 /// Tells the story of a run.
 #[must_use]
-pub fn tell(run: &Run<'_>, timeline: &Timeline) -> Story {
-    let Run { protocol, violation, happenings, .. } = *run;
+pub fn tell(run: &RecordedRun<'_>, timeline: &Timeline) -> Story {
+    let RecordedRun { protocol, violation, happenings, .. } = *run;
     let (verdict, evidence) = match violation {
         None => (format!("Passed: the cluster kept every promise of {protocol}."), String::new()),
         Some(Violation { property, what, at }) => (
@@ -78,19 +78,24 @@ pub fn tell(run: &Run<'_>, timeline: &Timeline) -> Story {
     Story { verdict, evidence, lines }
 }
 
+/// Returns a sentence that is about the whole run, and so links to no time.
 fn whole(text: String) -> Line {
     Line { text, at: None }
 }
 
-/// The last turns before a violation.
-fn before(violation: &Violation, run: &Run<'_>) -> Option<Line> {
+/// Describes the last elections, faults and stops before a violation.
+fn before(violation: &Violation, run: &RecordedRun<'_>) -> Option<Line> {
     let book = Phrasebook::new(&[]);
     let is_turn = |what: &TraceKind| match what {
         TraceKind::Stands { role, .. } => is_leader(role),
         TraceKind::Injected { .. } | TraceKind::Mended { .. } | TraceKind::Down(_) => true,
         _ => false,
     };
-    let turns = run.happenings.iter().rev().filter(|it| it.at <= violation.at && is_turn(&it.what));
+    let turns = run
+        .happenings
+        .iter()
+        .rev()
+        .filter(|event| event.at <= violation.at && is_turn(&event.what));
     let mut turns: Vec<&TraceEvent> = turns.take(TURNS_TOLD).collect();
     turns.reverse();
     let first = turns.first()?.at;
@@ -114,21 +119,23 @@ fn before(violation: &Violation, run: &Run<'_>) -> Option<Line> {
     })
 }
 
+/// Describes the size of the cluster, and how far it got.
 fn cluster(happenings: &[TraceEvent], timeline: &Timeline) -> Line {
     let mut highest = 0;
-    for happening in happenings {
-        if let TraceKind::Applied { at, .. } = happening.what {
+    for event in happenings {
+        if let TraceKind::Applied { at, .. } = event.what {
             highest = highest.max(at);
         }
     }
-    let (nodes, time) = (timeline.nodes.len() as u64, seconds(timeline.end.since(Time::ZERO)));
-    let nodes = counted(nodes, "replica", "replicas");
+    let time = seconds(timeline.end.since(Time::ZERO));
+    let nodes = counted(timeline.nodes.len() as u64, "replica", "replicas");
     whole(format!(
         "{nodes} ran for {time} of simulated time; the history reached position {}.",
         number(highest)
     ))
 }
 
+/// Describes how often the leader changed, and which replica was the leader for longest.
 fn elections(timeline: &Timeline) -> Line {
     let mut led: BTreeMap<NodeId, Duration> = BTreeMap::new();
     for reign in &timeline.reigns {
@@ -150,6 +157,7 @@ fn elections(timeline: &Timeline) -> Line {
     Line { text, at: Some((first.from, first.to)) }
 }
 
+/// Describes the longest time without a leader, and how it began.
 fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line> {
     let (from, to) =
         timeline.interregnums().into_iter().max_by_key(|(from, to)| to.since(*from))?;
@@ -161,10 +169,10 @@ fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line
     let why = match ended {
         None => ", until the first was elected".to_owned(),
         Some(reign) => {
-            let went = happenings.iter().any(|it| {
-                it.at == from
-                    && it.node == Some(reign.node)
-                    && matches!(it.what, TraceKind::Down(_))
+            let went = happenings.iter().any(|event| {
+                event.at == from
+                    && event.node == Some(reign.node)
+                    && matches!(event.what, TraceKind::Down(_))
             });
             format!(
                 ", after {:?} {}",
@@ -180,27 +188,29 @@ fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line
 
 /// The longest time in which the log grew on no replica.
 fn without_decision(happenings: &[TraceEvent]) -> Option<Line> {
-    let (mut highest, mut last) = (0, Time::ZERO);
+    let mut highest = 0;
+    let mut last = Time::ZERO;
     let mut longest = (Time::ZERO, Time::ZERO);
     let mut wait = |from: Time, to: Time| {
         if to.since(from) > longest.1.since(longest.0) {
             longest = (from, to);
         }
     };
-    for happening in happenings {
-        if let TraceKind::Applied { at, .. } = happening.what
+    for event in happenings {
+        if let TraceKind::Applied { at, .. } = event.what
             && at > highest
         {
-            wait(last, happening.at);
-            (highest, last) = (at, happening.at);
+            wait(last, event.at);
+            highest = at;
+            last = event.at;
         }
     }
     if highest == 0 {
         return Some(whole("Nothing was ever decided.".to_owned()));
     }
-    // In the end nobody asks for anything any more.
-    let asked = happenings.iter().rev().find(|it| matches!(it.what, TraceKind::Client(_)));
-    let asked = asked.map_or(last, |it| it.at);
+    // The time after the last client event does not count, because there is nothing to decide.
+    let asked = happenings.iter().rev().find(|event| matches!(event.what, TraceKind::Client(_)));
+    let asked = asked.map_or(last, |event| event.at);
     wait(last, asked);
     let (from, to) = longest;
     let text = format!(
@@ -212,6 +222,7 @@ fn without_decision(happenings: &[TraceEvent]) -> Option<Line> {
     (to.since(from) >= WORTH_TELLING).then_some(Line { text, at: Some((from, to)) })
 }
 
+/// Counts the injected faults, the most frequent kinds first.
 fn faults(timeline: &Timeline) -> Option<Line> {
     let Some(first) = timeline.faults.first() else {
         return Some(whole("No fault was injected.".to_owned()));
@@ -233,14 +244,17 @@ fn faults(timeline: &Timeline) -> Option<Line> {
     Some(Line { text: format!("{all}: {}.", named.join(", ")), at: Some((first.from, first.to)) })
 }
 
+/// Describes how often replicas went down, and the longest downtime.
 fn longest_down(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line> {
     let mut since: BTreeMap<NodeId, Time> = BTreeMap::new();
     let mut times: Vec<(NodeId, Time, Time)> = Vec::new();
-    for happening in happenings {
-        match (&happening.what, happening.node) {
-            (TraceKind::Down(_), Some(node)) => _ = since.insert(node, happening.at),
+    for event in happenings {
+        match (&event.what, event.node) {
+            (TraceKind::Down(_), Some(node)) => {
+                since.insert(node, event.at);
+            }
             (TraceKind::Started(_), Some(node)) => {
-                times.extend(since.remove(&node).map(|from| (node, from, happening.at)));
+                times.extend(since.remove(&node).map(|from| (node, from, event.at)));
             }
             _ => {}
         }
@@ -258,11 +272,13 @@ fn longest_down(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line> 
     Some(Line { text, at: Some((from, to)) })
 }
 
+/// Counts the sent and lost messages, and names the main cause of loss.
 fn messages(happenings: &[TraceEvent]) -> Option<Line> {
-    let (mut sent, mut lost) = (0u64, 0u64);
+    let mut sent = 0u64;
+    let mut lost = 0u64;
     let mut reasons: BTreeMap<&str, u64> = BTreeMap::new();
-    for happening in happenings {
-        match &happening.what {
+    for event in happenings {
+        match &event.what {
             TraceKind::Sent { .. } => sent += 1,
             TraceKind::Lost { why, .. } => {
                 lost += 1;
@@ -287,25 +303,28 @@ fn messages(happenings: &[TraceEvent]) -> Option<Line> {
 
 /// The end of the faults, and the first decision after it.
 fn healing(happenings: &[TraceEvent]) -> Option<Line> {
-    let is_healing =
-        |it: &TraceEvent| matches!(&it.what, TraceKind::Mended { links, .. } if links.is_empty());
+    let is_healing = |event: &TraceEvent| match &event.what {
+        TraceKind::Mended { links, .. } => links.is_empty(),
+        _ => false,
+    };
     let place = happenings.iter().position(is_healing)?;
     let (before, after) = happenings.split_at(place);
     let position =
-        |it: &TraceEvent| if let TraceKind::Applied { at, .. } = it.what { at } else { 0 };
+        |event: &TraceEvent| if let TraceKind::Applied { at, .. } = event.what { at } else { 0 };
     let highest = before.iter().map(position).max().unwrap_or_default();
     let healed = after.first()?.at;
-    let next = after.iter().find(|it| position(it) > highest).map(|it| it.at);
+    let next = after.iter().find(|event| position(event) > highest).map(|event| event.at);
     let then = match next {
         Some(next) => format!("the next decision came {} later", seconds(next.since(healed))),
         None => "nothing was decided after that".to_owned(),
     };
     let text = format!("At {} the faults ended; {then}.", moment(healed));
-    Some(Line { text, at: Some((healed, next.or_else(|| after.last().map(|it| it.at))?)) })
+    Some(Line { text, at: Some((healed, next.or_else(|| after.last().map(|event| event.at))?)) })
 }
 
+/// Reports that the recording is incomplete, if it is.
 fn omitted(happenings: &[TraceEvent]) -> Option<Line> {
-    let full = happenings.iter().find(|it| matches!(it.what, TraceKind::Omitted(_)))?;
+    let full = happenings.iter().find(|event| matches!(event.what, TraceKind::Omitted(_)))?;
     let text = format!("The recording was full at {}: {}.", moment(full.at), full.what.text());
     Some(Line { text, at: Some((full.at, full.at)) })
 }
@@ -350,22 +369,22 @@ mod tests {
     use crate::faults::FaultKind;
     use crate::trace::FaultDuration;
 
-    fn happening(millis: u64, node: u64, what: TraceKind) -> TraceEvent {
+    fn event(millis: u64, node: u64, what: TraceKind) -> TraceEvent {
         let node = (node > 0).then_some(NodeId(node));
         TraceEvent { at: Time(millis * 1_000_000), node, what }
     }
 
     fn stands(millis: u64, node: u64, role: &str, term: u64) -> TraceEvent {
-        happening(millis, node, TraceKind::Stands { role: role.to_owned(), term })
+        event(millis, node, TraceKind::Stands { role: role.to_owned(), term })
     }
 
     fn applied(millis: u64, node: u64, at: u64) -> TraceEvent {
-        happening(millis, node, TraceKind::Applied { at, text: "n1#1".to_owned() })
+        event(millis, node, TraceKind::Applied { at, text: "n1#1".to_owned() })
     }
 
     fn told(violation: Option<&Violation>, happenings: &[TraceEvent]) -> Story {
         let term = |term| format!("term {term}");
-        let run = Run { protocol: "raft", command: "", term, violation, happenings };
+        let run = RecordedRun { protocol: "raft", command: "", term, violation, happenings };
         let story = tell(&run, &Timeline::of(happenings));
         assert!(story.lines.len() <= LINES_MAX);
         story
@@ -393,12 +412,12 @@ mod tests {
                 stands(0, 1, "Follower", 0),
                 stands(100, 1, "Leader", 1),
                 applied(150, 1, 1),
-                happening(200, 1, killed),
-                happening(200, 1, TraceKind::Down("goes down".to_owned())),
+                event(200, 1, killed),
+                event(200, 1, TraceKind::Down("goes down".to_owned())),
                 stands(1_450, 2, "Leader", 2),
                 applied(1_500, 2, 2),
-                happening(2_200, 1, TraceKind::Started("starts".to_owned())),
-                happening(2_500, 2, TraceKind::Synced(9)),
+                event(2_200, 1, TraceKind::Started("starts".to_owned())),
+                event(2_500, 2, TraceKind::Synced(9)),
             ],
         );
         assert_eq!(story.verdict, "Passed: the cluster kept every promise of raft.");
@@ -436,7 +455,7 @@ mod tests {
         has(&told(None, &[]), "Nothing was ever decided.");
         let equal = told(None, &[stands(0, 1, "Equal", 0), applied(5, 1, 1)]);
         has(&equal, "All replicas are equal: there is no leader, and no election.");
-        let full = told(None, &[happening(3_000, 1, TraceKind::Omitted(7))]);
+        let full = told(None, &[event(3_000, 1, TraceKind::Omitted(7))]);
         has(&full, "The recording was full at 3.00 s: 7 events after this one are not recorded.");
     }
 

@@ -1,5 +1,5 @@
-//! A run's course from afar: who leads when, which role each replica has, and how long each fault
-//! lasts.
+//! The overview of a run: which replica is the leader when, which role each replica has, and how
+//! long each fault lasts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -57,16 +57,21 @@ impl Timeline {
     /// Reads the spans from the events of a run.
     #[must_use]
     pub fn of(happenings: &[TraceEvent]) -> Timeline {
-        let end = happenings.iter().map(|it| it.at).max().unwrap_or(Time::ZERO);
-        let mut nodes: BTreeSet<NodeId> = happenings.iter().filter_map(|it| it.node).collect();
+        let end = happenings.iter().map(|event| event.at).max().unwrap_or(Time::ZERO);
+        let mut nodes: BTreeSet<NodeId> =
+            happenings.iter().filter_map(|event| event.node).collect();
         let mut timeline = Timeline { end, has_leaders: true, ..Timeline::default() };
+        // The present role of each running replica, as an index into `timeline.roles`.
         let mut current: BTreeMap<NodeId, usize> = BTreeMap::new();
+        // The links that are still cut, each set with its index in `timeline.faults`.
         let mut cut: Vec<(&Links, usize)> = Vec::new();
         let mut leader = None;
-        for happening in happenings {
-            let (at, node) = (happening.at, happening.node);
-            match (&happening.what, node) {
-                (TraceKind::Sent { to, .. }, _) => _ = nodes.insert(*to),
+        for event in happenings {
+            let TraceEvent { at, node, .. } = *event;
+            match (&event.what, node) {
+                (TraceKind::Sent { to, .. }, _) => {
+                    nodes.insert(*to);
+                }
                 (TraceKind::Stands { role, term }, Some(node)) => {
                     timeline.has_leaders &= !LEADERLESS.contains(&role.as_str());
                     let place = timeline.roles.len();
@@ -80,13 +85,13 @@ impl Timeline {
                     if let Some(before) = current.insert(node, place) {
                         timeline.roles[before].to = at;
                     }
-                    timeline.crown(&current, &mut leader, at);
+                    timeline.update_leader(&current, &mut leader, at);
                 }
                 (TraceKind::Down(_), Some(node)) => {
                     if let Some(before) = current.remove(&node) {
                         timeline.roles[before].to = at;
                     }
-                    timeline.crown(&current, &mut leader, at);
+                    timeline.update_leader(&current, &mut leader, at);
                 }
                 (TraceKind::Injected { kind, lasts, .. }, _) => {
                     let to = match lasts {
@@ -112,15 +117,22 @@ impl Timeline {
         timeline
     }
 
-    /// Finds the present leader: of those that take themselves for one, the one with the highest
-    /// term.
-    fn crown(&mut self, current: &BTreeMap<NodeId, usize>, leader: &mut Option<usize>, at: Time) {
+    /// Updates `reigns` and `leader`, an index into `roles`, after a change of role. A deposed
+    /// leader may not know of its successor yet, so only the leader with the highest term counts.
+    fn update_leader(
+        &mut self,
+        current: &BTreeMap<NodeId, usize>,
+        leader: &mut Option<usize>,
+        at: Time,
+    ) {
         let leading = current.values().copied().filter(|place| is_leader(&self.roles[*place].role));
         let now = leading.max_by_key(|place| (self.roles[*place].term, *place));
         if now == *leader {
             return;
         }
-        if let Some(last) = self.reigns.last_mut().filter(|_| leader.is_some()) {
+        if leader.is_some()
+            && let Some(last) = self.reigns.last_mut()
+        {
             last.to = at;
         }
         if let Some(place) = now {
@@ -155,12 +167,12 @@ mod tests {
         Time(millis * 1_000_000)
     }
 
-    fn happening(millis: u64, node: u64, what: TraceKind) -> TraceEvent {
+    fn event(millis: u64, node: u64, what: TraceKind) -> TraceEvent {
         TraceEvent { at: at(millis), node: (node > 0).then_some(NodeId(node)), what }
     }
 
     fn stands(millis: u64, node: u64, role: &str, term: u64) -> TraceEvent {
-        happening(millis, node, TraceKind::Stands { role: role.to_owned(), term })
+        event(millis, node, TraceKind::Stands { role: role.to_owned(), term })
     }
 
     /// A newer leader takes over from one that still believes to lead; a crash ends a reign, a
@@ -172,10 +184,10 @@ mod tests {
             stands(100, 1, "Leader", 1),
             stands(300, 2, "Leader", 2),
             stands(400, 1, "Follower", 2),
-            happening(500, 2, TraceKind::Down("goes down".to_owned())),
+            event(500, 2, TraceKind::Down("goes down".to_owned())),
             stands(700, 2, "Follower", 2),
             stands(900, 3, "Leader", 3),
-            happening(1000, 3, TraceKind::Synced(1)),
+            event(1000, 3, TraceKind::Synced(1)),
         ]);
         let reigns: Vec<_> = timeline.reigns.iter().map(|it| (it.node.0, it.from, it.to)).collect();
         assert_eq!(reigns, [(1, at(100), at(300)), (2, at(300), at(500)), (3, at(900), at(1000))]);
@@ -190,15 +202,15 @@ mod tests {
     fn faults_last() {
         let links = |from, to| vec![(NodeId(from), NodeId(to))];
         let begins = |millis, kind, lasts| {
-            happening(millis, 0, TraceKind::Injected { kind, lasts, text: "a fault".to_owned() })
+            event(millis, 0, TraceKind::Injected { kind, lasts, text: "a fault".to_owned() })
         };
         let timeline = Timeline::of(&[
             begins(1, FaultKind::Partition, FaultDuration::UntilMended(links(1, 2))),
             begins(2, FaultKind::Partition, FaultDuration::UntilMended(links(2, 1))),
             begins(3, FaultKind::Pause, FaultDuration::Until(at(900))),
             begins(4, FaultKind::Kill, FaultDuration::AMoment),
-            happening(5, 0, TraceKind::Mended { links: links(1, 2), text: "mended".to_owned() }),
-            happening(9, 1, TraceKind::Synced(1)),
+            event(5, 0, TraceKind::Mended { links: links(1, 2), text: "mended".to_owned() }),
+            event(9, 1, TraceKind::Synced(1)),
         ]);
         let ends: Vec<Time> = timeline.faults.iter().map(|fault| fault.to).collect();
         assert_eq!(ends, [at(5), at(9), at(9), at(4)]);

@@ -8,15 +8,16 @@ use synod_protocols::backup::{
     AfterLoss, Ballot, Message, Options, PrimaryBackup, Replication, ViewNumber,
 };
 
-use super::{Simulated, clocks_for_leases, log_entry, shrink, shrink_memory};
+use super::{Simulated, clocks_for_leases, log_entry, lower_limits, lower_memory_limits};
 use crate::family::{Clocks, Consistency, Family, Finality, LogEntry, Promise};
 
 impl Family for Simulated<PrimaryBackup> {
     type Protocol = PrimaryBackup;
     const LEVEL: Consistency = Consistency::Linearizable;
 
-    /// What a message promises. For the view after each view: what was promised and accepted. For a
-    /// view: that it has begun, once its primary sends messages in it.
+    /// Replicas choose the successor of each view by ballots, so they must remember what they
+    /// promised and accepted there. A primary that sends messages in a view must remember that the
+    /// view has begun.
     fn promise(message: &Message, _: &PrimaryBackup) -> Option<Promise> {
         let (view, ballot, accepts) = match message {
             Message::Replicate { view, .. } => {
@@ -30,7 +31,8 @@ impl Family for Simulated<PrimaryBackup> {
             Message::Accepted { view, ballot } => (*view, *ballot, true),
             _ => return None,
         };
-        let (place, term) = (Index(view.0), number(ballot));
+        let place = Index(view.0);
+        let term = number(ballot);
         Some(Promise { place: Some(place), term, holds: accepts.then_some((place, term)) })
     }
 
@@ -40,6 +42,7 @@ impl Family for Simulated<PrimaryBackup> {
         if now < known {
             return Some(format!("it took part in view {known}, and knows of view {now} only"));
         }
+        // Ballots about the successor of a view no longer matter once a later view is known.
         let view = promised.place.filter(|view| view.0 == now)?;
         let (ballot, accepted) = protocol.register();
         if number(ballot) < promised.term {
@@ -49,12 +52,12 @@ impl Family for Simulated<PrimaryBackup> {
             ));
         }
         let (_, by) = promised.holds?;
-        let what = || {
-            format!(
-                "it has accepted ballot {by} about the view after {view:?}, and holds {accepted:?}"
-            )
-        };
-        accepted.is_none_or(|accepted| number(accepted) < by).then(what)
+        if accepted.is_some_and(|accepted| number(accepted) >= by) {
+            return None;
+        }
+        Some(format!(
+            "it has accepted ballot {by} about the view after {view:?}, and holds {accepted:?}"
+        ))
     }
 
     fn level(options: &Options) -> Consistency {
@@ -102,8 +105,8 @@ impl Family for Simulated<PrimaryBackup> {
         // Small limits, so that windows and messages often reach them.
         let small =
             [(&mut options.replicate_bytes_max, 1..=2_000), (&mut options.inflight_max, 1..=4)];
-        shrink(rng, 0.3, small);
-        shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        lower_limits(rng, 0.3, small);
+        lower_memory_limits(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options
     }
 
@@ -128,9 +131,9 @@ impl Family for Simulated<PrimaryBackup> {
     }
 
     fn log(protocol: &PrimaryBackup, entries: &mut Vec<LogEntry>) {
-        if protocol.view().replication == Replication::Async || protocol.view().loss > ViewNumber(0)
-        {
-            return; // Whose log is complete, and for how long, is not promised.
+        // If a failover may lose decided entries, the checks of logs do not apply.
+        if protocol.view().replication == Replication::Async || Self::admits_loss(protocol) {
+            return;
         }
         entries
             .extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.view.0, &entry.body)));

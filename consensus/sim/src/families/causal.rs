@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::Rng;
 use synod_protocols::causal::{Causal, Options};
 
-use super::{Simulated, shrink};
+use super::{Simulated, lower_limits};
 use crate::family::{Consistency, Family, Reads, Sessions};
 
 impl Family for Simulated<Causal> {
@@ -29,7 +29,7 @@ impl Family for Simulated<Causal> {
             (&mut options.waiting_bytes_max, 1..=4_000),
             (&mut options.backlog_bytes_max, 500..=20_000),
         ];
-        shrink(rng, 0.4, small);
+        lower_limits(rng, 0.4, small);
         options
     }
 

@@ -40,8 +40,9 @@ pub type CausalFamily = Simulated<synod_protocols::causal::Causal>;
 /// Proof of work.
 pub type PowFamily = Simulated<synod_protocols::pow::Pow>;
 
-/// With this chance, limits so small that runs often reach them.
-fn shrink<const N: usize>(
+/// With probability `chance`, draws each limit from its range. The ranges are so low that short
+/// runs often reach the limits.
+fn lower_limits<const N: usize>(
     rng: &mut Rng,
     chance: f64,
     limits: [(&mut usize, RangeInclusive<u64>); N],
@@ -53,9 +54,9 @@ fn shrink<const N: usize>(
     }
 }
 
-/// With this chance, bounds for delivered entries and for all in memory that are so small that even
-/// a short absence needs a snapshot.
-fn shrink_memory(rng: &mut Rng, chance: f64, delivered: &mut usize, all: &mut usize) {
+/// With probability `chance`, lowers the memory limits for `delivered` entries and for `all`
+/// entries (in bytes), so that a replica needs a snapshot even after a short absence.
+fn lower_memory_limits(rng: &mut Rng, chance: f64, delivered: &mut usize, all: &mut usize) {
     if rng.chance(chance) {
         *delivered = 100 << rng.below(8);
         *all = *delivered * rng.between(2, 10) as usize;
@@ -75,8 +76,8 @@ fn log_entry(at: Index, term: u64, body: &Body) -> LogEntry {
     LogEntry { at, term, digest }
 }
 
-/// How much clock rates may differ: a lease is shorter than the election timeout by the tolerated
-/// drift.
+/// Returns how much clock rates may differ without breaking a lease. A lease is shorter than the
+/// election timeout by `drift`; the simulator uses up to 90 % of that margin.
 fn clocks_for_leases(drift: Duration, election_timeout: Duration) -> Clocks {
     Clocks::Bounded((drift.as_secs_f64() / election_timeout.as_secs_f64() * 900_000.0) as u32)
 }

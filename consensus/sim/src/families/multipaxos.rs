@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::{Index, Rng, Role};
 use synod_protocols::multipaxos::{Ballot, Message, MultiPaxos, Options};
 
-use super::{Simulated, clocks_for_leases, shrink_memory};
+use super::{Simulated, clocks_for_leases, lower_memory_limits};
 use crate::family::{Clocks, Consistency, Family, Promise};
 
 impl Family for Simulated<MultiPaxos> {
@@ -42,9 +42,10 @@ impl Family for Simulated<MultiPaxos> {
         }
         let (at, ballot) = promised.holds.filter(|(at, _)| *at > protocol.base())?;
         let held = protocol.accepted_at(at);
-        let what =
-            || format!("it has accepted {at:?} in ballot {ballot}, and holds there {held:?}");
-        held.is_none_or(|held| number(held) < ballot).then(what)
+        if held.is_some_and(|held| number(held) >= ballot) {
+            return None;
+        }
+        Some(format!("it has accepted {at:?} in ballot {ballot}, and holds there {held:?}"))
     }
 
     fn options(rng: &mut Rng) -> Options {
@@ -64,7 +65,7 @@ impl Family for Simulated<MultiPaxos> {
         }
         // The narrower the range, the more often two candidates compete.
         options.election_jitter = election / [1, 1, 2, 4][rng.below(4) as usize];
-        shrink_memory(rng, 0.4, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        lower_memory_limits(rng, 0.4, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::{NodeId, Rng, Role};
 use synod_protocols::paxos::{Ballot, Message, Options, Paxos};
 
-use super::{Simulated, shrink, shrink_memory};
+use super::{Simulated, lower_limits, lower_memory_limits};
 use crate::family::{Consistency, Family, Promise};
 
 impl Family for Simulated<Paxos> {
@@ -34,7 +34,9 @@ impl Family for Simulated<Paxos> {
     }
 
     fn forgot(promised: &Promise, protocol: &Paxos) -> Option<String> {
-        let (slot, begun) = (promised.place?, ballot(promised.term));
+        let slot = promised.place?;
+        let begun = ballot(promised.term);
+        // A proposer that uses a ballot twice could propose two values in it.
         if protocol.may_begin_again(slot, begun) {
             return Some(format!("it has begun {begun:?} in {slot:?}, and may begin it once more"));
         }
@@ -43,9 +45,10 @@ impl Family for Simulated<Paxos> {
             return Some(format!("it has promised {begun:?} in {slot:?}, and stands at {now:?}"));
         }
         let (_, by) = promised.holds?;
-        let what =
-            || format!("it has accepted {begun:?} in {slot:?}, and holds there {accepted:?}");
-        accepted.is_none_or(|accepted| number(accepted) < by).then(what)
+        if accepted.is_some_and(|accepted| number(accepted) >= by) {
+            return None;
+        }
+        Some(format!("it has accepted {begun:?} in {slot:?}, and holds there {accepted:?}"))
     }
 
     fn options(rng: &mut Rng) -> Options {
@@ -57,8 +60,8 @@ impl Family for Simulated<Paxos> {
         // Small limits for messages, so that runs often reach them.
         let small =
             [(&mut options.batch_bytes_max, 1..=500), (&mut options.learn_bytes_max, 1..=2_000)];
-        shrink(rng, 0.3, small);
-        shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        lower_limits(rng, 0.3, small);
+        lower_memory_limits(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options
     }
 
@@ -79,6 +82,7 @@ fn number(ballot: Ballot) -> u64 {
     ballot.round << 32 | ballot.node.0 << 16 | ballot.life
 }
 
+/// The inverse of [`number`].
 fn ballot(number: u64) -> Ballot {
     Ballot { round: number >> 32, node: NodeId(number >> 16 & 0xffff), life: number & 0xffff }
 }

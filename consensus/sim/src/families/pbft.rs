@@ -18,15 +18,17 @@ impl Family for Simulated<Pbft> {
     const LEVEL: Consistency = Consistency::Linearizable;
     const STATES: States = States::Bent;
 
-    /// What a message promises. For each sequence number: the view in which it was agreed to, and
-    /// what prepared there. In general: which views are over.
+    /// For each sequence number, a replica must remember the view in which it accepted a proposal,
+    /// and the digest that it committed to. It must also never return to a view that it has left.
     fn promise(sealed: &Sealed, _: &Pbft) -> Option<Promise> {
         let (place, view, prepared) = match &sealed.message {
             Message::PrePrepare { view, at, .. } | Message::Prepare { view, at, .. } => {
                 (Some(*at), view, None)
             }
-            Message::Commit { view, at, digest } => (Some(*at), view, Some((*at, short(digest)))),
-            Message::ViewChange(said) => (None, &said.view, None),
+            Message::Commit { view, at, digest } => {
+                (Some(*at), view, Some((*at, digest_prefix(digest))))
+            }
+            Message::ViewChange(view_change) => (None, &view_change.view, None),
             _ => return None,
         };
         Some(Promise { place, term: view.0, holds: prepared })
@@ -38,6 +40,7 @@ impl Family for Simulated<Pbft> {
         if now.0 < view {
             return Some(format!("it took part in view {view}, and is in {now:?}"));
         }
+        // A replica may discard everything up to its stable checkpoint.
         let at = promised.place.filter(|at| *at > protocol.stable())?;
         let (accepted, prepared) = protocol.agreed_at(at);
         if accepted.is_none_or(|accepted| accepted.0 < view) {
@@ -46,15 +49,16 @@ impl Family for Simulated<Pbft> {
             ));
         }
         let (_, digest) = promised.holds?;
-        let what = || {
-            format!(
-                "it has committed to {digest:x} at {at:?} in view {view}, and knows of {prepared:?}"
-            )
-        };
-        let is_there = |(in_view, what): (View, Digest)| {
-            in_view.0 > view || in_view.0 == view && short(&what) == digest
-        };
-        (!prepared.is_some_and(is_there)).then(what)
+        if let Some((prepared_in, prepared_digest)) = prepared {
+            let is_superseded = prepared_in.0 > view;
+            let is_remembered = prepared_in.0 == view && digest_prefix(&prepared_digest) == digest;
+            if is_superseded || is_remembered {
+                return None;
+            }
+        }
+        Some(format!(
+            "it has committed to {digest:x} at {at:?} in view {view}, and knows of {prepared:?}"
+        ))
     }
 
     fn nodes() -> std::ops::RangeInclusive<u64> {
@@ -101,12 +105,12 @@ impl Family for Simulated<Pbft> {
     /// such a view, and in it, are consistent.
     fn lie_frequency(sealed: &Sealed) -> LieFrequency {
         let view = match &sealed.message {
-            Message::ViewChange(said) => said.view,
+            Message::ViewChange(view_change) => view_change.view,
             Message::NewView(new_view) => new_view.view,
             Message::Prepare { view, .. } | Message::Commit { view, .. } => *view,
             _ => return LieFrequency::Sometimes,
         };
-        if is_plotted(view) { LieFrequency::Always } else { LieFrequency::Sometimes }
+        if is_attacked(view) { LieFrequency::Always } else { LieFrequency::Sometimes }
     }
 
     /// One heartbeat in fifty carries a state slightly ahead of its receiver, for which no other
@@ -121,9 +125,10 @@ impl Family for Simulated<Pbft> {
             _ => None,
         })?;
         let at = Index(executed.0 + 1 + rng.below(8));
-        let point = Point { at, history: fancy(rng) };
+        let point = Point { at, history: random_digest(rng) };
         let base = Arc::new(Base { point, ..Base::default() });
-        let (keys, sum) = (keys_of(lie.from), fancy(rng));
+        let keys = keys_of(lie.from);
+        let sum = random_digest(rng);
         let proof = vec![(lie.from, keys.sign(Subject::Saved, sum))];
         Some((at, Sealed::new(Message::InstallSnapshot { base, sum, proof }, lie.to, &keys)))
     }
@@ -141,12 +146,14 @@ impl Family for Simulated<Pbft> {
 }
 
 /// The beginning of a digest, enough to distinguish two.
-fn short(digest: &Digest) -> u64 {
+fn digest_prefix(digest: &Digest) -> u64 {
     digest.0.iter().take(8).fold(0, |number, byte| number << 8 | u64::from(*byte))
 }
 
-/// In every other view the Byzantine replicas cooperate to remove decided requests.
-fn is_plotted(view: View) -> bool {
+/// Returns whether the liars cooperate in this view to remove decided requests, as they do in about
+/// half of all views. The answer depends only on the view, so all liars agree without
+/// communicating.
+fn is_attacked(view: View) -> bool {
     view.0 > 0 && Rng::new(view.0 ^ 0x9107).chance(0.5)
 }
 
@@ -154,15 +161,15 @@ fn is_plotted(view: View) -> bool {
 fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<Message> {
     Some(match message {
         Message::PrePrepare { view, at, proposal } => {
-            let proposal = Arc::new(another(proposal, lie.heard, rng)?);
+            let proposal = Arc::new(conflicting_proposal(proposal, lie.heard, rng)?);
             Message::PrePrepare { view: *view, at: *at, proposal }
         }
         Message::Prepare { view, at, digest } => {
-            let (view, at, digest) = agreed(*view, *at, *digest, lie, rng);
+            let (view, at, digest) = bend_vote(*view, *at, *digest, lie, rng);
             Message::Prepare { view, at, digest }
         }
         Message::Commit { view, at, digest } => {
-            let (view, at, digest) = agreed(*view, *at, *digest, lie, rng);
+            let (view, at, digest) = bend_vote(*view, *at, *digest, lie, rng);
             Message::Commit { view, at, digest }
         }
         Message::Request(request) => {
@@ -181,20 +188,20 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
         }
         Message::Checkpoint { point, .. } => {
             let at = Index(point.at.0 + rng.below(2) * 1_000);
-            let history = if rng.chance(0.7) { fancy(rng) } else { point.history };
+            let history = if rng.chance(0.7) { random_digest(rng) } else { point.history };
             let point = Point { at, history };
             let signature = keys.sign(Subject::Checkpoint, point.digest());
             Message::Checkpoint { point, signature }
         }
         Message::Stable(certificate) => {
-            Message::Stable(Arc::new(forged(certificate, lie.from, rng)))
+            Message::Stable(Arc::new(forge_certificate(certificate, lie.from, rng)))
         }
         Message::Saved { at, .. } => {
-            let state = fancy(rng);
+            let state = random_digest(rng);
             Message::Saved { at: *at, state, signature: keys.sign(Subject::Saved, state) }
         }
-        Message::ViewChange(said) => {
-            Message::ViewChange(Arc::new(bend_view_change(said, lie, rng)))
+        Message::ViewChange(view_change) => {
+            Message::ViewChange(Arc::new(bend_view_change(view_change, lie, rng)))
         }
         Message::NewView(new_view) => Message::NewView(Arc::new(bend_new_view(new_view, lie))),
         Message::Status(progress) => {
@@ -208,7 +215,7 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
             let mut proposals = proposals.clone();
             for proposal in &mut proposals {
                 if rng.chance(0.5)
-                    && let Some(other) = another(proposal, lie.heard, rng)
+                    && let Some(other) = conflicting_proposal(proposal, lie.heard, rng)
                 {
                     *proposal = Arc::new(other);
                 }
@@ -224,9 +231,10 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
             let digests = digests.collect();
             Message::Decided { from: *from, digests, proposals }
         }
-        Message::Fetched { at, proposal } => {
-            Message::Fetched { at: *at, proposal: Arc::new(another(proposal, lie.heard, rng)?) }
-        }
+        Message::Fetched { at, proposal } => Message::Fetched {
+            at: *at,
+            proposal: Arc::new(conflicting_proposal(proposal, lie.heard, rng)?),
+        },
         Message::Fetch { .. } | Message::FetchProposal { .. } | Message::InstallSnapshot { .. } => {
             return None;
         }
@@ -235,7 +243,11 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
 
 /// Another proposal for the same sequence number: fewer requests, or those of another proposal.
 /// They carry valid signatures, so a backup cannot detect it alone.
-fn another(proposal: &Proposal, heard: &SharedInbox, rng: &mut Rng) -> Option<Proposal> {
+fn conflicting_proposal(
+    proposal: &Proposal,
+    heard: &SharedInbox,
+    rng: &mut Rng,
+) -> Option<Proposal> {
     if proposal.requests.len() > 1 && rng.chance(0.5) {
         let mut requests = proposal.requests.clone();
         requests.reverse();
@@ -258,8 +270,10 @@ fn another(proposal: &Proposal, heard: &SharedInbox, rng: &mut Rng) -> Option<Pr
     Some(Proposal::new(vec![known[rng.below(known.len() as u64) as usize].clone()]))
 }
 
-/// The digest that the receiver expects at this sequence number, if known; otherwise a random one.
-fn agreed(
+/// Returns the view, sequence number and digest of a liar's `Prepare` or `Commit`. It usually
+/// echoes the receiver's own vote, so that replicas with different proposals each get support.
+/// Otherwise it sends its true vote, `mine`, or nonsense.
+fn bend_vote(
     view: View,
     at: Index,
     mine: Digest,
@@ -276,9 +290,9 @@ fn agreed(
         _ => None,
     });
     match (wanted, rng.below(8)) {
-        (Some(wanted), draw) if draw < 7 || is_plotted(view) => (view, at, wanted),
-        _ if is_plotted(view) => (view, at, mine),
-        (_, 0) => (view, at, fancy(rng)),
+        (Some(wanted), draw) if draw < 7 || is_attacked(view) => (view, at, wanted),
+        _ if is_attacked(view) => (view, at, mine),
+        (_, 0) => (view, at, random_digest(rng)),
         (_, 1) => (View(view.0 + rng.below(4)), Index(at.0 + rng.below(4)), mine),
         (_, 2) => (View(view.0 << 20), Index(at.0 + 100_000), mine),
         _ => (view, at, mine),
@@ -291,31 +305,38 @@ fn keys_of(liar: NodeId) -> Keys {
     ALL.with(|all| all.of(liar))
 }
 
-fn fancy(rng: &mut Rng) -> Digest {
+fn random_digest(rng: &mut Rng) -> Digest {
     digest(&[&rng.next_u64().to_le_bytes()])
 }
 
-/// An invalid certificate: one signer many times, an unknown signer, another subject, or too few
+/// An invalid certificate: one signer many times, invalid signatures, another subject, or too few
 /// signatures.
-fn forged(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> Certificate {
+fn forge_certificate(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> Certificate {
     let mut certificate = certificate.clone();
     match rng.below(4) {
         0 => {
-            let point = Point { at: Index(certificate.point.at.0 + 40), history: fancy(rng) };
+            let point =
+                Point { at: Index(certificate.point.at.0 + 40), history: random_digest(rng) };
             let signature = keys_of(liar).sign(Subject::Checkpoint, point.digest());
             let count = certificate.signatures.len().max(3);
             certificate = Certificate { point, signatures: vec![(liar, signature); count] };
         }
-        1 => certificate.signatures.iter_mut().for_each(|it| it.1 = Signature([7; 64])),
+        1 => {
+            for (_, signature) in &mut certificate.signatures {
+                *signature = Signature([7; 64]);
+            }
+        }
         2 => certificate.point.at = Index(certificate.point.at.0 + 1),
         _ => certificate.signatures.truncate(1),
     }
     certificate
 }
 
-fn bend_view_change(said: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChange {
-    let mut bent = said.clone();
-    if is_plotted(said.view) {
+/// Falsifies a liar's report of what it has prepared, from which the next primary selects the
+/// proposals that survive the view change.
+fn bend_view_change(view_change: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChange {
+    let mut bent = view_change.clone();
+    if is_attacked(view_change.view) {
         // Null requests prepared everywhere, in the latest possible view. The same for all
         // receivers, and correctly signed.
         for claim in bent.prepared.iter_mut().chain(&mut bent.pre_prepared) {
@@ -334,7 +355,8 @@ fn bend_view_change(said: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChan
         }
         // Another request prepared here in a later view: an unknown one, or a null request.
         2 => {
-            let other = if rng.chance(0.5) { fancy(rng) } else { Proposal::null().digest() };
+            let other =
+                if rng.chance(0.5) { random_digest(rng) } else { Proposal::null().digest() };
             for claim in bent.prepared.iter_mut().chain(&mut bent.pre_prepared) {
                 claim.digest = other;
                 claim.view = View(bent.view.0.saturating_sub(1));
@@ -346,7 +368,7 @@ fn bend_view_change(said: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChan
                 claim.digest = null;
             }
         }
-        4 => bent.stable = forged(&bent.stable, lie.from, rng),
+        4 => bent.stable = forge_certificate(&bent.stable, lie.from, rng),
         _ => bent.view = View(bent.view.0 + rng.below(3)),
     }
     if rng.chance(0.8) {
@@ -356,24 +378,26 @@ fn bend_view_change(said: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChan
     bent
 }
 
+/// Falsifies a primary's selection of proposals, or the view changes that justify it. The signature
+/// is valid, so backups must check the content.
 fn bend_new_view(new_view: &NewView, lie: &Lie<'_>) -> NewView {
     let mut bent = new_view.clone();
     let null = Proposal::null().digest();
     // The same for all receivers in one view, or no quorum would accept it.
     match Rng::new(new_view.view.0).below(5) {
-        // All of it, or the first half.
-        _ if is_plotted(new_view.view) => {
-            let half = if new_view.view.0.is_multiple_of(2) { 1 } else { 2 };
-            let count = bent.selection.len().div_ceil(half);
-            bent.selection.iter_mut().take(count).for_each(|it| *it = null);
+        // Null requests replace the whole selection, or its first half.
+        _ if is_attacked(new_view.view) => {
+            let divisor = if new_view.view.0.is_multiple_of(2) { 1 } else { 2 };
+            let count = bent.selection.len().div_ceil(divisor);
+            bent.selection[..count].fill(null);
         }
         0 => bent.selection.clear(),
-        1 => bent.selection.iter_mut().for_each(|it| *it = Proposal::null().digest()),
+        1 => bent.selection.fill(null),
         2 => bent.selection.push(Proposal::null().digest()),
         3 => {
             // The same view change several times.
             if let Some(first) = bent.view_changes.first().cloned() {
-                bent.view_changes.iter_mut().for_each(|it| *it = first.clone());
+                bent.view_changes.fill(first);
             }
         }
         _ => {

@@ -11,7 +11,7 @@ use std::time::Duration;
 use synod_core::{Rng, Role};
 use synod_protocols::pow::{Block, Hash, Message, Options, Pow};
 
-use super::{Simulated, shrink};
+use super::{Simulated, lower_limits};
 use crate::byzantine::Lie;
 use crate::family::{Clocks, Consistency, Family, Finality, Reads};
 use crate::script::Order;
@@ -52,7 +52,7 @@ impl Family for Simulated<Pow> {
             (&mut options.tree_bytes_max, 1_000..=20_000),
             (&mut options.answer_bytes_max, 1..=5_000),
         ];
-        shrink(rng, 0.3, small);
+        lower_limits(rng, 0.3, small);
         options
     }
 
@@ -61,7 +61,8 @@ impl Family for Simulated<Pow> {
         options.spacing * 2
     }
 
-    /// One of nine replicas may be left, at the difficulty of nine.
+    /// Allows for the slowest case: one of nine miners is left, and the difficulty is still set for
+    /// nine.
     fn answer_within(options: &Options) -> Duration {
         options.spacing * 8 * (options.confirmations as u32 + 2)
     }
@@ -94,7 +95,7 @@ impl Family for Simulated<Pow> {
             // A block that no replica has.
             Message::Tip { height, work, .. } => {
                 let mut hash = [0; 32];
-                hash.iter_mut().for_each(|byte| *byte = rng.below(256) as u8);
+                hash.fill_with(|| rng.below(256) as u8);
                 Some(Message::Tip { hash: Hash(hash), height: height + rng.below(3), work: *work })
             }
             Message::Want { known, root_height } => {
@@ -125,6 +126,7 @@ fn bend(block: &Block, lie: &Lie<'_>, rng: &mut Rng) -> Option<Block> {
         }
         4 => bent.height += 1 + rng.below(2),
         5 => {
+            // The block is not mined again, so its hash probably misses the target.
             bent.header.nonce = bent.header.nonce.wrapping_add(1);
             return Some(bent);
         }
@@ -140,12 +142,15 @@ fn bend(block: &Block, lie: &Lie<'_>, rng: &mut Rng) -> Option<Block> {
             bent.batch = bent.batch.iter().chain(again.batch.iter()).cloned().collect();
         }
     }
-    bent.mine_within(MINED_WITHIN).then_some(bent)
+    // With valid work, only the check of the violated rule can reject the block.
+    let is_mined = bent.mine_within(MINED_WITHIN);
+    is_mined.then_some(bent)
 }
 
-/// Harder targets are not mined.
+/// The number of hashes after which a liar gives up mining a false block.
 const MINED_WITHIN: u32 = 1 << 14;
 
+/// Returns the blocks that the liars have received.
 fn heard<'a>(lie: &'a Lie<'_>) -> impl Iterator<Item = &'a Arc<Block>> {
     lie.heard.all().filter_map(|message| match message {
         Message::Block(block) => Some(block),

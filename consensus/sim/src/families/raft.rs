@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::{Index, Members, Rng, Role};
 use synod_protocols::raft::{Message, Options, Position, Purpose, Raft};
 
-use super::{Simulated, clocks_for_leases, log_entry, shrink_memory};
+use super::{Simulated, clocks_for_leases, log_entry, lower_memory_limits};
 use crate::family::{Clocks, Consistency, Disruption, Family, LogEntry, Promise};
 
 impl Family for Simulated<Raft> {
@@ -31,7 +31,10 @@ impl Family for Simulated<Raft> {
         };
         let (_, now) = sender.role_and_term();
         // In a later term the log may differ by now.
-        let held = holds.filter(|_| now == term).and_then(|at| Some((at, sender.term_at(at)?.0)));
+        let held = match holds {
+            Some(at) if now == term => sender.term_at(at).map(|made_in| (at, made_in.0)),
+            _ => None,
+        };
         Some(Promise { place: None, term: term.0, holds: held })
     }
 
@@ -51,22 +54,29 @@ impl Family for Simulated<Raft> {
                 promised.term, now.0
             ));
         }
-        let (at, made_in) = promised.holds.filter(|_| now.0 == promised.term)?;
+        // The leader of a later term may have replaced the entry.
+        if now.0 > promised.term {
+            return None;
+        }
+        let (at, made_in) = promised.holds?;
         let back = protocol.term_at(at).map(|term| term.0);
         let lies_in_snapshot = back.is_none() && at < protocol.first();
-        let what = || {
-            format!(
-                "in term {} it held an entry of term {made_in} at {at:?}, and is back with {back:?} there",
-                promised.term
-            )
-        };
-        (back != Some(made_in) && !lies_in_snapshot).then(what)
+        if back == Some(made_in) || lies_in_snapshot {
+            return None;
+        }
+        Some(format!(
+            "in term {} it held an entry of term {made_in} at {at:?}, and is back with {back:?} there",
+            promised.term
+        ))
     }
 
     fn durable(protocol: &Raft) -> Option<(Index, Members)> {
         let durable = protocol.durable();
-        (durable.next() >= protocol.first())
-            .then(|| (durable, protocol.members_at(durable).clone()))
+        // The log in memory no longer reaches back to that position.
+        if durable.next() < protocol.first() {
+            return None;
+        }
+        Some((durable, protocol.members_at(durable).clone()))
     }
 
     fn options(rng: &mut Rng) -> Options {
@@ -89,7 +99,7 @@ impl Family for Simulated<Raft> {
                 options.inflight_max *= 4;
             }
         }
-        shrink_memory(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
+        lower_memory_limits(rng, 0.6, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options.eager_start = rng.chance(0.5);
         options
     }

@@ -16,12 +16,13 @@ use crate::family::LogEntry;
 pub struct Leaders {
     by_term: BTreeMap<u64, NodeId>,
     /// Decided entries, as they were in the logs at each check.
-    committed: BTreeMap<Index, Committed>,
+    committed: BTreeMap<Index, CommittedEntry>,
 }
 
 /// A decided entry.
 #[derive(Clone, Copy, Debug)]
-struct Committed {
+struct CommittedEntry {
+    /// The term in which the entry was created.
     made_in: u64,
     digest: u64,
     /// It was decided in this term or before: the lowest term of the replicas that knew of it. An
@@ -31,10 +32,10 @@ struct Committed {
 }
 
 impl Leaders {
-    /// A replica became leader in this term.
+    /// Records that a replica became the leader in this term.
     ///
     /// # Errors
-    /// If another one led in it.
+    /// If the term already had another leader.
     pub fn leads(&mut self, node: NodeId, term: u64) -> Result<(), Broken> {
         match self.by_term.insert(term, node) {
             Some(other) if other != node => {
@@ -69,7 +70,8 @@ impl Leaders {
         decided: Index,
     ) -> Result<(), Broken> {
         for entry in log.iter().rev().skip_while(|entry| entry.at > decided) {
-            let new = Committed { made_in: entry.term, digest: entry.digest, decided_by: term };
+            let new =
+                CommittedEntry { made_in: entry.term, digest: entry.digest, decided_by: term };
             let known = self.committed.entry(entry.at).or_insert(new);
             known.decided_by = known.decided_by.min(term);
             if (known.made_in, known.digest) != (entry.term, entry.digest) {
@@ -99,7 +101,10 @@ impl Leaders {
     /// If one is missing.
     pub fn complete(&self, node: NodeId, term: u64, log: &[LogEntry]) -> Result<(), Broken> {
         let Some(first) = log.first() else { return Ok(()) };
-        for (at, &Committed { made_in, digest, decided_by }) in self.committed.range(first.at..) {
+        for (at, &CommittedEntry { made_in, digest, decided_by }) in
+            self.committed.range(first.at..)
+        {
+            // Only the leaders of terms after the decision must have the entry.
             if decided_by >= term {
                 continue;
             }
@@ -124,20 +129,25 @@ const COMMITTED_MAX: usize = 20_000;
 /// # Errors
 /// If they are not.
 pub fn logs_match(a: (NodeId, &[LogEntry]), b: (NodeId, &[LogEntry])) -> Result<(), Broken> {
-    let (Some(first_a), Some(first_b)) = (a.1.first(), b.1.first()) else { return Ok(()) };
+    let (node_a, log_a) = a;
+    let (node_b, log_b) = b;
+    let (Some(first_a), Some(first_b)) = (log_a.first(), log_b.first()) else { return Ok(()) };
     let from = first_a.at.max(first_b.at);
-    let to = a.1[a.1.len() - 1].at.min(b.1[b.1.len() - 1].at);
+    let to = log_a[log_a.len() - 1].at.min(log_b[log_b.len() - 1].at);
     let entry = |log: &[LogEntry], at: u64| log[(at - log[0].at.0) as usize];
-    let mut agreed = false;
+    // Walk the common range backwards. The logs may differ only after the last index with equal
+    // terms.
+    let mut must_match = false;
     for at in (from.0..=to.0).rev() {
-        let (x, y) = (entry(a.1, at), entry(b.1, at));
-        agreed |= x.term == y.term;
-        if agreed && x != y {
+        let entry_a = entry(log_a, at);
+        let entry_b = entry(log_b, at);
+        must_match |= entry_a.term == entry_b.term;
+        if must_match && entry_a != entry_b {
             return Err((
                 "log matching",
                 format!(
                     "{:?} and {:?} differ at {:?}, before a place where their terms agree",
-                    a.0, b.0, x.at
+                    node_a, node_b, entry_a.at
                 ),
             ));
         }

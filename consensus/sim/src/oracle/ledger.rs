@@ -25,9 +25,10 @@ pub enum Judging {
 
 /// The state of a client's command.
 #[derive(Clone, Debug)]
-struct Submitted {
+struct Submission {
+    /// A digest of the payload.
     payload: u64,
-    fate: CommandState,
+    state: CommandState,
     /// Whether its client got a reply.
     acknowledged: bool,
     /// What its replica had applied when it was submitted, without a total order: its client may
@@ -35,6 +36,8 @@ struct Submitted {
     seen: Option<Box<Vector>>,
 }
 
+/// The outcome of a command's latest attempt. `Decided` is final; a refused command may be
+/// submitted again.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum CommandState {
     Open,
@@ -44,8 +47,9 @@ enum CommandState {
 
 /// A decided command.
 #[derive(Clone, Copy, Debug)]
-struct Decided {
+struct Decision {
     applied: Applied,
+    /// The replica that applied it first.
     first: NodeId,
 }
 
@@ -56,13 +60,15 @@ pub type Broken = (&'static str, String);
 #[derive(Default)]
 pub struct Ledger {
     judging: Judging,
-    decided: Vec<Decided>,
-    /// The number of distinct decided commands, where positions have no meaning.
-    different: usize,
+    /// The decided commands in their order, without gaps. Empty with [`Judging::Sets`].
+    decided: Vec<Decision>,
+    /// The number of distinct decided commands with [`Judging::Sets`]; otherwise zero.
+    decided_unordered: usize,
+    /// The decided configurations, each with the replica that delivered it first.
     members: BTreeMap<Index, (NodeId, Members)>,
     /// Every replica that ever was a member.
     known: BTreeSet<NodeId>,
-    submitted: BTreeMap<CommandId, Submitted>,
+    submitted: BTreeMap<CommandId, Submission>,
 }
 
 impl Ledger {
@@ -72,7 +78,7 @@ impl Ledger {
         Ledger { judging, ..Ledger::default() }
     }
 
-    /// How it checks.
+    /// Returns how the ledger checks applied commands.
     #[must_use]
     pub fn judging(&self) -> Judging {
         self.judging
@@ -81,7 +87,7 @@ impl Ledger {
     /// The number of decided commands.
     #[must_use]
     pub fn len(&self) -> usize {
-        self.decided.len() + self.different
+        self.decided.len() + self.decided_unordered
     }
 
     /// Whether nothing was decided yet.
@@ -90,7 +96,7 @@ impl Ledger {
         self.len() == 0
     }
 
-    /// A client got the reply to its command.
+    /// Records that a client got the reply to its command.
     pub fn acknowledge(&mut self, id: CommandId) {
         if let Some(submitted) = self.submitted(id) {
             submitted.acknowledged = true;
@@ -126,16 +132,17 @@ impl Ledger {
         self.known.contains(&id)
     }
 
-    /// A member proposes a command: a refused one again, or one with a new number.
+    /// Records that a member proposes a command. Its ID must be new, unless the last attempt was
+    /// refused.
     pub fn submit(&mut self, id: CommandId, payload: u64) {
         if let Some(known) = self.submitted(id) {
-            assert_eq!(known.fate, CommandState::Refused, "the number of {id:?} is used twice");
-            known.fate = CommandState::Open;
+            assert_eq!(known.state, CommandState::Refused, "the number of {id:?} is used twice");
+            known.state = CommandState::Open;
             return;
         }
         self.submitted.insert(
             id,
-            Submitted { payload, fate: CommandState::Open, acknowledged: false, seen: None },
+            Submission { payload, state: CommandState::Open, acknowledged: false, seen: None },
         );
     }
 
@@ -146,7 +153,7 @@ impl Ledger {
         }
     }
 
-    /// A state machine that had applied `past` applies a command.
+    /// Checks that a state machine, which had applied `past`, may now apply the command `id`.
     ///
     /// # Errors
     /// If the submitting client may have seen commands that are not in `past`: causal delivery is
@@ -163,71 +170,71 @@ impl Ledger {
         }
     }
 
-    fn submitted(&mut self, id: CommandId) -> Option<&mut Submitted> {
+    fn submitted(&mut self, id: CommandId) -> Option<&mut Submission> {
         self.submitted.get_mut(&id)
     }
 
     /// Whether the last attempt at a command was refused.
     pub fn is_refused(&mut self, id: CommandId) -> bool {
-        self.submitted(id).is_some_and(|submitted| submitted.fate == CommandState::Refused)
+        self.submitted(id).is_some_and(|submitted| submitted.state == CommandState::Refused)
     }
 
-    /// A replica reports that a command was not decided and never will be.
+    /// Records a replica's claim that a command was not decided and never will be.
     ///
     /// # Errors
     /// If it was decided.
     pub fn refuse(&mut self, id: CommandId) -> Result<(), Broken> {
         let Some(submitted) = self.submitted(id) else { return Ok(()) };
-        if submitted.fate == CommandState::Decided {
+        if submitted.state == CommandState::Decided {
             return Err(("validity", format!("{id:?} was refused, but it is decided")));
         }
-        submitted.fate = CommandState::Refused;
+        submitted.state = CommandState::Refused;
         Ok(())
     }
 
-    /// A state machine applied a command.
+    /// Records that a state machine has applied a command.
     ///
     /// # Errors
-    /// If the ledger has another one there.
+    /// If the ledger has another command or another resulting state there, or if the command is not
+    /// valid.
     pub fn apply(&mut self, node: NodeId, applied: &Applied) -> Result<(), Broken> {
         if self.judging == Judging::Sets {
-            return self.first_time(node, applied);
+            return self.mark_decided(node, applied);
         }
         let place = applied.count as usize - 1;
-        match self.decided.get(place) {
-            Some(known) => {
-                let said = known.applied;
-                if (said.at, said.id, said.payload) != (applied.at, applied.id, applied.payload) {
-                    return Err((
-                        "agreement",
-                        format!(
-                            "{node:?} applies {:?} at {:?} as command {}, {:?} applied {:?} at {:?}",
-                            applied.id, applied.at, applied.count, known.first, said.id, said.at
-                        ),
-                    ));
-                }
-                if said.chain != applied.chain {
-                    return Err((
-                        "state machine safety",
-                        format!(
-                            "{node:?} and {:?} are in different states behind {:?}",
-                            known.first, applied.at
-                        ),
-                    ));
-                }
-                Ok(())
-            }
-            None => {
-                assert_eq!(place, self.decided.len(), "machines count without gaps");
-                self.first_time(node, applied)?;
-                self.decided.push(Decided { applied: *applied, first: node });
-                Ok(())
-            }
+        let Some(known) = self.decided.get(place) else {
+            // This replica is the first to get this far, so its command binds all others.
+            assert_eq!(place, self.decided.len(), "machines count without gaps");
+            self.mark_decided(node, applied)?;
+            self.decided.push(Decision { applied: *applied, first: node });
+            return Ok(());
+        };
+        let expected = known.applied;
+        if (expected.at, expected.id, expected.payload) != (applied.at, applied.id, applied.payload)
+        {
+            let evidence = format!(
+                "{node:?} applies {:?} at {:?} as command {}, {:?} applied {:?} at {:?}",
+                applied.id, applied.at, applied.count, known.first, expected.id, expected.at
+            );
+            return Err(("agreement", evidence));
         }
+        // The chain also covers the state after each command, so it exposes a state machine that is
+        // not deterministic.
+        if expected.chain != applied.chain {
+            let evidence = format!(
+                "{node:?} and {:?} are in different states behind {:?}",
+                known.first, applied.at
+            );
+            return Err(("state machine safety", evidence));
+        }
+        Ok(())
     }
 
-    fn first_time(&mut self, node: NodeId, applied: &Applied) -> Result<(), Broken> {
-        let (id, payload, judging) = (applied.id, applied.payload, self.judging);
+    /// Marks a command as decided, after checking validity and integrity: it was submitted with
+    /// this payload, was not refused, and has no other position.
+    fn mark_decided(&mut self, node: NodeId, applied: &Applied) -> Result<(), Broken> {
+        let Applied { id, payload, .. } = *applied;
+        let judging = self.judging;
         let Some(submitted) = self.submitted(id) else {
             return Err((
                 "validity",
@@ -240,7 +247,7 @@ impl Ledger {
                 format!("{node:?} applies {id:?} with another payload than was submitted"),
             ));
         }
-        match submitted.fate {
+        match submitted.state {
             // With sets, every replica applies every command once, which its own state machine
             // checks.
             CommandState::Decided if judging == Judging::Sets => Ok(()),
@@ -252,8 +259,10 @@ impl Ledger {
                 Err(("validity", format!("{node:?} applies {id:?}, which was refused")))
             }
             CommandState::Open => {
-                submitted.fate = CommandState::Decided;
-                self.different += usize::from(judging == Judging::Sets);
+                submitted.state = CommandState::Decided;
+                if judging == Judging::Sets {
+                    self.decided_unordered += 1;
+                }
                 Ok(())
             }
         }
@@ -289,7 +298,7 @@ impl Ledger {
         }
     }
 
-    /// A replica delivered a configuration.
+    /// Records that a replica has delivered a configuration.
     ///
     /// # Errors
     /// If another one was delivered at this position.

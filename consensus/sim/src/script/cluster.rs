@@ -18,7 +18,7 @@ use crate::tally::Tally;
 /// The cluster of a script.
 pub struct Cluster {
     /// The replicas, running or not, by ID.
-    pub nodes: BTreeMap<NodeId, Node>,
+    pub nodes: BTreeMap<NodeId, ScriptedReplica>,
     /// The packets in flight, oldest first.
     pub flights: VecDeque<Flight>,
     /// Cut links: from, to.
@@ -47,42 +47,50 @@ pub struct Cluster {
     pub sent: u64,
     /// The inputs that replicas got so far: a measure of the work done.
     pub inputs: u64,
-    /// After so many, loops in scripts end with an error.
+    /// The limit of `inputs`, above which `settle`, `run` and `step` fail.
     pub inputs_max: u64,
     /// Checks the safety properties. Only the cluster of a [`Runner`](super::Runner) has an oracle.
     pub(super) oracle: Option<Oracle>,
 }
 
 /// A replica with its disk.
-pub struct Node {
+pub struct ScriptedReplica {
     /// The replica; `None` while it is down.
     pub replica: Option<Replica<Tally>>,
     /// Its durable state, and pending writes.
     pub disk: Disk,
-    /// It gets no input, and its clock stands still.
+    /// Whether the replica is paused: it then gets no input, not even the time.
     pub paused: bool,
+    /// The number of starts, which gives each start its own seed.
     incarnation: u64,
+    /// The number of command IDs assigned so far.
     commands: u64,
+    /// The number of read IDs assigned so far.
     reads: u64,
 }
 
 /// A disk that completes writes only on command.
 #[derive(Default)]
 pub struct Disk {
-    /// The durable records since the last checkpoint, its own first.
+    /// The durable records: those of the last checkpoint, and then all later ones.
     pub records: Vec<AnyRecord>,
     snapshot: Option<SnapshotRef>,
     writes: VecDeque<DiskWrite>,
     /// The received part of a peer's snapshot.
     staging: BytesMut,
-    /// It completes nothing, even on command.
+    /// Whether the disk is stuck: it then completes no write, even on command.
     pub stuck: bool,
 }
 
+/// A write that is not durable yet. An `Lsn` is reported to the replica when its write completes.
 enum DiskWrite {
+    /// Appends records to the log.
     Records(Vec<AnyRecord>, Lsn),
+    /// Replaces the log by a snapshot and these records.
     Checkpoint(SnapshotRef, Vec<AnyRecord>, Lsn),
+    /// Saves the replica's own snapshot.
     Save(SnapshotRef),
+    /// Saves a piece of a peer's snapshot.
     Stage(Piece),
 }
 
@@ -147,7 +155,7 @@ impl Cluster {
 
     /// Starts a replica with its disk; a new replica has an empty one.
     pub fn start(&mut self, id: NodeId) {
-        let node = self.nodes.entry(id).or_insert_with(|| Node {
+        let node = self.nodes.entry(id).or_insert_with(|| ScriptedReplica {
             replica: None,
             disk: Disk::default(),
             paused: false,
@@ -191,6 +199,8 @@ impl Cluster {
         self.flush(id);
     }
 
+    /// Flushes a replica until it has no more immediate work, which it signals by a deadline of
+    /// zero. The oracle sees every flush.
     fn flush(&mut self, id: NodeId) {
         let Some(node) = self.nodes.get_mut(&id) else { return };
         let Some(replica) = &mut node.replica else { return };
@@ -242,16 +252,13 @@ impl Cluster {
     /// Completes the selected pending writes in their order; returns whether there were any.
     fn complete_writes(&mut self, id: NodeId, is_selected: fn(&DiskWrite) -> bool) -> bool {
         let now = self.now;
-        let Some(node) =
-            self.nodes.get_mut(&id).filter(|node| node.replica.is_some() && !node.paused)
-        else {
-            return false;
-        };
-        if node.disk.stuck || !node.disk.writes.iter().any(is_selected) {
+        let Some(node) = self.nodes.get_mut(&id) else { return false };
+        if node.paused || node.disk.stuck || !node.disk.writes.iter().any(is_selected) {
             return false;
         }
         let Some(replica) = &mut node.replica else { return false };
-        let (mut durable, mut checkpoint) = (None, None);
+        let mut durable = None;
+        let mut checkpoint = None;
         for write in std::mem::take(&mut node.disk.writes) {
             if !is_selected(&write) {
                 node.disk.writes.push_back(write);
@@ -286,11 +293,11 @@ impl Cluster {
         true
     }
 
-    /// Delivers a packet. It is lost if the link is cut or the receiver is down, and put back if
-    /// the receiver is paused.
+    /// Delivers a packet. It is lost if the link is cut or the receiver is down. A paused receiver
+    /// ignores it, so the caller must keep such a packet in flight.
     pub fn deliver(&mut self, flight: Flight) {
         let Flight { from, to, packet, number, .. } = flight;
-        let is_up = |node: &Node| node.replica.is_some();
+        let is_up = |node: &ScriptedReplica| node.replica.is_some();
         if self.cut.contains(&(from, to)) || !self.nodes.get(&to).is_some_and(is_up) {
             let _ = writeln!(self.effects, "{from:?} -> {to:?} lost {}", show_packet(&packet));
             self.lost.push(number);
@@ -336,6 +343,7 @@ impl Cluster {
     /// The first two running replicas that hold different commands at one position, with the
     /// difference.
     fn disagreement(&self) -> Option<String> {
+        // A position holds a batch, so the key includes the command's place in its batch.
         let mut by_index: BTreeMap<(Index, usize), (NodeId, CommandId, Bytes)> = BTreeMap::new();
         for (id, node) in &self.nodes {
             let Some(replica) = &node.replica else { continue };
@@ -344,12 +352,13 @@ impl Cluster {
             for (at, command, payload) in &replica.machine().applied {
                 nth = if *at == previous { nth + 1 } else { 0 };
                 previous = *at;
-                let said =
-                    by_index.entry((*at, nth)).or_insert_with(|| (*id, *command, payload.clone()));
-                if (said.1, &said.2) != (*command, payload) {
+                let (first_node, first_command, first_payload) = &*by_index
+                    .entry((*at, nth))
+                    .or_insert_with(|| (*id, *command, payload.clone()));
+                if first_command != command || first_payload != payload {
                     return Some(format!(
                         "{:?} applied {:?} at {at:?} where {id:?} applied {command:?}",
-                        said.0, said.1
+                        first_node, first_command
                     ));
                 }
             }
@@ -358,7 +367,8 @@ impl Cluster {
     }
 }
 
-/// Writes a piece of a peer's snapshot, and returns the received length.
+/// Writes a piece of a peer's snapshot, and reports the result to the replica. Only the last piece
+/// has a checksum, which covers the whole snapshot.
 fn stage(disk: &mut Disk, piece: Piece, replica: &mut Replica<Tally>, now: Time) {
     let staging = &mut disk.staging;
     let Piece { from, transfer, at, offset, data, sum, .. } = piece;
@@ -393,7 +403,7 @@ struct ScriptWorld<'a> {
 }
 
 impl ScriptWorld<'_> {
-    fn says(&mut self, what: std::fmt::Arguments<'_>) {
+    fn log_effect(&mut self, what: std::fmt::Arguments<'_>) {
         let _ = writeln!(self.effects, "{:?} {what}", self.id);
     }
 }
@@ -401,13 +411,17 @@ impl ScriptWorld<'_> {
 impl Io<Tally> for ScriptWorld<'_> {
     fn persist(&mut self, records: Vec<AnyRecord>, upto: Lsn) {
         for record in &records {
-            self.says(format_args!("records {record:?}"));
+            self.log_effect(format_args!("records {record:?}"));
         }
         self.disk.writes.push_back(DiskWrite::Records(records, upto));
     }
 
     fn checkpoint(&mut self, snapshot: &SnapshotRef, records: Vec<AnyRecord>, upto: Lsn) {
-        self.says(format_args!("checkpoints at {:?} with {} records", snapshot.at, records.len()));
+        self.log_effect(format_args!(
+            "checkpoints at {:?} with {} records",
+            snapshot.at,
+            records.len()
+        ));
         self.disk.writes.push_back(DiskWrite::Checkpoint(snapshot.clone(), records, upto));
     }
 
@@ -418,16 +432,22 @@ impl Io<Tally> for ScriptWorld<'_> {
             None => (packet, None),
         };
         *self.sent += 1;
-        let (number, not_before) = (*self.sent, Time::ZERO);
-        self.flights.push_back(Flight { from, to, packet, number, not_before, truth });
+        self.flights.push_back(Flight {
+            from,
+            to,
+            packet,
+            number: *self.sent,
+            not_before: Time::ZERO,
+            truth,
+        });
     }
 
     fn note(&mut self, text: String) {
-        self.says(format_args!("notes: {text}"));
+        self.log_effect(format_args!("notes: {text}"));
     }
 
     fn save(&mut self, at: Index, frozen: Tally) {
-        self.says(format_args!("freezes at {at:?}"));
+        self.log_effect(format_args!("freezes at {at:?}"));
         self.disk
             .writes
             .push_back(DiskWrite::Save(SnapshotRef::in_memory(at, frozen.into_bytes().into())));
@@ -444,28 +464,28 @@ impl World<Tally> for ScriptWorld<'_> {
     }
 
     fn reply(&mut self, command: &synod_core::Command, reply: u64) {
-        self.says(format_args!("replies to {:?}: {reply}", command.id));
+        self.log_effect(format_args!("replies to {:?}: {reply}", command.id));
     }
 
     fn refuse(&mut self, id: CommandId, reason: Refusal) {
-        self.says(format_args!("refuses {id:?}: {reason:?}"));
+        self.log_effect(format_args!("refuses {id:?}: {reason:?}"));
     }
 
     fn readable(&mut self, read: ReadId) {
-        self.says(format_args!("serves read {read}"));
+        self.log_effect(format_args!("serves read {read}"));
         self.outputs.served_reads.push(read);
     }
 
     fn unreadable(&mut self, read: ReadId, reason: Refusal) {
-        self.says(format_args!("refuses read {read}: {reason:?}"));
+        self.log_effect(format_args!("refuses read {read}: {reason:?}"));
     }
 
     fn declined(&mut self, reason: Refusal) {
-        self.says(format_args!("declines: {reason:?}"));
+        self.log_effect(format_args!("declines: {reason:?}"));
     }
 
     fn members(&mut self, at: Index, members: &Members) {
-        self.says(format_args!("members at {at:?}: {}", show_members(members)));
+        self.log_effect(format_args!("members at {at:?}: {}", show_members(members)));
         self.outputs.configurations.insert(at, members.clone());
     }
 }

@@ -61,7 +61,8 @@ impl Runner {
         Runner { family: Some(family), ..Runner::new(family.protocol(), family.script_order()) }
     }
 
-    /// Refuses to go on after so many inputs to replicas.
+    /// Limits the work of a script: `settle`, `run` and `step` fail after this many inputs to
+    /// replicas.
     #[must_use]
     pub fn with_inputs_max(self, inputs_max: u64) -> Self {
         Runner { inputs_max, ..self }
@@ -104,7 +105,7 @@ impl Runner {
             self.cluster = Some(cluster);
         } else {
             let Some(cluster) = &mut self.cluster else {
-                return Err(line.wrong(0, "no cluster yet: a script begins with `cluster N`"));
+                return Err(line.error_at(0, "no cluster yet: a script begins with `cluster N`"));
             };
             line.run(cluster)?;
         }
@@ -115,27 +116,29 @@ impl Runner {
         if !quiet {
             effects.push_str(&happened);
         }
-        cluster.check().map_err(|violation| line.wrong(0, &violation.to_string()))
+        cluster.check().map_err(|violation| line.error_at(0, &violation.to_string()))
     }
 }
 
 impl CommandLine<'_> {
+    /// Runs `cluster N [key=value ...]`, and returns the started cluster.
     fn cluster(&self, runner: &Runner) -> Result<Cluster, ScriptError> {
         let text = self.word(1, "the number of replicas")?;
         let voters: u64 = text.parse().ok().filter(|n| (1..=9).contains(n)).ok_or_else(|| {
-            self.wrong(1, &format!("`{text}` replicas are not possible: 1 to 9 expected"))
+            self.error_at(1, &format!("`{text}` replicas are not possible: 1 to 9 expected"))
         })?;
         let mut members = Members::of((1..=voters).map(NodeId));
-        let (mut options, mut seed, mut snapshot_every) =
-            (runner.protocol.default_options(), 1, u64::MAX);
+        let mut options = runner.protocol.default_options();
+        let mut seed = 1;
+        let mut snapshot_every = u64::MAX;
         let mut transfer = synod_replica::TransferLimits::default();
         for (word, (_, text)) in self.words.iter().enumerate().skip(2) {
             let (key, value) =
-                text.split_once('=').ok_or_else(|| self.wrong(word, "key=value expected"))?;
+                text.split_once('=').ok_or_else(|| self.error_at(word, "key=value expected"))?;
             let number = || {
                 value
                     .parse::<u64>()
-                    .map_err(|_| self.wrong(word, &format!("`{value}` is not a number")))
+                    .map_err(|_| self.error_at(word, &format!("`{value}` is not a number")))
             };
             match key {
                 "seed" => seed = number()?,
@@ -145,18 +148,19 @@ impl CommandLine<'_> {
                     members.learners =
                         (voters + 1..=voters + number()?.min(9)).map(NodeId).collect()
                 }
-                _ if runner.protocol.set_option(&mut options, key, value) => {}
                 _ => {
-                    return Err(
-                        self.wrong(word, &format!("`{text}`: no such option, or not such a value"))
-                    );
+                    let is_accepted = runner.protocol.set_option(&mut options, key, value);
+                    if !is_accepted {
+                        let problem = format!("`{text}`: no such option, or not such a value");
+                        return Err(self.error_at(word, &problem));
+                    }
                 }
             }
         }
         if runner.family.is_some()
             && let Some(cause) = runner.protocol.conflict_of(&options)
         {
-            return Err(self.wrong(0, &cause));
+            return Err(self.error_at(0, &cause));
         }
         let everybody: Vec<NodeId> = members.all().collect();
         let guarantees = match runner.family {
@@ -172,6 +176,7 @@ impl CommandLine<'_> {
         Ok(cluster)
     }
 
+    /// Runs any command but `cluster`. The [module's documentation](super) describes them.
     fn run(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         match self.word(0, "a command")? {
             "add" => cluster.start(self.name(1)?),
@@ -179,7 +184,7 @@ impl CommandLine<'_> {
             "read" => {
                 let id = self.node(1, cluster)?;
                 let read =
-                    cluster.read_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
+                    cluster.read_id(id).ok_or_else(|| self.error_at(1, "there is no such node"))?;
                 if let Some(oracle) = &mut cluster.oracle {
                     oracle.read_requested(id, read);
                 }
@@ -187,15 +192,15 @@ impl CommandLine<'_> {
             }
             "tick" => {
                 let duration = self.duration(1)?;
-                pass(cluster, cluster.now + duration);
+                advance_time(cluster, cluster.now + duration);
             }
             "timeout" => {
                 let id = self.node(1, cluster)?;
                 let deadline =
                     cluster.nodes[&id].replica.as_ref().and_then(|replica| replica.deadline());
-                cluster.now = cluster
-                    .now
-                    .max(deadline.ok_or_else(|| self.wrong(1, "the node waits for nothing"))?);
+                let deadline =
+                    deadline.ok_or_else(|| self.error_at(1, "the node waits for nothing"))?;
+                cluster.now = cluster.now.max(deadline);
                 cluster.with(id, |replica, now| replica.tick(now));
             }
             "deliver" | "drop" | "double" | "delay" | "flights" => self.packets(cluster)?,
@@ -219,7 +224,7 @@ impl CommandLine<'_> {
             "liar" | "honest" => {
                 let id = self.node(1, cluster)?;
                 if !cluster.liars.are_possible() {
-                    return Err(self.wrong(
+                    return Err(self.error_at(
                         0,
                         "this protocol tolerates no liars: its replicas trust one another",
                     ));
@@ -253,9 +258,10 @@ impl CommandLine<'_> {
             }
             "partition" => self.partition(cluster)?,
             "cut" => {
-                let (from, to) = (self.node(1, cluster)?, self.node(3, cluster)?);
+                let from = self.node(1, cluster)?;
+                let to = self.node(3, cluster)?;
                 if self.word(2, "`->`")? != "->" {
-                    return Err(self.wrong(2, "`->` expected"));
+                    return Err(self.error_at(2, "`->` expected"));
                 }
                 cluster.cut.insert((from, to));
             }
@@ -268,14 +274,16 @@ impl CommandLine<'_> {
                 let id = self.node(1, cluster)?;
                 let status = cluster.nodes[&id].replica.as_ref().map(|replica| replica.status());
                 let Some(Status { leader: Some(leader), term, .. }) = status else {
-                    return Err(self.wrong(1, "the node knows no leader"));
+                    return Err(self.error_at(1, "the node knows no leader"));
                 };
                 let hints = match self.words[0].1 {
                     "suspect" => vec![Hint::Unreachable(leader), Hint::LeaderLost { leader, term }],
                     _ => vec![Hint::Campaign { term }],
                 };
                 cluster.with(id, |replica, now| {
-                    hints.into_iter().for_each(|hint| replica.hint(now, hint))
+                    for hint in hints {
+                        replica.hint(now, hint);
+                    }
                 });
             }
             "pace" => {
@@ -285,7 +293,8 @@ impl CommandLine<'_> {
                 cluster.with(id, |replica, now| replica.hint(now, Hint::Pace(pace)));
             }
             "transfer" => {
-                let (id, to) = (self.node(1, cluster)?, self.name(2)?);
+                let id = self.node(1, cluster)?;
+                let to = self.name(2)?;
                 cluster.with(id, |replica, now| replica.transfer_leadership(now, to));
             }
             "reconfigure" => self.reconfigure(cluster)?,
@@ -309,7 +318,7 @@ impl CommandLine<'_> {
                 let problem = format!(
                     "`{other}` is not a command (the playground's manual lists the commands)"
                 );
-                return Err(self.wrong(0, &problem));
+                return Err(self.error_at(0, &problem));
             }
         }
         Ok(())
@@ -321,16 +330,19 @@ impl CommandLine<'_> {
         let mut commands = Vec::new();
         for (_, word) in &self.words[2..] {
             let name =
-                cluster.command_id(id).ok_or_else(|| self.wrong(1, "there is no such node"))?;
+                cluster.command_id(id).ok_or_else(|| self.error_at(1, "there is no such node"))?;
             commands.push(Command { id: name, payload: Bytes::copy_from_slice(word.as_bytes()) });
         }
         let mut refused = None;
         cluster.with(id, |replica, _| {
             refused = commands.into_iter().find_map(|command| replica.submit(command).err());
         });
-        refused.map_or(Ok(()), |reason| {
-            Err(self.wrong(1, &format!("the replica takes no more: {reason:?}")))
-        })
+        match refused {
+            Some(reason) => {
+                Err(self.error_at(1, &format!("the replica takes no more: {reason:?}")))
+            }
+            None => Ok(()),
+        }
     }
 
     /// Fails unless the named replicas that are running have applied the same commands.
@@ -338,29 +350,32 @@ impl CommandLine<'_> {
         let ids = self.nodes(1, cluster)?;
         let running: Vec<_> =
             ids.iter().filter_map(|id| cluster.nodes[id].replica.as_ref()).collect();
-        check_convergence(&running).map_err(|violation| self.wrong(0, &violation.to_string()))
+        check_convergence(&running).map_err(|violation| self.error_at(0, &violation.to_string()))
     }
 
+    /// Completes writes and delivers packets until nothing more happens. No time passes.
     fn settle(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         for _ in 0..SETTLE_ROUNDS_MAX {
             let written = sync_all(cluster);
-            if !deliver_due(cluster) && !written {
+            let arrived = deliver_due(cluster);
+            if !arrived && !written {
                 return Ok(());
             }
-            self.spend(cluster)?;
+            self.check_budget(cluster)?;
         }
-        Err(self.wrong(0, "the cluster does not settle: messages never stop"))
+        Err(self.error_at(0, "the cluster does not settle: messages never stop"))
     }
 
+    /// Runs `run DURATION`: time jumps from event to event, and the cluster settles after each.
     fn run_for(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let end = cluster.now + self.duration(1)?;
         self.settle(cluster)?;
         while let Some(next) = next_event(cluster).filter(|next| *next < end) {
-            pass(cluster, later(cluster, next));
-            self.spend(cluster)?;
+            advance_time(cluster, later(cluster, next));
+            self.check_budget(cluster)?;
             self.settle(cluster)?;
         }
-        pass(cluster, end);
+        advance_time(cluster, end);
         self.settle(cluster)
     }
 
@@ -370,32 +385,35 @@ impl CommandLine<'_> {
         let count = match self.words.get(1) {
             None => 1,
             Some((_, text)) => {
-                text.parse().map_err(|_| self.wrong(1, "a number of steps expected"))?
+                text.parse().map_err(|_| self.error_at(1, "a number of steps expected"))?
             }
         };
         for _ in 0..count {
-            // Everybody hears what was sent before; what the disks' writes let go is for the next
-            // round.
+            // Packets are delivered first, so that those which a completed write releases wait for
+            // the next round.
             let arrived = deliver_due(cluster);
-            if !sync_all(cluster) && !arrived {
-                let next =
-                    next_event(cluster).ok_or_else(|| self.wrong(0, "nothing more will happen"))?;
-                pass(cluster, later(cluster, next));
+            let written = sync_all(cluster);
+            if !arrived && !written {
+                let next = next_event(cluster)
+                    .ok_or_else(|| self.error_at(0, "nothing more will happen"))?;
+                advance_time(cluster, later(cluster, next));
             }
-            self.spend(cluster)?;
+            self.check_budget(cluster)?;
         }
         Ok(())
     }
 
     /// Fails once the script has cost more than it may.
-    fn spend(&self, cluster: &Cluster) -> Result<(), ScriptError> {
+    fn check_budget(&self, cluster: &Cluster) -> Result<(), ScriptError> {
         if cluster.inputs <= cluster.inputs_max {
             return Ok(());
         }
         let most = cluster.inputs_max;
-        Err(self.wrong(0, &format!("the script is too long: more than {most} inputs to replicas")))
+        Err(self
+            .error_at(0, &format!("the script is too long: more than {most} inputs to replicas")))
     }
 
+    /// Runs `partition A B / C D`. A replica that is in no group keeps all its links.
     fn partition(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let mut group = 0;
         let mut groups = Vec::new();
@@ -430,7 +448,7 @@ impl CommandLine<'_> {
                 }
             });
             changes.push(change.ok_or_else(|| {
-                self.wrong(word, "add-learner=NODE, add-voter=NODE or remove=NODE expected")
+                self.error_at(word, "add-learner=NODE, add-voter=NODE or remove=NODE expected")
             })?);
         }
         cluster.with(id, |replica, now| replica.reconfigure(now, changes));
@@ -453,7 +471,7 @@ fn later(cluster: &Cluster, next: Time) -> Time {
 }
 
 /// Advances the time of all replicas that are not paused, and runs those with an expired deadline.
-fn pass(cluster: &mut Cluster, until: Time) {
+fn advance_time(cluster: &mut Cluster, until: Time) {
     cluster.now = cluster.now.max(until);
     let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();
     for id in ids {

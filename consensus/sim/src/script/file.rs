@@ -21,7 +21,7 @@ pub fn replay(
     replay_with_hash(text, Runner::new(protocol, order)).map(|(result, _)| result)
 }
 
-/// The same with a runner of one's own, and with the digest of all effects.
+/// As [`replay`], but uses the given runner, and also returns the digest of all effects.
 ///
 /// # Errors
 /// As [`replay`].
@@ -39,12 +39,12 @@ pub fn replay_with_hash(text: &str, mut runner: Runner) -> Result<(String, u64),
             }
         }
         if line == "---" {
-            finish(&mut result, &mut effects, &mut commands);
+            finish_block(&mut result, &mut effects, &mut commands);
             in_effects = true;
             continue;
         }
         if line.is_empty() && commands > 0 {
-            finish(&mut result, &mut effects, &mut commands);
+            finish_block(&mut result, &mut effects, &mut commands);
         }
         if !line.is_empty() && !line.starts_with('#') {
             runner.line(number + 1, line, &mut effects)?;
@@ -53,7 +53,7 @@ pub fn replay_with_hash(text: &str, mut runner: Runner) -> Result<(String, u64),
         let _ = writeln!(result, "{line}");
     }
     if commands > 0 {
-        finish(&mut result, &mut effects, &mut commands);
+        finish_block(&mut result, &mut effects, &mut commands);
     }
     Ok((result, runner.hash()))
 }
@@ -64,7 +64,11 @@ pub fn plain(text: &str) -> String {
     let mut result = String::new();
     let mut in_effects = false;
     for line in text.lines() {
-        in_effects = (in_effects || line == "---") && !line.is_empty();
+        if line == "---" {
+            in_effects = true;
+        } else if line.is_empty() {
+            in_effects = false;
+        }
         if !in_effects {
             let _ = writeln!(result, "{line}");
         }
@@ -72,7 +76,8 @@ pub fn plain(text: &str) -> String {
     result
 }
 
-fn finish(result: &mut String, effects: &mut String, commands: &mut usize) {
+/// Ends a block of commands: appends the separator and the block's effects to `result`.
+fn finish_block(result: &mut String, effects: &mut String, commands: &mut usize) {
     result.push_str("---\n");
     result.push_str(effects);
     effects.clear();
@@ -87,23 +92,23 @@ fn finish(result: &mut String, effects: &mut String, commands: &mut usize) {
 pub fn check_file(path: &Path, protocol: &'static ProtocolType, order: Order) {
     let text =
         std::fs::read_to_string(path).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
-    let really =
+    let actual =
         replay(&text, protocol, order).unwrap_or_else(|error| panic!("{}:{error}", path.display()));
-    if really == text {
+    if actual == text {
         return;
     }
     if std::env::var_os("SYNOD_UPDATE").is_some() {
-        std::fs::write(path, really).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
+        std::fs::write(path, actual).unwrap_or_else(|error| panic!("{}: {error}", path.display()));
         return;
     }
-    let differs = text.lines().zip(really.lines()).position(|(said, happened)| said != happened);
-    let line = differs.unwrap_or_else(|| text.lines().count().min(really.lines().count()));
+    let differs = text.lines().zip(actual.lines()).position(|(said, happened)| said != happened);
+    let line = differs.unwrap_or_else(|| text.lines().count().min(actual.lines().count()));
     panic!(
         "{}:{}: something else happened\n  file says: {}\n  happened:  {}\nSYNOD_UPDATE=1 rewrites the file; read the difference before you commit it",
         path.display(),
         line + 1,
         text.lines().nth(line).unwrap_or("(end)"),
-        really.lines().nth(line).unwrap_or("(end)"),
+        actual.lines().nth(line).unwrap_or("(end)"),
     );
 }
 

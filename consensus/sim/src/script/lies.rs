@@ -40,8 +40,13 @@ pub struct ToldLie {
 
 impl Liars {
     pub(super) fn new(seed: u64) -> Self {
-        let (nodes, heard) = (BTreeSet::new(), SharedInbox::default());
-        Liars { nodes, family: None, told: VecDeque::new(), heard, rng: Rng::new(seed) }
+        Liars {
+            nodes: BTreeSet::new(),
+            family: None,
+            told: VecDeque::new(),
+            heard: SharedInbox::default(),
+            rng: Rng::new(seed),
+        }
     }
 
     /// Returns whether the protocol tolerates liars at all. Four replicas are the fewest that can.
@@ -51,12 +56,15 @@ impl Liars {
 
     /// Remembers a message if a liar receives it.
     pub(super) fn hear(&mut self, from: NodeId, to: NodeId, packet: &Packet) {
-        if let (Packet::Protocol(message), true) = (packet, self.nodes.contains(&to)) {
+        if let Packet::Protocol(message) = packet
+            && self.nodes.contains(&to)
+        {
             self.heard.hear(from, message.clone());
         }
     }
 
-    /// The false packet that goes out instead, with the true one in words.
+    /// Returns a false packet to send instead of `packet`, and a description of the true one.
+    /// Returns `None` if the sender tells the truth.
     pub(super) fn twist(
         &mut self,
         from: NodeId,
@@ -68,16 +76,17 @@ impl Liars {
             return None;
         }
         let family = self.family?;
-        // Telling some the truth and others a lie is what confuses them.
+        // A liar equivocates: some peers get the truth, and others a lie.
         if self.rng.chance(0.5) {
             return None;
         }
         let lie = family
             .bend(message, Lie { from, to, heard: &self.heard }, &mut self.rng)
             .map(Packet::Protocol);
-        // What a liar hears of itself it can tell others in another place.
+        // The liar's own true message is material for later lies.
         self.heard.hear(from, message.clone());
-        let (lie, truth) = (lie?, show_packet(packet));
+        let lie = lie?;
+        let truth = show_packet(packet);
         let said = show_packet(&lie);
         if said == truth {
             return None;

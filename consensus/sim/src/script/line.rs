@@ -43,31 +43,35 @@ impl<'a> CommandLine<'a> {
         }
     }
 
-    pub(super) fn wrong(&self, word: usize, problem: &str) -> ScriptError {
+    /// Returns an error that points at the word with this index, or at the last word of a shorter
+    /// line.
+    pub(super) fn error_at(&self, word: usize, problem: &str) -> ScriptError {
         let column = self.words.get(word).or(self.words.last()).map_or(1, |(column, _)| *column);
         ScriptError { line: self.number, column, problem: problem.to_owned() }
     }
 
+    /// Returns the word with this index. `expected` describes it in the error if it is missing.
     pub(super) fn word(&self, word: usize, expected: &str) -> Result<&'a str, ScriptError> {
-        self.words
-            .get(word)
-            .map(|(_, text)| *text)
-            .ok_or_else(|| self.wrong(word, &format!("the line ends early: {expected} expected")))
-    }
-
-    pub(super) fn name(&self, word: usize) -> Result<NodeId, ScriptError> {
-        let text = self.word(word, "a node")?;
-        parse_node(text).ok_or_else(|| {
-            self.wrong(word, &format!("`{text}` is not a node: n1, n2, ... expected"))
+        self.words.get(word).map(|(_, text)| *text).ok_or_else(|| {
+            self.error_at(word, &format!("the line ends early: {expected} expected"))
         })
     }
 
+    /// Parses the name of a replica, which need not exist yet.
+    pub(super) fn name(&self, word: usize) -> Result<NodeId, ScriptError> {
+        let text = self.word(word, "a node")?;
+        parse_node(text).ok_or_else(|| {
+            self.error_at(word, &format!("`{text}` is not a node: n1, n2, ... expected"))
+        })
+    }
+
+    /// Parses the name of a replica that the cluster has, running or not.
     pub(super) fn node(&self, word: usize, cluster: &Cluster) -> Result<NodeId, ScriptError> {
         let id = self.name(word)?;
         if cluster.nodes.contains_key(&id) {
             Ok(id)
         } else {
-            Err(self.wrong(word, &format!("there is no node {id:?}")))
+            Err(self.error_at(word, &format!("there is no node {id:?}")))
         }
     }
 
@@ -88,11 +92,12 @@ impl<'a> CommandLine<'a> {
             .or_else(|| number("ms").map(Duration::from_millis));
         let duration = duration.or_else(|| number("s").map(Duration::from_secs));
         duration.ok_or_else(|| {
-            self.wrong(word, &format!("`{text}` is not a duration: 10ms, 2s or 50us expected"))
+            self.error_at(word, &format!("`{text}` is not a duration: 10ms, 2s or 50us expected"))
         })
     }
 }
 
+/// Parses a name such as `n1`. The number is hexadecimal, and must not be zero.
 pub(super) fn parse_node(text: &str) -> Option<NodeId> {
     let id = u64::from_str_radix(text.strip_prefix('n')?, 16).ok()?;
     (id > 0).then_some(NodeId(id))

@@ -25,15 +25,17 @@ impl CommandLine<'_> {
             }
             "drop" => {
                 for flight in self.take_flights(cluster, self.words.len())? {
-                    tell(cluster, &flight, "lost ");
+                    log_packet(cluster, &flight, "lost ");
                     cluster.lost.push(flight.number);
                 }
             }
             "double" => {
                 for flight in self.take_flights(cluster, self.words.len())? {
                     if cluster.flights.len() > DOUBLED_MAX {
-                        return Err(self
-                            .wrong(0, &format!("more than {DOUBLED_MAX} packets are in flight")));
+                        return Err(self.error_at(
+                            0,
+                            &format!("more than {DOUBLED_MAX} packets are in flight"),
+                        ));
                     }
                     cluster.sent += 1;
                     let copy = Flight { number: cluster.sent, ..flight.clone() };
@@ -45,13 +47,13 @@ impl CommandLine<'_> {
                 let last = self.words.len() - 1;
                 let until = cluster.now + self.duration(last)?;
                 for flight in self.take_flights(cluster, last)? {
-                    tell(cluster, &flight, "delayed ");
+                    log_packet(cluster, &flight, "delayed ");
                     cluster.flights.push_back(Flight { not_before: until, ..flight });
                 }
             }
             _ => {
                 for flight in &std::mem::take(&mut cluster.flights) {
-                    tell(cluster, flight, "");
+                    log_packet(cluster, flight, "");
                     cluster.flights.push_back(flight.clone());
                 }
             }
@@ -70,14 +72,14 @@ impl CommandLine<'_> {
             {
                 flight.truth = Some(show_packet(&flight.packet));
                 flight.packet = Packet::Protocol(forged);
-                tell(cluster, &flight, "forged ");
+                log_packet(cluster, &flight, "forged ");
                 has_forged = true;
             }
             cluster.flights.push_back(flight);
         }
         if !has_forged {
             let problem = "nothing to forge: Raft's RequestVote, or a Paxos Promise with a value, expected in flight";
-            return Err(self.wrong(0, problem));
+            return Err(self.error_at(0, problem));
         }
         Ok(())
     }
@@ -85,18 +87,21 @@ impl CommandLine<'_> {
     /// Removes the packets that the line describes from those in flight:
     /// `[FROM -> TO] [KIND] [#N] [max=N]`, from the second word to `end`.
     fn take_flights(&self, cluster: &mut Cluster, end: usize) -> Result<Vec<Flight>, ScriptError> {
-        let (mut from, mut to, mut kind, mut number, mut left) =
-            (None, None, None, None, usize::MAX);
+        let mut from = None;
+        let mut to = None;
+        let mut kind = None;
+        let mut number = None;
+        let mut left = usize::MAX;
         let mut word = 1;
         while word < end {
             let text = self.words[word].1;
             if let Some(max) = text.strip_prefix("max=") {
-                left = max.parse().map_err(|_| self.wrong(word, "max=N expected"))?;
+                left = max.parse().map_err(|_| self.error_at(word, "max=N expected"))?;
             } else if let Some(digits) = text.strip_prefix('#') {
                 let wanted: u64 =
-                    digits.parse().map_err(|_| self.wrong(word, "a packet's #N expected"))?;
+                    digits.parse().map_err(|_| self.error_at(word, "a packet's #N expected"))?;
                 if !cluster.flights.iter().any(|flight| flight.number == wanted) {
-                    return Err(self.wrong(word, &format!("packet {text} is not in flight")));
+                    return Err(self.error_at(word, &format!("packet {text} is not in flight")));
                 }
                 number = Some(wanted);
             } else if text == "->" {
@@ -109,13 +114,18 @@ impl CommandLine<'_> {
             }
             word += 1;
         }
-        let (mut taken, mut kept) = (Vec::new(), VecDeque::new());
+        let mut taken = Vec::new();
+        let mut kept = VecDeque::new();
         for flight in std::mem::take(&mut cluster.flights) {
-            let fits = from.is_none_or(|from| from == flight.from)
-                && to.is_none_or(|to| to == flight.to)
-                && number
-                    .map_or(flight.not_before <= cluster.now, |number| number == flight.number);
-            if fits
+            let is_on_link =
+                from.is_none_or(|from| from == flight.from) && to.is_none_or(|to| to == flight.to);
+            // A packet that is still delayed can be selected only by its number.
+            let is_eligible = match number {
+                Some(number) => number == flight.number,
+                None => flight.not_before <= cluster.now,
+            };
+            if is_on_link
+                && is_eligible
                 && kind.is_none_or(|kind| kind == kind_of(&show_packet(&flight.packet)))
                 && left > 0
             {
@@ -130,13 +140,13 @@ impl CommandLine<'_> {
     }
 }
 
-fn tell(cluster: &mut Cluster, flight: &Flight, what: &str) {
+fn log_packet(cluster: &mut Cluster, flight: &Flight, what: &str) {
     let Flight { from, to, packet, .. } = flight;
     let _ = writeln!(cluster.effects, "{from:?} -> {to:?} {what}{}", show_packet(packet));
 }
 
-/// Delivers a packet. For a paused receiver, or before its time, it stays in flight. Returns
-/// whether it was delivered or lost.
+/// Delivers a packet, or keeps it in flight if its receiver is paused. Returns false if it was
+/// kept.
 pub(super) fn deliver_or_keep(cluster: &mut Cluster, flight: Flight) -> bool {
     if cluster.nodes.get(&flight.to).is_some_and(|node| node.paused) {
         cluster.flights.push_back(flight);
@@ -162,5 +172,9 @@ pub(super) fn deliver_due(cluster: &mut Cluster) -> bool {
 /// Completes the writes of all disks. Returns whether there were any.
 pub(super) fn sync_all(cluster: &mut Cluster) -> bool {
     let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();
-    ids.into_iter().fold(false, |moved, id| cluster.sync(id) | moved)
+    let mut has_written = false;
+    for id in ids {
+        has_written |= cluster.sync(id);
+    }
+    has_written
 }

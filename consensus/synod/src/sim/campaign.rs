@@ -196,7 +196,7 @@ fn write_page(
     let test =
         thread::current().name().filter(|name| *name != "main").unwrap_or_default().to_owned();
     let command = format!("{SEED_VARIABLE}={seed} cargo test {test}");
-    let run = diagram::Run {
+    let run = diagram::RecordedRun {
         protocol: family.name(),
         command: command.trim_end(),
         term: family.term_names(),

@@ -310,7 +310,7 @@ fn record(
     let content = match extension {
         Some("html") => {
             let command = synod_sim::report::command(simulator.name(), options.run.seed, wishes);
-            let run = diagram::Run {
+            let run = diagram::RecordedRun {
                 protocol: simulator.name(),
                 command: &command,
                 term: simulator.term_names(),
