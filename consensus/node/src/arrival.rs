@@ -8,7 +8,7 @@
 //! A founder that cannot be replaced does not wait for the others, as in etcd. What it misses now,
 //! the [comparison of histories](crate::history) finds when it meets them.
 
-use synod_core::NodeId;
+use synod_core::{NodeId, mutant};
 
 use crate::Greeting;
 use crate::mutants::Mutant;
@@ -52,7 +52,8 @@ impl PeerReport {
         }
     }
 
-    /// What is left of it if the member has not: it may know more than it says.
+    /// The report of a member that is still applying its log. The rest of that log may show that
+    /// the process has run, so no other answer is final.
     #[must_use]
     pub fn while_replaying(self) -> PeerReport {
         if self == PeerReport::HasRun { self } else { PeerReport::Unknown }
@@ -84,13 +85,16 @@ pub struct LoneFounder {
 }
 
 impl Caller {
-    /// Whether it has met a member with this ID or this name at this address.
+    /// Whether the caller has known a member with this ID or this name digest at this address.
     pub(crate) fn has_known(&self, id: NodeId, name: u64) -> bool {
-        self.greeting.credentials.is_some_and(|theirs| {
-            let has_name = name != 0 && theirs.expected_name == name;
-            has_name && theirs.has_history
-                || (has_name || self.to == id) && theirs.expected_directory.is_some()
-        })
+        let Some(theirs) = self.greeting.credentials else { return false };
+        let expects_name = name != 0 && theirs.expected_name == name;
+        let has_met_member = theirs.expected_directory.is_some();
+        if expects_name {
+            theirs.has_history || has_met_member
+        } else {
+            self.to == id && has_met_member
+        }
     }
 
     /// Whether the caller belongs to a cluster that has data. A node that starts before its founder
@@ -103,9 +107,7 @@ impl Caller {
     /// What the call shows to the only founder.
     #[must_use]
     pub fn report(&self, founder: LoneFounder) -> PeerReport {
-        if Mutant::AsksOnlyFounders.is_on() {
-            return PeerReport::Unknown;
-        }
+        mutant!(AsksOnlyFounders => return PeerReport::Unknown);
         if self.expects(founder) { PeerReport::HasRun } else { PeerReport::Unknown }
     }
 
@@ -124,9 +126,7 @@ impl Caller {
         if self.cluster == founder.cluster {
             return true;
         }
-        if Mutant::FoundsBesideRestoredCluster.is_on() {
-            return self.has_known(founder.id, founder.name);
-        }
+        mutant!(FoundsBesideRestoredCluster => return self.has_known(founder.id, founder.name));
         // A restore changes the cluster ID, and a replacement changes the member ID. So only a name
         // can show that the caller expects another member. A member that was added, and has not
         // started, has no name yet.
@@ -150,7 +150,8 @@ fn is_same_name(one: u64, other: u64) -> bool {
 pub enum Past {
     /// Its disk is empty, and it may create a cluster.
     MayCreate,
-    /// The same, but it cannot be replaced, and does not wait for answers.
+    /// Its disk is empty, and it cannot be replaced. It creates a cluster without waiting for
+    /// answers.
     MustCreate,
     /// Its disk is empty, and it was told that the cluster exists.
     MustJoin,
@@ -175,8 +176,9 @@ impl Arrival {
     /// Decides with one report for each other member.
     #[must_use]
     pub fn choose(past: Past, reports: &[PeerReport]) -> Arrival {
-        let is_unanimous =
-            reports.iter().all(|it| matches!(it, PeerReport::Empty | PeerReport::AwaitsFounder));
+        let is_unanimous = reports
+            .iter()
+            .all(|report| matches!(report, PeerReport::Empty | PeerReport::AwaitsFounder));
         match past {
             Past::HasRun => Arrival::Apply,
             Past::MustCreate if reports.contains(&PeerReport::HasRun) => Arrival::Refuse,

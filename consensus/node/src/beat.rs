@@ -39,9 +39,9 @@ impl Wire for Beat {
     fn encode(&self, out: &mut BytesMut) {
         let micros = u64::try_from(self.sync_time.as_micros()).unwrap_or(u64::MAX);
         let leader = self.leader.unwrap_or_default().0;
-        [self.term, leader, self.last, self.priority, micros]
-            .into_iter()
-            .for_each(|it| put_u64(out, it));
+        for number in [self.term, leader, self.last, self.priority, micros] {
+            put_u64(out, number);
+        }
         out.extend_from_slice(&[u8::from(self.uses_leases)]);
         self.unreachable.encode(out);
     }

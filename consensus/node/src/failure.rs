@@ -70,6 +70,7 @@ wire_enum!(Exclusion {
 });
 
 impl Exclusion {
+    /// The peer that has shown the reason.
     pub(crate) fn peer(self) -> NodeId {
         let (Self::OtherHistory(peer)
         | Self::LostData(peer)
@@ -80,7 +81,7 @@ impl Exclusion {
         peer
     }
 
-    /// Whether the fault may have been the peer's.
+    /// Whether the fault may have been the peer's, so that a later start may pass a probation.
     pub(crate) fn may_be_lifted(self) -> bool {
         matches!(self, Self::OtherHistory(_) | Self::Removed(_) | Self::Superseded(_))
     }

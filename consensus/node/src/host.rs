@@ -3,8 +3,7 @@
 use std::collections::BTreeSet;
 
 use synod_core::{
-    Command, CommandId, Index, Lsn, Machine, Managed, Members, NodeId, Protocol, Refusal,
-    SnapshotRef,
+    Command, CommandId, Index, Lsn, Machine, Managed, Members, NodeId, Refusal, SnapshotRef,
 };
 use synod_replica::{Io, TransferId};
 
@@ -22,10 +21,11 @@ pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
     /// `barred`.
     fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>);
 
-    /// Makes a write in the data directory, in the background but before the member exits.
+    /// Writes the file `runs` or `peers` of the data directory, in the background but before the
+    /// member exits.
     fn record(&mut self, write: RunWrite);
 
-    /// Something happened that needs no action.
+    /// Reports an event for metrics and traces, which needs no action.
     fn report(&mut self, report: Report<'_>);
 }
 

@@ -37,7 +37,8 @@ impl<T> NumberedSlots<T> {
 
     pub(crate) fn remove(&mut self, number: u64) -> Option<T> {
         let value = self.slots.get_mut(self.place(number)?)?.take();
-        while self.slots.pop_front_if(|slot| slot.is_none()).is_some() {
+        while matches!(self.slots.front(), Some(None)) {
+            self.slots.pop_front();
             self.first += 1;
         }
         value
@@ -52,6 +53,7 @@ impl<T> NumberedSlots<T> {
         self.slots.is_empty()
     }
 
+    /// The index in `slots` for a number; `None` if the number is below the first slot.
     fn place(&self, number: u64) -> Option<usize> {
         usize::try_from(number.checked_sub(self.first)?).ok()
     }

@@ -10,7 +10,8 @@ use std::time::Duration;
 
 use synod_core::Time;
 
-/// A very short heartbeat interval must not turn the probes into a load.
+/// The shortest pause between two probes of a route. A very short heartbeat interval must not turn
+/// the probes into a load.
 const PROBE_INTERVAL_MIN: Duration = Duration::from_millis(10);
 /// How often a route's margin doubles if it turns out to be slow instead of dead: to about ten
 /// heartbeats.

@@ -14,7 +14,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use bytes::Bytes;
-use synod_core::{NodeId, Wire};
+use synod_core::{NodeId, Wire, mutant};
 use synod_wal::Disk;
 
 use crate::mutants::Mutant;
@@ -34,6 +34,7 @@ pub struct RunWrite {
     body: Bytes,
 }
 
+/// Which file is written, and how. `PeersSynced` sorts after `Peers`, because it covers that write.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum WriteKind {
     Peers,
@@ -61,24 +62,29 @@ impl RunWrite {
         }
     }
 
-    pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
-        let (sum, length) = (crc32c::crc32c(&self.body), self.body.len() as u32);
+    /// The bytes to write at the beginning of the file.
+    fn content(&self) -> Vec<u8> {
+        let sum = crc32c::crc32c(&self.body);
+        let length = self.body.len() as u32;
         let mut content =
             [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
-        if self.kind == WriteKind::PeersSynced
-            && content.len() <= COPY_OFFSET
-            && !Mutant::PeersHaveNoCopy.is_on()
-        {
+        mutant!(PeersHaveNoCopy => return content);
+        // The copy survives if a later write without a sync is torn.
+        if self.kind == WriteKind::PeersSynced && content.len() <= COPY_OFFSET {
             let length = content.len();
             content.resize(COPY_OFFSET, 0);
             content.extend_from_within(..length);
         }
+        content
+    }
+
+    pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
         let name = if self.kind == WriteKind::Runs { RUNS_NEW } else { PEERS };
         let file = match disk.open(name) {
             Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name)?,
             opened => opened?,
         };
-        file.write_at(0, &content)?;
+        file.write_at(0, &self.content())?;
         if self.kind == WriteKind::Peers {
             return Ok(());
         }
@@ -90,14 +96,20 @@ impl RunWrite {
     }
 }
 
+/// Decodes the content at `offset` of a file; `None` if it is missing or damaged.
 fn read<T: Wire>(disk: &dyn Disk, name: &str, offset: usize) -> Option<T> {
-    let (file, mut header) = (disk.open(name).ok()?, [0; HEADER_BYTES]);
+    let file = disk.open(name).ok()?;
+    let mut header = [0; HEADER_BYTES];
     file.read_at(offset as u64, &mut header).ok()?;
     let (sum, length) = header.strip_prefix(MAGIC)?.split_first_chunk()?;
     let length = u64::from(u32::from_le_bytes(length.try_into().ok()?));
+    // A damaged length must not allocate more than the file has.
     let mut body = vec![0; length.min(file.length().ok()?) as usize];
     file.read_at((offset + HEADER_BYTES) as u64, &mut body).ok()?;
-    (crc32c::crc32c(&body) == u32::from_le_bytes(*sum)).then(|| T::decode_all(body.into()).ok())?
+    if crc32c::crc32c(&body) != u32::from_le_bytes(*sum) {
+        return None;
+    }
+    T::decode_all(body.into()).ok()
 }
 
 pub(crate) fn read_runs(disk: &dyn Disk) -> Runs {

@@ -1,8 +1,10 @@
 //! What a data directory records of its member's runs, and what peers remember of them.
 //!
+//! A *run* lasts from one start of the member's process to its exit.
+//!
 //! An older copy of a directory looks intact. But it lacks the runs that came after it, or one of
-//! its runs ends with less than the member had promised in it. A peer that has seen more is a
-//! *witness*.
+//! its runs ends with less than the member had promised in it. Only a peer that has seen more can
+//! show that.
 
 use synod_core::wire::bounded;
 use synod_core::{Index, wire_enum, wire_struct};
@@ -13,7 +15,8 @@ use crate::failure::Exclusion;
 /// rollback.
 const RUNS_MAX: usize = 256;
 
-/// More runs than a member can have had without a trace at the witness of its rollback.
+/// How far run numbers jump at a repair. The lost runs may have had higher numbers than the peer
+/// that showed the rollback knows, and other peers may remember those.
 const RUNS_SKIPPED: u64 = 1 << 16;
 
 /// How far a member's disk has come: its term, and a committed index that its log has. It never
@@ -29,9 +32,9 @@ pub struct Promise {
 /// A run of a member.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct RunId {
-    /// Ascends from run to run.
+    /// The run's number, which ascends from run to run.
     pub number: u64,
-    /// Random, because copies of a directory count alike.
+    /// A random ID of the process, because two copies of a directory count to the same numbers.
     pub process: u64,
 }
 
@@ -51,11 +54,11 @@ pub struct Witnessed {
 pub(crate) enum Usability {
     #[default]
     Usable,
-    /// Not until it is repaired.
+    /// The directory is an older copy, and must be repaired first.
     RolledBack,
-    /// Never again.
+    /// The directory must never be used again.
     Excluded(Exclusion),
-    /// Not until its peers take it back.
+    /// The member starts on probation, and takes part only if its peers accept it.
     Suspended(Exclusion),
 }
 
@@ -64,13 +67,13 @@ pub(crate) enum Usability {
 /// Invariant: run numbers ascend. While the member runs, the last run is the present one.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Runs {
-    /// Random; zero if the directory is older than the file.
+    /// The random ID of the directory; zero if it was created without this file, or has lost it.
     pub(crate) directory: u64,
     /// Whether an operator has begun this history on purpose, by a restore or by forcing a new
     /// cluster.
     pub(crate) is_restored: bool,
     pub(crate) usability: Usability,
-    /// Each with what a later run has found on the disk.
+    /// The runs, each with the end of the log that a later run has found on the disk.
     runs: Vec<(RunId, Option<Promise>)>,
 }
 
@@ -81,6 +84,7 @@ wire_enum!(Usability { 0 Usable, 1 RolledBack, 2 Excluded(why), 3 Suspended(why)
 wire_struct!(Runs { directory, is_restored, usability, runs });
 
 impl Runs {
+    /// Adds the present run, and forgets the oldest runs beyond the limit.
     pub(crate) fn begin(&mut self, process: u64) {
         let number = self.runs.last().map_or(1, |(last, _)| last.number + 1);
         self.runs.drain(..self.runs.len().saturating_sub(RUNS_MAX - 1));
@@ -98,8 +102,14 @@ impl Runs {
 
     /// Records what the earlier runs have left on the disk; returns whether that is new.
     pub(crate) fn close_earlier(&mut self, found: Promise) -> bool {
-        let open = self.runs.iter_mut().rev().skip(1).filter(|(_, end)| end.is_none());
-        open.map(|(_, end)| *end = Some(found)).count() > 0
+        let mut has_changed = false;
+        for (_, end) in self.runs.iter_mut().rev().skip(1) {
+            if end.is_none() {
+                *end = Some(found);
+                has_changed = true;
+            }
+        }
+        has_changed
     }
 
     /// Forgets all earlier runs, also unknown ones up to `witnessed`: a repair covers whatever they
@@ -110,7 +120,7 @@ impl Runs {
             vec![(RunId { number: current.number.max(witnessed) + RUNS_SKIPPED, ..current }, None)];
     }
 
-    /// Whether the peer has known this member with another data directory.
+    /// Whether this directory is certainly not `directory`, with which a peer has known the member.
     pub(crate) fn replaces(&self, directory: u64) -> bool {
         self.directory != 0 && self.directory != directory
     }
@@ -119,6 +129,7 @@ impl Runs {
     pub(crate) fn lacks(&self, seen: &Witnessed) -> bool {
         match self.runs.iter().rfind(|(run, _)| run.process == seen.run.process) {
             Some((_, end)) => end.is_some_and(|end| end < seen.promise),
+            // An unknown run was lost, unless it is older than all runs that are still remembered.
             None => seen.run.number >= self.runs[0].0.number,
         }
     }

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::io;
 
 use synod_core::repair::Condition;
-use synod_core::{NodeId, Rng};
+use synod_core::{NodeId, Rng, mutant};
 use synod_wal::Disk;
 
 use crate::failure::Exclusion;
@@ -64,23 +64,29 @@ impl Run {
         entropy: u64,
     ) -> Result<Run, RunError> {
         let mut rng = Rng::new(entropy);
-        let (mut runs, mut witnessed) = (Runs::default(), BTreeMap::new());
+        let mut runs = Runs::default();
+        let mut witnessed = BTreeMap::new();
         match state {
             DirectoryState::New | DirectoryState::Restored => {
-                runs.directory = rng.next_u64().max(1)
+                // Zero means that a directory has no ID.
+                runs.directory = rng.next_u64().max(1);
             }
             DirectoryState::Used | DirectoryState::Forced => {
-                (runs, witnessed) = (read_runs(disk), read_witnessed(disk));
+                runs = read_runs(disk);
+                witnessed = read_witnessed(disk);
             }
         }
+        // The operator's decision overrides whatever has stopped an earlier run.
         if matches!(state, DirectoryState::Restored | DirectoryState::Forced) {
-            (runs.is_restored, runs.usability) = (true, Usability::Usable);
+            runs.is_restored = true;
+            runs.usability = Usability::Usable;
         }
         if let Usability::Excluded(why) = runs.usability {
             return Err(RunError::Excluded(why));
         }
         runs.begin(rng.next_u64());
-        // The repair of a log that has lost its end is that of a rollback.
+        // A log that has lost its end gets the same repair as an older copy, and needs no second
+        // repair when a peer remembers more.
         let has_lost_its_end = matches!(log, Condition::Damaged(salvage) if !salvage.is_complete);
         if has_lost_its_end || state == DirectoryState::Forced {
             runs.forget_earlier(0);
@@ -107,11 +113,8 @@ impl Run {
 #[must_use]
 pub fn first_command_number(last: u64, unix_millis: u64, entropy: u64) -> u64 {
     let by_clock = unix_millis << 20;
-    match () {
-        () if Mutant::ReusesCommandNumbers.is_on() => by_clock.max(last + RUN_COMMANDS),
-        () if by_clock > last => by_clock,
-        () => last + RUN_COMMANDS + entropy % RUN_COMMANDS,
-    }
+    mutant!(ReusesCommandNumbers => return by_clock.max(last + RUN_COMMANDS));
+    if by_clock > last { by_clock } else { last + RUN_COMMANDS + entropy % RUN_COMMANDS }
 }
 
 #[cfg(test)]

@@ -31,33 +31,37 @@ impl Vacancy {
     /// The vacancy in an entry of the table of members, if it is one.
     #[must_use]
     pub fn read(stored: &MemberAttributes) -> Option<Vacancy> {
+        // A real member may have any name.
+        if stored.has_started() {
+            return None;
+        }
         let voter = stored.name.strip_prefix(FOR_VOTER);
-        let id =
-            voter.or(stored.name.strip_prefix(FOR_LEARNER)).filter(|_| !stored.has_started())?;
+        let id = voter.or(stored.name.strip_prefix(FOR_LEARNER))?;
         let successor = NodeId(u64::from_str_radix(id, 16).ok()?);
         Some(Vacancy { peer_urls: stored.peer_urls.clone(), successor, has_vote: voter.is_some() })
     }
 
-    /// FNV-1a of the address.
+    /// The key in the table: FNV-1a of the address, so that a later vacancy there replaces this
+    /// one.
     fn key(&self) -> NodeId {
         let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
         NodeId(self.peer_urls.join(",").bytes().fold(0xcbf2_9ce4_8422_2325, step))
     }
 
+    /// The command that stores this vacancy.
     pub(crate) fn store(&self) -> NodeCommand {
-        let name = format!(
-            "{}{:x}",
-            if self.has_vote { FOR_VOTER } else { FOR_LEARNER },
-            self.successor.0
-        );
+        let prefix = if self.has_vote { FOR_VOTER } else { FOR_LEARNER };
+        let name = format!("{prefix}{:x}", self.successor.0);
         entry(self.key(), name, &self.peer_urls)
     }
 
+    /// The command that deletes this vacancy.
     pub(crate) fn delete(&self) -> NodeCommand {
         NodeCommand::Forget(self.key())
     }
 }
 
+/// The command that stores the peer URLs to which the cluster is scaled.
 pub(crate) fn store_wanted(peer_urls: &[String]) -> NodeCommand {
     entry(WANTED, "wanted members".to_owned(), peer_urls)
 }
@@ -69,6 +73,7 @@ fn entry(key: NodeId, name: String, peer_urls: &[String]) -> NodeCommand {
     )
 }
 
+/// Whether two lists have a URL in common.
 pub(crate) fn overlap(urls: &[String], others: &[String]) -> bool {
     urls.iter().any(|url| others.contains(url))
 }

@@ -7,7 +7,8 @@ use synod_core::{Awaiting, Index, Lsn};
 pub struct AppliedNote {
     /// The last applied index whose records are durable.
     pub at: Index,
-    /// The log's next sequence number at its last sync before that.
+    /// The log's next sequence number at its last sync before this note. A log that ends earlier
+    /// has lost synced records.
     pub sequence: u64,
 }
 
@@ -38,7 +39,8 @@ impl AppliedTracker {
     /// it has changed.
     pub fn durable(&mut self, upto: Lsn, sequence: u64) -> Option<AppliedNote> {
         assert!(upto >= self.durable && sequence >= self.sequence, "the log never goes back");
-        (self.durable, self.sequence) = (upto, sequence);
+        self.durable = upto;
+        self.sequence = sequence;
         self.advance()
     }
 
@@ -48,6 +50,7 @@ impl AppliedTracker {
         self.note
     }
 
+    /// Moves the note to the last applied index whose records have become durable, if any has.
     fn advance(&mut self) -> Option<AppliedNote> {
         let at = std::iter::from_fn(|| self.waiting.pop(self.durable)).last()?;
         self.note = AppliedNote { at, sequence: self.sequence };

@@ -71,16 +71,22 @@ pub trait LogHost {
     fn applied(&self) -> Index;
     /// See [`AppliedTracker::durable`](super::AppliedTracker::durable).
     fn durable(&mut self, upto: Lsn, sequence: u64);
-    /// Needs no action.
+    /// Reports a durable change of the log, which needs no action.
     fn progress(&mut self, progress: LogProgress);
+}
+
+/// The records that the log has been given since its last sync.
+#[derive(Clone, Copy)]
+struct UnsyncedBatch {
+    last: Lsn,
+    records: usize,
 }
 
 /// The owner of a member's log.
 pub struct LogWorker<R> {
     log: OutlinedLog<R>,
     jobs: VecDeque<LogJob<R>>,
-    /// The last record of the batch that the log has been given, and the number of its records.
-    batch: Option<(Lsn, usize)>,
+    batch: Option<UnsyncedBatch>,
     /// The messages that wait for that batch.
     promised: Vec<DeferredSend>,
     /// The end of a checkpoint for which there was no room.
@@ -167,13 +173,18 @@ impl<R: Encode> LogWorker<R> {
     /// Gives the log the records at the front of the queue.
     fn gather(&mut self) -> Result<(), LogError> {
         while self.log.pending_bytes() < UNSYNCED_BYTES_MAX {
-            match self.jobs.pop_front_if(|job| matches!(job, LogJob::Append(..) | LogJob::Then(_)))
-            {
+            let job =
+                self.jobs.pop_front_if(|job| matches!(job, LogJob::Append(..) | LogJob::Then(_)));
+            match job {
                 Some(LogJob::Append(records, upto)) => {
-                    let (last, count) = self.batch.unwrap_or((self.durable, 0));
-                    assert!(upto >= last, "records are appended in order");
-                    records.iter().try_for_each(|record| self.log.append(record))?;
-                    self.batch = Some((upto, count + records.len()));
+                    let before =
+                        self.batch.unwrap_or(UnsyncedBatch { last: self.durable, records: 0 });
+                    assert!(upto >= before.last, "records are appended in order");
+                    for record in &records {
+                        self.log.append(record)?;
+                    }
+                    self.batch =
+                        Some(UnsyncedBatch { last: upto, records: before.records + records.len() });
                 }
                 Some(LogJob::Then(send)) if self.batch.is_some() => self.promised.push(send),
                 Some(LogJob::Then(send)) => send(),
@@ -188,14 +199,16 @@ impl<R: Encode> LogWorker<R> {
     /// # Errors
     /// If the log has failed.
     pub fn finish(&mut self, host: &mut impl LogHost) -> Result<(), LogError> {
-        assert!(std::mem::take(&mut self.is_busy), "a step was started");
-        if let Some((upto, records)) = self.batch.take() {
+        assert!(self.is_busy, "a step was started");
+        self.is_busy = false;
+        if let Some(UnsyncedBatch { last, records }) = self.batch.take() {
             self.log.sync_written()?;
             host.progress(LogProgress::Batch(records));
-            self.confirm(upto, DiskEvent::Durable(upto), host);
+            self.confirm(last, DiskEvent::Durable(last), host);
             return Ok(());
         }
         self.log.note_applied(host.applied());
+        // A whole checkpoint stays in the queue until it has succeeded: the disk may be full.
         match self.jobs.pop_front_if(|job| !matches!(job, LogJob::Checkpoint(..))) {
             None => self.replace_log(0, host),
             Some(LogJob::BeginCheckpoint) => self.rotate(host),
@@ -233,8 +246,10 @@ impl<R: Encode> LogWorker<R> {
         self.log.close()
     }
 
+    /// Notifies the node of a full disk, once.
     fn wait_for_room(&mut self, error: &LogError, host: &mut impl LogHost) {
-        if !std::mem::replace(&mut self.is_full, true) {
+        if !self.is_full {
+            self.is_full = true;
             tracing::error!(%error, "the disk is full; this member is not ready, and continues when there is room");
             host.report(DiskEvent::LogFull);
         }
@@ -244,11 +259,12 @@ impl<R: Encode> LogWorker<R> {
     fn make_room(&mut self, host: &mut impl LogHost) -> Result<Step, LogError> {
         let next =
             self.jobs.iter().position(|job| !matches!(job, LogJob::Append(..) | LogJob::Then(_)));
-        if let Some(position) =
-            next.filter(|it| matches!(self.jobs[*it], LogJob::FinishCheckpoint(..)))
-            && let Some(LogJob::FinishCheckpoint(at, records)) = self.jobs.remove(position)
+        // The end of a checkpoint may pass records and messages, but not its own beginning.
+        if let Some(position) = next
+            && let LogJob::FinishCheckpoint(at, records) = &mut self.jobs[position]
         {
-            self.postponed = Some((at, records));
+            self.postponed = Some((*at, std::mem::take(records)));
+            self.jobs.remove(position);
         }
         self.truncate(host)?;
         if let Some(position) =
@@ -273,7 +289,8 @@ impl<R: Encode> LogWorker<R> {
             superseded => host.remove(superseded?),
         }
         host.progress(LogProgress::Replacement(at, records.len()));
-        (self.batch, self.postponed) = (None, None);
+        self.batch = None;
+        self.postponed = None;
         for job in self.jobs.drain(..=position) {
             if let LogJob::Then(send) = job {
                 self.promised.push(send);
@@ -283,8 +300,9 @@ impl<R: Encode> LogWorker<R> {
         Ok(())
     }
 
+    /// Begins a checkpoint: later records go to a new segment.
     fn rotate(&mut self, host: &mut impl LogHost) -> Result<(), LogError> {
-        // Its records would replace too much after another rotation.
+        // A postponed checkpoint would now replace records that it does not cover.
         self.postponed = None;
         match self.log.begin_checkpoint() {
             Err(LogError::NoSpace { .. }) => {
@@ -320,18 +338,22 @@ impl<R: Encode> LogWorker<R> {
         assert!(upto >= self.durable, "the durable position never goes back");
         assert_eq!(self.log.pending_bytes(), 0, "only written records are confirmed");
         self.durable = upto;
-        if std::mem::take(&mut self.is_full) {
+        if self.is_full {
+            self.is_full = false;
             tracing::info!("the disk has room again; the log continues");
             host.report(DiskEvent::LogHasRoom);
         }
         if self.promised.is_empty() {
             // No message waits, so the note for a restart is ready before the node answers clients.
             host.durable(upto, self.log.next_sequence());
-            return host.report(event);
+            host.report(event);
+            return;
         }
         host.report(event);
-        self.promised.drain(..).for_each(|send| send());
-        // Last, as it may write a file.
+        for send in self.promised.drain(..) {
+            send();
+        }
+        // The note may write a file, which must not delay the messages.
         host.durable(upto, self.log.next_sequence());
     }
 }

@@ -10,6 +10,8 @@
 mod applied;
 mod log;
 mod snapshots;
+#[cfg(test)]
+mod tests;
 
 pub use applied::{AppliedNote, AppliedTracker};
 pub use log::{LogHost, LogJob, LogProgress, LogWorker, Step};

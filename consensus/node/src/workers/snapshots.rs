@@ -45,10 +45,22 @@ pub trait Intake: Send {
 /// Where the pieces of a peer's snapshot go.
 enum Destination {
     File(Incoming),
-    /// With the length and the checksum of the pieces so far.
-    Machine(Box<dyn Intake>, u64, u32),
+    /// The state machine's own files, with the length and the checksum of the pieces so far.
+    Machine {
+        intake: Box<dyn Intake>,
+        length: u64,
+        sum: u32,
+    },
 }
 
+/// The snapshot that a peer is sending.
+struct Reception {
+    from: NodeId,
+    transfer: TransferId,
+    destination: Destination,
+}
+
+/// The bytes of a snapshot, together with the guard of the files that it names.
 struct GuardedSource {
     source: Arc<dyn SnapshotSource>,
     _files: FileGuard,
@@ -63,8 +75,7 @@ impl SnapshotSource for GuardedSource {
 /// The writer of a member's snapshots.
 pub struct SnapshotWorker {
     snapshots: Snapshots,
-    /// The snapshot that a peer is sending.
-    incoming: Option<(NodeId, TransferId, Destination)>,
+    incoming: Option<Reception>,
 }
 
 impl SnapshotWorker {
@@ -81,7 +92,7 @@ impl SnapshotWorker {
     pub fn run(&mut self, job: SnapshotJob<impl Frozen>) -> Result<Option<DiskEvent>, LogError> {
         let outcome = match job {
             SnapshotJob::Discard(at) => {
-                // Otherwise the next checkpoint deletes it.
+                // If this fails, the next checkpoint deletes the file.
                 let _ = self.snapshots.remove(at);
                 return Ok(None);
             }
@@ -99,6 +110,7 @@ impl SnapshotWorker {
         outcome.map(Some)
     }
 
+    /// Creates a snapshot file with the bytes that `fill` writes, and returns its result too.
     fn write<T>(
         &self,
         at: Index,
@@ -112,6 +124,7 @@ impl SnapshotWorker {
         Ok((file.to_ref(), filled))
     }
 
+    /// Stores a piece. An error fails only its transfer, unless the directory could not be synced.
     fn receive(
         &mut self,
         piece: &Piece,
@@ -125,56 +138,63 @@ impl SnapshotWorker {
         })
     }
 
+    /// Appends a piece to its snapshot, and completes the snapshot after the last piece.
     fn stage(&mut self, piece: &Piece, intake: Option<Box<dyn Intake>>) -> io::Result<DiskEvent> {
         let Piece { from, transfer, at, .. } = *piece;
         if piece.offset == 0 {
-            // The earlier one may have the same file name, and takes room.
+            // An earlier partial snapshot may have the same file name, and takes room.
             self.incoming = None;
             let destination = match intake {
-                Some(intake) => Destination::Machine(intake, 0, 0),
+                Some(intake) => Destination::Machine { intake, length: 0, sum: 0 },
                 None => Destination::File(self.snapshots.receive(at, piece.total)?),
             };
-            self.incoming = Some((from, transfer, destination));
+            self.incoming = Some(Reception { from, transfer, destination });
         }
-        let current = self.incoming.take_if(|(sender, id, _)| (*sender, *id) == (from, transfer));
-        // An earlier piece has failed, and was reported.
-        let Some((.., mut destination)) = current else {
+        // The reception is taken out, so that an error below drops it with all that it has written.
+        let current = self.incoming.take_if(|open| open.from == from && open.transfer == transfer);
+        let Some(mut reception) = current else {
+            // An earlier piece has failed, or another transfer has begun.
             return Ok(DiskEvent::StageFailed(from, transfer));
         };
         let upto = piece.offset + piece.data.len() as u64;
-        match &mut destination {
+        match &mut reception.destination {
             Destination::File(file) => file.append(piece.offset, &piece.data)?,
-            Destination::Machine(intake, length, sum) => {
+            Destination::Machine { intake, length, sum } => {
                 assert_eq!(piece.offset, *length, "pieces come in order, without gaps");
-                (*length, *sum) = (upto, crc32c::crc32c_append(*sum, &piece.data));
+                *length = upto;
+                *sum = crc32c::crc32c_append(*sum, &piece.data);
                 intake.append(piece.data.clone())?;
             }
         }
+        // Only the last piece has a checksum.
         let Some(sent) = piece.sum else {
-            self.incoming = Some((from, transfer, destination));
+            self.incoming = Some(reception);
             return Ok(DiskEvent::Staged(from, transfer, upto));
         };
-        let snapshot = match destination {
-            Destination::File(file) => file.finish(sent)?.to_ref(),
-            Destination::Machine(_, _, sum) if sum != sent => {
-                let what = format!("its checksum is {sum:08x}, {sent:08x} was sent");
-                return Err(LogError::NotAsSent { at, what }.into());
-            }
-            Destination::Machine(intake, ..) => {
-                let (own, _files) = self.write(at, |out| intake.finish(out))?;
-                SnapshotRef {
-                    source: Arc::new(GuardedSource { source: own.source, _files }),
-                    ..own
-                }
-            }
-        };
+        let snapshot = self.complete(at, reception.destination, sent)?;
         tracing::info!(index = at.0, bytes = piece.total, %from, "received a peer's snapshot");
         Ok(DiskEvent::Installed(from, transfer, snapshot))
     }
+
+    /// Compares a received snapshot with the checksum that was `sent`, and makes it durable.
+    fn complete(&self, at: Index, destination: Destination, sent: u32) -> io::Result<SnapshotRef> {
+        match destination {
+            Destination::File(file) => Ok(file.finish(sent)?.to_ref()),
+            Destination::Machine { sum, .. } if sum != sent => {
+                let what = format!("its checksum is {sum:08x}, {sent:08x} was sent");
+                Err(LogError::NotAsSent { at, what }.into())
+            }
+            Destination::Machine { intake, .. } => {
+                let (own, _files) = self.write(at, |out| intake.finish(out))?;
+                let source = Arc::new(GuardedSource { source: own.source, _files });
+                Ok(SnapshotRef { source, ..own })
+            }
+        }
+    }
 }
 
-/// A failed sync is reported only once, so the log would not notice that its own file names may be
-/// lost.
+/// Fails if `error` is a failed sync of the directory. The system reports that only once, so the
+/// log would not notice that its own file names may be lost.
 fn check_directory(error: &io::Error) -> Result<(), LogError> {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(error @ LogError::Io { action: synod_wal::SYNCING_DIRECTORY, .. }) => {
