@@ -12,72 +12,89 @@ use synod_core::{Change, NodeId, Time};
 use synod_replica::may_change;
 
 use crate::roster::Roster;
-use crate::{Decline, Edit, Guard, MemberChange};
+use crate::{Decline, Edit, Guard, MemberChange, Quorum};
 
 /// Members of a cluster.
 pub const MEMBERS_MAX: usize = 31;
 
 /// The result of the checks.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Verdict {
+pub(crate) enum CheckOutcome {
     Allowed,
     /// An earlier attempt has made the change.
     Done,
 }
 
 /// Checks a change against the configuration in force and the store's table.
-pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<Verdict, Decline> {
+pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<CheckOutcome, Decline> {
     let members = roster.in_force();
     let id = change.edit.member();
-    let is_guarded = change.guard == Guard::Quorum;
-    let started =
-        |but| members.voters.iter().filter(|id| **id != but && roster.has_started(**id)).count();
-    let (voters, is_learner) = (members.voters.len(), members.learners.contains(&id));
+    let is_member = members.contains(id);
+    let is_learner = members.learners.contains(&id);
     match &change.edit {
-        Edit::Add { .. } if members.contains(id) => Ok(Verdict::Done),
-        Edit::Add { .. } if roster.has_left(id) => Err(Decline::NoMember),
+        // The ID of an addition is new, so an earlier attempt must have added the member.
+        Edit::Add { .. } if is_member => return Ok(CheckOutcome::Done),
         Edit::Add { peer_urls, is_learner, .. } => {
-            check_free(roster, id, peer_urls)?;
-            if members.all().count() >= MEMBERS_MAX {
-                Err(Decline::TooManyMembers)
-            } else if *is_learner && members.learners.len() >= change.learners_max {
-                Err(Decline::TooManyLearners)
-            } else if !is_learner
-                && is_guarded
-                && voters > 1
-                && started(id) < voters.div_ceil(2) + 1
-            {
-                // The new voter does not run yet, but counts at once. A cluster of one waits for it
-                // instead.
-                Err(Decline::NotEnoughStarted)
-            } else {
-                Ok(Verdict::Allowed)
-            }
+            check_addition(roster, change, peer_urls, *is_learner)?
         }
-        Edit::Remove(_) if !members.contains(id) && change.is_repeat => Ok(Verdict::Done),
-        _ if !members.contains(id) => Err(Decline::NoMember),
-        Edit::Remove(_) if is_guarded && !is_learner && started(id) < (voters - 1) / 2 + 1 => {
-            Err(Decline::NotEnoughStarted)
+        Edit::Remove(_) if !is_member && change.is_repeat => return Ok(CheckOutcome::Done),
+        _ if !is_member => return Err(Decline::NoMember),
+        Edit::Remove(_) if change.guard == Guard::Quorum && !is_learner => {
+            check_started(roster, id, members.voters.len() - 1)?;
         }
-        Edit::Remove(_) => Ok(Verdict::Allowed),
-        Edit::Promote(_) if !is_learner && change.is_repeat => Ok(Verdict::Done),
-        Edit::Promote(_) if !is_learner => Err(Decline::NoLearner),
-        // One that has never run has nothing of the log.
-        Edit::Promote(_) if !roster.has_started(id) => Err(Decline::NotReady),
-        Edit::Promote(_) => Ok(Verdict::Allowed),
-        Edit::Update { peer_urls, .. } => {
-            check_free(roster, id, peer_urls).map(|()| Verdict::Allowed)
-        }
+        Edit::Promote(_) if !is_learner && change.is_repeat => return Ok(CheckOutcome::Done),
+        Edit::Promote(_) if !is_learner => return Err(Decline::NoLearner),
+        // A learner that has never run has nothing of the log.
+        Edit::Promote(_) if !roster.has_started(id) => return Err(Decline::NotReady),
+        Edit::Update { peer_urls, .. } => check_free(roster, id, peer_urls)?,
+        Edit::Remove(_) | Edit::Promote(_) => {}
+    }
+    Ok(CheckOutcome::Allowed)
+}
+
+fn check_addition(
+    roster: &Roster,
+    change: &MemberChange,
+    peer_urls: &[String],
+    is_learner: bool,
+) -> Result<(), Decline> {
+    let members = roster.in_force();
+    let id = change.edit.member();
+    // A repeated request must not bring back a member that was added and then removed.
+    if roster.has_left(id) {
+        return Err(Decline::NoMember);
+    }
+    check_free(roster, id, peer_urls)?;
+    if members.all().count() >= MEMBERS_MAX {
+        return Err(Decline::TooManyMembers);
+    }
+    if is_learner && members.learners.len() >= change.learners_max {
+        return Err(Decline::TooManyLearners);
+    }
+    // A new voter does not run yet, but counts at once. A cluster of one could never pass this
+    // check, and waits for its second voter instead.
+    if !is_learner && change.guard == Guard::Quorum && members.voters.len() > 1 {
+        check_started(roster, id, members.voters.len() + 1)?;
+    }
+    Ok(())
+}
+
+/// Checks that the started voters, without `changed`, are a majority of `voters_after` voters.
+fn check_started(roster: &Roster, changed: NodeId, voters_after: usize) -> Result<(), Decline> {
+    let voters = &roster.in_force().voters;
+    let started = voters.iter().filter(|id| **id != changed && roster.has_started(**id)).count();
+    if started < Quorum::majority_size(voters_after) {
+        Err(Decline::NotEnoughStarted)
+    } else {
+        Ok(())
     }
 }
 
 /// Checks that no member except `id` has one of these addresses.
 fn check_free(roster: &Roster, id: NodeId, urls: &[String]) -> Result<(), Decline> {
     let mut others = roster.in_force().all().filter(|other| *other != id);
-    match others.any(|other| roster.addresses(other).iter().any(|url| urls.contains(url))) {
-        true => Err(Decline::UrlTaken),
-        false => Ok(()),
-    }
+    let is_taken = others.any(|other| roster.addresses(other).iter().any(|url| urls.contains(url)));
+    if is_taken { Err(Decline::UrlTaken) } else { Ok(()) }
 }
 
 /// Whether a quorum of connected members remains after the change. A member that `is_silent` never
@@ -95,14 +112,16 @@ pub(crate) fn keeps_quorum(
         _ => (change, roster.steady_after()),
     };
     // An impossible change is refused later with its own error.
-    members.enter_joint(&[change]).is_err()
-        || may_change(members, &[judged], |node| match roster.connected_for(now, node) {
-            None => false,
-            // The member to be removed counts as soon as it is connected: otherwise it could be
-            // removed as a lost one.
-            Some(_) if change == Change::Remove(node) => true,
-            Some(since) => since >= steady_after && !is_silent(node),
-        })
+    if members.enter_joint(&[change]).is_err() {
+        return true;
+    }
+    may_change(members, &[judged], |node| match roster.connected_for(now, node) {
+        None => false,
+        // The member to be removed counts as soon as it is connected: otherwise it could be
+        // removed as a lost one.
+        Some(_) if change == Change::Remove(node) => true,
+        Some(since) => since >= steady_after && !is_silent(node),
+    })
 }
 
 #[cfg(test)]
@@ -151,21 +170,26 @@ mod tests {
             |id, at, is_learner| Edit::Add { id: NodeId(id), peer_urls: urls(at), is_learner };
         let cases = [
             (add(7, 4, true), 2, false, Err(Decline::UrlTaken)),
-            (add(7, 6, true), 2, false, Ok(Verdict::Allowed)),
+            (add(7, 6, true), 2, false, Ok(CheckOutcome::Allowed)),
             (add(7, 7, true), 1, false, Err(Decline::TooManyLearners)),
             (add(7, 7, false), 1, false, Err(Decline::NotEnoughStarted)),
-            (add(4, 4, true), 1, true, Ok(Verdict::Done)),
+            (add(4, 4, true), 1, true, Ok(CheckOutcome::Done)),
             (add(5, 5, true), 2, true, Err(Decline::NoMember)),
-            (Edit::Promote(NodeId(4)), 1, false, Ok(Verdict::Allowed)),
+            (Edit::Promote(NodeId(4)), 1, false, Ok(CheckOutcome::Allowed)),
             (Edit::Promote(NodeId(5)), 1, true, Err(Decline::NoMember)),
             (Edit::Promote(NodeId(2)), 1, false, Err(Decline::NoLearner)),
-            (Edit::Promote(NodeId(2)), 1, true, Ok(Verdict::Done)),
+            (Edit::Promote(NodeId(2)), 1, true, Ok(CheckOutcome::Done)),
             (Edit::Remove(NodeId(2)), 1, false, Err(Decline::NotEnoughStarted)),
-            (Edit::Remove(NodeId(3)), 1, false, Ok(Verdict::Allowed)),
+            (Edit::Remove(NodeId(3)), 1, false, Ok(CheckOutcome::Allowed)),
             (Edit::Remove(NodeId(5)), 1, false, Err(Decline::NoMember)),
-            (Edit::Remove(NodeId(5)), 1, true, Ok(Verdict::Done)),
+            (Edit::Remove(NodeId(5)), 1, true, Ok(CheckOutcome::Done)),
             (Edit::Update { id: NodeId(2), peer_urls: urls(1) }, 1, false, Err(Decline::UrlTaken)),
-            (Edit::Update { id: NodeId(2), peer_urls: urls(2) }, 1, false, Ok(Verdict::Allowed)),
+            (
+                Edit::Update { id: NodeId(2), peer_urls: urls(2) },
+                1,
+                false,
+                Ok(CheckOutcome::Allowed),
+            ),
         ];
         for (edit, learners_max, is_repeat, expected) in cases {
             let change = MemberChange { edit, guard: Guard::Quorum, learners_max, is_repeat };

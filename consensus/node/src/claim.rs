@@ -10,7 +10,7 @@ use crate::runs::{Promise, RunId, Witnessed};
 /// What a process says of itself when it connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Credentials {
-    /// Random for each run.
+    /// The ID of the process, which is random for each run.
     pub process: u64,
     /// The ID of its data directory.
     pub directory: u64,
@@ -33,34 +33,38 @@ pub struct Credentials {
 /// Identifies a member across restores and replacements, which change its ID. Zero without a name.
 #[must_use]
 pub fn name_digest(token: &str, name: &str) -> u64 {
-    match name {
-        "" => 0,
-        _ => {
-            u64::from(crc32c::crc32c(token.as_bytes())) << 32
-                | u64::from(crc32c::crc32c(name.as_bytes()))
-        }
+    if name.is_empty() {
+        return 0;
     }
+    let token_digest = u64::from(crc32c::crc32c(token.as_bytes()));
+    let name_digest = u64::from(crc32c::crc32c(name.as_bytes()));
+    (token_digest << 32) | name_digest
 }
 
 /// A member's position in its history, and its view of the receiver.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Claim {
+    /// The sender's present run.
     pub(crate) run: RunId,
-    /// Ascends within a run, because claims may overtake each other.
+    /// The claim's number. It ascends within a run, because claims may overtake each other.
     pub(crate) sequence: u64,
+    /// Where the sender's state is; `None` before its first mark.
     pub(crate) head: Option<Head>,
-    /// Whether its protocol never undoes what it has applied.
+    /// Whether the sender's protocol never undoes what it has applied.
     pub(crate) is_final: bool,
-    /// Whether a majority of its voters agrees with it.
+    /// Whether a majority of the sender's voters is on its history.
     pub(crate) has_quorum: bool,
+    /// What the sender has on its disk, for the receiver to remember.
     pub(crate) promise: Promise,
-    /// The receiver's process, and the verdict on its last claim.
+    /// The receiver's process, for which alone this claim is valid.
     pub(crate) receiver: u64,
-    pub(crate) verdict: Verdict,
-    /// Whether it lacks the receiver's acceptance.
+    /// The sender's verdict on the receiver's last claim.
+    pub(crate) verdict: ClaimVerdict,
+    /// Whether the sender still waits for the receiver's acceptance.
     pub(crate) is_waiting: bool,
+    /// What the sender remembers of the receiver.
     pub(crate) witnessed: Option<Witnessed>,
-    /// Whether its state shows that the receiver has run.
+    /// Whether the sender's state shows that the receiver has run.
     pub(crate) has_started: bool,
     /// Only for a receiver whose credentials had exchange counts. Other releases cannot decode a
     /// longer claim.
@@ -98,10 +102,10 @@ impl<T: Wire> Wire for LastField<T> {
 /// What a member concludes from a peer's claim. The lower of two members' verdicts holds between
 /// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) enum Verdict {
+pub(crate) enum ClaimVerdict {
     /// They are on different histories.
     Conflict,
-    /// It has no claim yet.
+    /// No claim has been judged yet.
     Pending,
     /// They are on one history, but this member may lack what it has promised. Enough for a repair.
     SameHistory,
@@ -135,7 +139,7 @@ wire_struct!(Claim {
     revert_check
 });
 wire_struct!(RevertCheck { exchanges, judged_sequence });
-wire_enum!(Verdict { 0 Conflict, 1 Pending, 2 SameHistory, 3 Accepted });
+wire_enum!(ClaimVerdict { 0 Conflict, 1 Pending, 2 SameHistory, 3 Accepted });
 
 /// One line for traces.
 impl std::fmt::Display for Claim {

@@ -11,37 +11,42 @@
 //! deadline()                                                          when to tick and flush at the latest
 //! ```
 //!
-//! | module | what |
+//! Start with `node`, which takes the inputs and owns the replica and the host. It leaves the hard
+//! decisions to *parts*: state machines that read a `view` and return `effects`. Each part can be
+//! read and tested alone.
+//!
+//! | part | decides |
 //! |---|---|
-//! | `node`, `outside` | inputs, the order of a flush, and the replica's effects |
-//! | `host`, `settings` | what a node needs |
-//! | `waiters`, `requests` | waiting clients, and their retries |
-//! | `status` | the leader, the coordinator, a stalled disk |
-//! | `liveness`, `detector`, `beat`, `placement` | failure detection, early elections, isolation, moving the leader |
+//! | `history` | what follows a wiped, copied or restored data directory |
+//! | `liveness` | which peers are reachable, when to elect early, whether the member is isolated |
+//! | `pace`, `placement` | how long elections wait for slow disks; when leadership moves |
+//! | `leases` | when a renewal is acknowledged, and when leases may be revoked |
+//! | `succession` | how members are replaced, promoted and scaled |
+//!
+//! | other modules | what |
+//! |---|---|
+//! | `host`, `settings`, `status`, `failure` | what a node needs, and what it reports |
+//! | `quorum` | whether a set of members is a quorum |
+//! | `roster`, `vacancy`, `checks` | members, addresses and feature levels; which changes are allowed |
+//! | `waiters`, `numbered`, `command_numbers` | waiting clients |
+//! | `message`, `beat`, `claim`, `exchanges`, `rejection` | what members send each other |
+//! | `arrival`, `start`, `runs`, `run_files` | how a process begins, before it has a node |
 //! | `routes` | which of a peer's several addresses to use |
-//! | `roster`, `peers`, `rejection`, `gate` | addresses, admission, feature levels, removed members |
-//! | `start`, `runs`, `run_files`, `history`, `claim` | wiped, copied and restored data directories |
-//! | `exchanges`, `command_numbers` | machines that are reverted or cloned with their memory |
-//! | `changes`, `checks` | membership changes |
-//! | `arrival`, `succession`, `scaling`, `vacancy` | replacing members that lost their data, promoting learners, scaling |
-//! | `leases`, `handover`, `sessions`, `publishing` | one task each |
-//! | `space` | a data volume that runs out of space |
-//! | `workers` | what the log and the snapshots write, and what follows a failure |
-//! | `message` | what members send each other |
+//! | `workers`, `disk_watch` | what the log and the snapshots write, and how long that takes |
 //!
 //! It knows core, replica and the log, and of the state machine only [`Application`].
 
 mod arrival;
 mod beat;
-mod changes;
 mod checks;
 mod claim;
 mod command_numbers;
-mod detector;
+mod disk_watch;
+mod effects;
 mod exchanges;
 mod failure;
-mod gate;
-mod handover;
+#[cfg(test)]
+mod fixture;
 mod history;
 mod host;
 mod leases;
@@ -50,25 +55,20 @@ mod message;
 pub mod mutants;
 mod node;
 mod numbered;
-mod outside;
 mod pace;
-mod peers;
 mod placement;
-mod publishing;
+mod quorum;
 mod rejection;
-mod requests;
 mod roster;
 mod routes;
 mod run_files;
 mod runs;
-mod scaling;
-mod sessions;
 mod settings;
-mod space;
 mod start;
 mod status;
 mod succession;
 mod vacancy;
+mod view;
 mod waiters;
 pub mod workers;
 
@@ -82,13 +82,13 @@ pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{
     Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest,
 };
-pub use node::Node;
+pub use node::{Node, Place};
+pub use quorum::Quorum;
 pub use rejection::Rejection;
 pub use roster::{Greeting, KnownPeers, LinkEvent};
 pub use routes::RouteTable;
 pub use run_files::{RunWrite, read_witnessed};
 pub use runs::{Promise, RunId, Witnessed};
-pub use sessions::Place;
 pub use settings::{Detection, Settings};
 pub use start::{DirectoryState, Run, RunError, first_command_number};
 pub use status::NodeStatus;

@@ -13,7 +13,7 @@ use synod_replica::Packet;
 
 use crate::Beat;
 use crate::claim::Claim;
-use crate::leases::LeaseMessage;
+use crate::leases::notice::LeaseMessage;
 
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
@@ -157,7 +157,7 @@ pub enum MemberReply {
 /// Why a configuration change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decline {
-    /// It did not end in time, and may still take effect.
+    /// The change did not end in time, and may still take effect.
     Busy,
     /// Too few voters would remain, or too few that have started.
     NotEnoughStarted,
@@ -192,6 +192,7 @@ impl MemberReply {
     }
 }
 
+/// The reasons by their number on the wire, which is their position in [`Decline`].
 const DECLINES: [Decline; 10] = [
     Decline::Busy,
     Decline::NotEnoughStarted,
@@ -268,7 +269,8 @@ impl Wire for MemberRequest {
             7 => Ok(MemberRequest::Reconfigure(Change::Remove(node), Guard::None)),
             8 => decode_change(node, from).map(MemberRequest::Change),
             9 => {
-                let (name, peer_urls) = (text(from.bytes("name")?), decode_urls(from)?);
+                let name = text(from.bytes("name")?);
+                let peer_urls = decode_urls(from)?;
                 Ok(MemberRequest::Join(Applicant { id: node, name, peer_urls, is_verified: false }))
             }
             10 => decode_urls(from).map(MemberRequest::Scale),
@@ -279,7 +281,7 @@ impl Wire for MemberRequest {
     }
 }
 
-/// Everything of a change but its member.
+/// Encodes a change without its member's ID, which precedes it in the request.
 fn encode_change(change: &MemberChange, out: &mut BytesMut) {
     let (kind, urls): (u8, &[String]) = match &change.edit {
         Edit::Add { peer_urls, is_learner, .. } => (u8::from(*is_learner), peer_urls),
@@ -306,7 +308,9 @@ fn decode_urls(from: &mut Reader) -> Result<Vec<String>, WireError> {
 
 fn encode_urls(urls: &[String], out: &mut BytesMut) {
     put_u64(out, urls.len() as u64);
-    urls.iter().for_each(|url| put_bytes(out, url.as_bytes()));
+    for url in urls {
+        put_bytes(out, url.as_bytes());
+    }
 }
 
 fn decode_change(id: NodeId, from: &mut Reader) -> Result<MemberChange, WireError> {
@@ -449,8 +453,6 @@ impl Envelope {
 
 #[cfg(test)]
 mod tests {
-    use bytes::Bytes;
-
     use super::*;
 
     /// Requests and responses survive a round trip; truncated ones are refused.

@@ -1,5 +1,9 @@
 //! The node with one rule left out; see [`synod_core::thread_mutants!`].
 
+use synod_core::{AnyOptions, Config, ProtocolType};
+
+use crate::Settings;
+
 synod_core::thread_mutants! {
     /// A cluster that began with one member keeps electing after two heartbeats, ignoring the
     /// election timeout.
@@ -87,4 +91,17 @@ synod_core::thread_mutants! {
     /// A PBFT member that has already asked for the next view no longer counts as having lost the
     /// primary.
     OverlooksEarlyViewChange,
+}
+
+/// The effect of [`Mutant::FounderShortensTimeout`].
+pub(crate) fn shorten_timeout(
+    protocol: &ProtocolType,
+    config: &mut Config<AnyOptions>,
+    settings: &Settings,
+) {
+    if config.members.voters.len() == 1 {
+        let two_heartbeats = format!("{}us", 2 * settings.heartbeat.as_micros() + 2);
+        protocol.set_option(&mut config.options, "election_timeout", &two_heartbeats);
+        protocol.set_option(&mut config.options, "election_jitter", "0s");
+    }
 }

@@ -1,107 +1,117 @@
 //! Slow is not dead: how long the voters' disks take at present, so that the protocol waits for
 //! them.
 //!
+//! A vote needs a sync. If syncs take longer than the election timeout, every election would time
+//! out before its votes arrive, and the cluster would never get a leader.
+//!
 //! Every beat carries its sender's disk delay. An election needs only the fastest quorum, so one
 //! hanging disk delays nothing. Slow links cannot be measured that way; for them the allowance
 //! grows while a connected quorum has no leader.
 
 use std::time::Duration;
 
-use synod_core::{Described, Hint, NodeId, Pace, Time};
+use synod_core::{Hint, NodeId, Pace, Time, mutant};
 
+use crate::effects::{Effect, Effects};
+use crate::liveness::Liveness;
 use crate::mutants::Mutant;
-use crate::{Application, Host, Node};
+use crate::view::View;
 
 /// The longest delay of a quorum that elections wait for, in election timeouts.
 const DELAY_ELECTIONS_MAX: u32 = 30;
-/// The most that is added to that delay for elections that have failed, in election timeouts.
+/// The longest delay that elections allow for because earlier elections have failed, in election
+/// timeouts.
 const GROWTH_ELECTIONS_MAX: u32 = 2;
 
-/// What the protocol was told, and how long the present election has lasted.
+/// The pace of the voters, and how long the present election has lasted.
 #[derive(Default)]
 pub(crate) struct PaceWatch {
-    pub(crate) told: Pace,
+    /// The pace that the protocol was last given.
+    pace: Pace,
     /// Since when a quorum has been reachable without a leader.
     electing_since: Option<Time>,
     /// The age of that election at its last log line.
-    logged: Duration,
+    logged_age: Duration,
 }
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// How long this member's disk takes, or has taken so far for the write in progress.
-    pub(crate) fn disk_delay(&self, now: Time) -> Duration {
-        // A follower looks at its disk only once in a heartbeat interval, so shorter waits mean
-        // nothing.
-        let waited = Some(self.seen.disk_wait(now)).filter(|it| *it > self.settings.heartbeat * 2);
-        self.liveness.sync_time.max(waited.unwrap_or_default())
+impl PaceWatch {
+    /// The time that the protocol allows for a step that needs a quorum's disks.
+    pub(crate) fn quorum_delay(&self) -> Duration {
+        self.pace.quorum
     }
 
-    /// The delay of the fastest quorum among the reachable voters that pass `test`.
-    fn quorum_delay(&self, now: Time, test: impl Fn(NodeId) -> bool) -> Option<Duration> {
-        let voters = &self.roster.latest().voters;
-        let delay_of = |id: NodeId| match id == self.id() {
-            true => self.disk_delay(now),
-            false => self.beat_of(now, id).map_or(Duration::ZERO, |beat| beat.sync_time),
-        };
-        let reachable = voters.iter().copied().filter(|id| test(*id) && self.reaches(now, *id));
-        let mut delays: Vec<Duration> = reachable.map(delay_of).collect();
-        delays.sort_unstable();
-        let delay = *delays.get(
-            voters
-                .len()
-                .checked_sub(self.replica.properties().losses_max(voters.len().max(1)) + 1)?,
-        )?;
-        Some(if delay < self.settings.heartbeat / 2 { Duration::ZERO } else { delay })
-    }
-
-    /// Without a leader there are no beats, so this member's disk stands for all.
-    pub(crate) fn judge_own_pace(&mut self, now: Time) {
-        let delay = self.liveness.sync_time.max(self.seen.disk_wait(now));
-        let is_slow =
-            delay >= self.settings.heartbeat / 2 && !Mutant::ElectionsIgnoreSlowness.is_on();
-        let quorum = if is_slow {
-            delay.min(self.settings.election_timeout * DELAY_ELECTIONS_MAX)
-        } else {
-            Duration::ZERO
-        };
-        if std::mem::replace(&mut self.pace.told.quorum, quorum) != quorum {
-            self.replica.hint(now, Hint::Pace(self.pace.told));
+    /// Sets the pace of a protocol without leaders. It has no beats, so this member's disk stands
+    /// for all disks.
+    pub(crate) fn judge_by_own_disk(&mut self, view: &View, out: &mut Effects) {
+        let delay_max = view.settings.election_timeout * DELAY_ELECTIONS_MAX;
+        let quorum = unless_healthy(view, view.disk.delay(view.now)).min(delay_max);
+        mutant!(ElectionsIgnoreSlowness => let quorum = Duration::ZERO);
+        if quorum != self.pace.quorum {
+            self.pace.quorum = quorum;
+            out.push(Effect::Hint(Hint::Pace(self.pace)));
         }
     }
 
-    pub(crate) fn judge_pace(&mut self, now: Time) {
-        let (me, timeout) = (self.id(), self.settings.election_timeout);
-        let quorum = self.quorum_delay(now, |_| true);
-        let is_electing = quorum.is_some()
-            && self.seen.status.coordinator.is_none()
-            && !self.liveness.is_isolated;
-        self.pace.electing_since = is_electing.then(|| self.pace.electing_since.unwrap_or(now));
-        let age = self.pace.electing_since.map_or(Duration::ZERO, |since| now.since(since));
-        let disks = quorum.unwrap_or_default().min(timeout * DELAY_ELECTIONS_MAX);
-        self.pace.logged = self.pace.logged.min(age);
-        if age >= (self.pace.logged * 2).max(timeout * 3) {
-            self.pace.logged = age;
+    /// Sets the pace from the voters' beats.
+    pub(crate) fn judge(&mut self, view: &View, liveness: &Liveness, out: &mut Effects) {
+        let timeout = view.settings.election_timeout;
+        let fastest = fastest_quorum(view, liveness, None);
+        let for_disks = fastest.unwrap_or_default().min(timeout * DELAY_ELECTIONS_MAX);
+
+        let is_electing =
+            fastest.is_some() && view.status.coordinator.is_none() && !liveness.is_isolated();
+        if is_electing {
+            self.electing_since.get_or_insert(view.now);
+        } else {
+            self.electing_since = None;
+        }
+        let age = self.electing_since.map_or(Duration::ZERO, |since| view.now.since(since));
+        self.log_long_election(age, for_disks, timeout);
+        let for_links = (age.saturating_sub(timeout * 4) / 16).min(timeout * GROWTH_ELECTIONS_MAX);
+
+        let quorum = for_disks.max(for_links);
+        mutant!(ElectionsIgnoreSlowness => let quorum = Duration::ZERO);
+        // A leader with a slow disk should step down only if the others would do better.
+        let others = fastest_quorum(view, liveness, Some(view.me)).unwrap_or(Duration::MAX);
+        mutant!(SlowLeaderStepsDown => let others = Duration::ZERO);
+        let pace = Pace { quorum, others };
+        // An unusual pace is repeated, because a repair starts the protocol again.
+        if pace != self.pace || pace != Pace::default() {
+            out.push(Effect::Hint(Hint::Pace(pace)));
+        }
+        self.pace = pace;
+    }
+
+    /// Warns after three election timeouts, and again whenever the election's age has doubled.
+    fn log_long_election(&mut self, age: Duration, disk_delay: Duration, timeout: Duration) {
+        self.logged_age = self.logged_age.min(age);
+        if age >= (self.logged_age * 2).max(timeout * 3) {
+            self.logged_age = age;
             tracing::warn!(
                 waited_ms = age.as_millis() as u64,
-                sync_ms = disks.as_millis() as u64,
+                sync_ms = disk_delay.as_millis() as u64,
                 "no leader is elected yet; waiting longer for votes. Check the members' disks and links"
             );
         }
-        let growth = (age.saturating_sub(timeout * 4) / 16).min(timeout * GROWTH_ELECTIONS_MAX);
-        let pace = Pace {
-            quorum: if Mutant::ElectionsIgnoreSlowness.is_on() {
-                Duration::ZERO
-            } else {
-                disks.max(growth)
-            },
-            others: match Mutant::SlowLeaderStepsDown.is_on() {
-                true => Duration::ZERO,
-                false => self.quorum_delay(now, |id| id != me).unwrap_or(Duration::MAX),
-            },
-        };
-        // It is repeated, because a repair starts the protocol again.
-        if std::mem::replace(&mut self.pace.told, pace) != pace || pace != Pace::default() {
-            self.replica.hint(now, Hint::Pace(pace));
-        }
     }
+}
+
+/// The disk delay of the fastest reachable quorum, optionally `without` one member.
+fn fastest_quorum(view: &View, liveness: &Liveness, without: Option<NodeId>) -> Option<Duration> {
+    let delay_of = |id| {
+        if Some(id) == without || !liveness.reaches(view, id) {
+            None
+        } else if id == view.me {
+            Some(view.disk.announced_delay(view.now, view.settings))
+        } else {
+            Some(liveness.beat_of(view, id).map_or(Duration::ZERO, |beat| beat.sync_time))
+        }
+    };
+    let delay = view.quorum().ignoring_outgoing().shortest_delay(delay_of)?;
+    Some(unless_healthy(view, delay))
+}
+
+/// Rounds the delay of a healthy disk down to zero: the ordinary timeouts cover it.
+fn unless_healthy(view: &View, delay: Duration) -> Duration {
+    if delay < view.settings.heartbeat / 2 { Duration::ZERO } else { delay }
 }

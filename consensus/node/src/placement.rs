@@ -6,90 +6,108 @@
 //! transfer that did not succeed.
 
 use std::cmp::Reverse;
-use std::time::Duration;
 
-use synod_core::{Described, NodeId, Time};
+use synod_core::{NodeId, Time};
 
-use crate::{Application, Beat, Host, Node, Report};
+use crate::effects::{Effect, Effects};
+use crate::liveness::Liveness;
+use crate::view::View;
+use crate::{Beat, Report};
 
 /// A member must be better placed for this many election timeouts.
 const HOLD_ELECTIONS: u32 = 3;
+/// How often the time doubles for which a member must be better placed than the leader.
 const HOLD_DOUBLINGS_MAX: u32 = 3;
 
 /// The state of a leader's search for a successor.
 #[derive(Default)]
 pub(crate) struct Placement {
-    /// The better member, and since when it has been so.
-    candidate: Option<(NodeId, Time)>,
+    /// The best placed member, which has been so since `candidate_since`.
+    candidate: Option<NodeId>,
+    candidate_since: Time,
     /// The transfers that this leader has tried.
     attempts: u32,
     /// The commit index at the previous beat: a successor must have reached it.
-    decided: u64,
+    previous_commit: u64,
 }
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// Called with each regular beat.
-    pub(crate) fn place_leader(&mut self, now: Time) {
+impl Placement {
+    /// Hands over to a member that has been better placed for long enough. Called after each
+    /// regular beat.
+    pub(crate) fn judge(&mut self, view: &View, liveness: &Liveness, out: &mut Effects) {
         // A liar could claim to be the best.
-        if !self.leads() || !self.replica.properties().peers_are_honest {
-            self.placement = Placement::default();
+        if !view.leads() || !view.protocol.peers_are_honest {
+            *self = Placement::default();
             return;
         }
-        let decided = std::mem::replace(&mut self.placement.decided, self.seen.status.decided);
-        let Some((best, reason)) = self.better_leader(now) else {
-            return self.placement.candidate = None;
+        let goal = std::mem::replace(&mut self.previous_commit, view.status.decided);
+        let Some((best, reason)) = better_leader(view, liveness) else {
+            self.candidate = None;
+            return;
         };
-        let since =
-            self.placement.candidate.filter(|(id, _)| *id == best).map_or(now, |(_, since)| since);
-        self.placement.candidate = Some((best, since));
+        if self.candidate != Some(best) {
+            self.candidate = Some(best);
+            self.candidate_since = view.now;
+        }
 
-        let outages = self.liveness.peers.get(&best).map_or(0, |peer| peer.outages.0);
-        let doublings =
-            (self.placement.attempts + outages.saturating_sub(1)).min(HOLD_DOUBLINGS_MAX);
-        let has_held =
-            now.since(since) >= self.settings.election_timeout * (HOLD_ELECTIONS << doublings);
+        let repeated_outages = liveness.outages_of(best).saturating_sub(1);
+        let doublings = (self.attempts + repeated_outages).min(HOLD_DOUBLINGS_MAX);
+        let hold_time = view.settings.election_timeout * (HOLD_ELECTIONS << doublings);
+        let has_held = view.now.since(self.candidate_since) >= hold_time;
         let has_caught_up =
-            self.seen.peers.iter().any(|peer| peer.id == best && peer.matched.0 >= decided);
-        if has_held && has_caught_up && self.handover.is_none() && self.changes.is_empty() {
+            view.followers.iter().any(|peer| peer.id == best && peer.matched.0 >= goal);
+        if has_held && has_caught_up && !view.is_reorganizing {
             tracing::info!(to = %best, reason, "moving leadership to a better placed member");
-            (self.placement.candidate, self.placement.attempts) =
-                (None, self.placement.attempts + 1);
-            self.outside.host.report(Report::HandingOver);
-            self.begin_handover(now, best, Vec::new(), None);
+            self.candidate = None;
+            self.attempts += 1;
+            out.push(Effect::Report(Report::HandingOver));
+            out.push(Effect::HandOver { to: best, fallbacks: Vec::new() });
         }
     }
+}
 
-    /// The best successor that is better than this leader, with the reason.
-    fn better_leader(&self, now: Time) -> Option<(NodeId, &'static str)> {
-        let (me, own, voters) = (self.id(), &self.liveness.beat, &self.roster.latest().voters);
-        let reach = |beat: &Beat| voters.iter().filter(|id| !beat.unreachable.contains(id)).count();
-        let has_bare_quorum =
-            reach(own) + self.replica.properties().losses_max(voters.len()) <= voters.len();
-        let slow: Duration = self.settings.heartbeat / 2;
-        let reason = |beat: &Beat| match () {
-            // Half the margins of the next rule, so that a small change does not move leadership
-            // back.
-            () if beat.sync_time > (slow / 2).max(own.sync_time * 2)
-                || reach(beat) < reach(own) =>
-            {
-                None
-            }
-            () if own.sync_time > slow.max(beat.sync_time.saturating_mul(4)) => {
-                Some("this member's disk is slow")
-            }
-            () if has_bare_quorum && reach(beat) > reach(own) => {
-                Some("this member reaches only a bare majority")
-            }
-            () if beat.priority > own.priority => Some("it has a higher leader priority"),
-            () => None,
-        };
-        let followers = voters.iter().filter(|id| **id != me && self.reaches(now, **id));
-        let beats = followers.filter_map(|id| Some((*id, self.beat_of(now, *id)?)));
-        let better = beats
-            .filter(|(_, beat)| beat.leader == Some(me))
-            .filter_map(|(id, beat)| Some((id, beat, reason(beat)?)));
-        better
-            .max_by_key(|(id, beat, _)| (reach(beat), beat.priority, Reverse(*id)))
-            .map(|(id, _, reason)| (id, reason))
+/// The best of the followers that are better placed than this leader, with the reason.
+fn better_leader(view: &View, liveness: &Liveness) -> Option<(NodeId, &'static str)> {
+    let mut best = None;
+    let mut best_rank = None;
+    for &id in &view.roster.latest().voters {
+        let Some(beat) = liveness.beat_of(view, id) else { continue };
+        if id == view.me || !liveness.reaches(view, id) || beat.leader != Some(view.me) {
+            continue;
+        }
+        let Some(reason) = advantage(view, liveness.own_beat(), beat) else { continue };
+        let rank = Some((reach(view, beat), beat.priority, Reverse(id)));
+        if rank > best_rank {
+            best = Some((id, reason));
+            best_rank = rank;
+        }
     }
+    best
+}
+
+/// Why the sender of `theirs` would be a better leader than this member, if it would.
+fn advantage(view: &View, own: &Beat, theirs: &Beat) -> Option<&'static str> {
+    let slow = view.settings.heartbeat / 2;
+    let has_much_faster_disk = own.sync_time > slow.max(theirs.sync_time.saturating_mul(4));
+    // These margins are half as wide, so that a small change does not move leadership back.
+    let has_slower_disk = theirs.sync_time > (slow / 2).max(own.sync_time * 2);
+    let has_spare_voter =
+        view.quorum().ignoring_outgoing().is_exceeded_by(|id| !own.unreachable.contains(&id));
+
+    if has_slower_disk || reach(view, theirs) < reach(view, own) {
+        None
+    } else if has_much_faster_disk {
+        Some("this member's disk is slow")
+    } else if !has_spare_voter && reach(view, theirs) > reach(view, own) {
+        Some("this member reaches only a bare majority")
+    } else if theirs.priority > own.priority {
+        Some("it has a higher leader priority")
+    } else {
+        None
+    }
+}
+
+/// The number of voters that the sender of `beat` reaches, including itself.
+fn reach(view: &View, beat: &Beat) -> usize {
+    view.roster.latest().voters.iter().filter(|id| !beat.unreachable.contains(id)).count()
 }

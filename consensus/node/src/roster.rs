@@ -5,27 +5,26 @@
 //! be removed. A removed member has a tombstone in the store, which survives restarts and travels
 //! with snapshots.
 //!
-//! A peer of an older release is barred if it could be sent a command that it does not know.
+//! An admitted peer that the configuration does not name is a *guest*. A peer of an older release
+//! is *barred*, and gets no connection, if it could be sent a command that it does not know.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_core::Level;
-use synod_core::MemberAttributes;
-use synod_core::{Members, NodeId, Time};
+use synod_core::{Level, MemberAttributes, Members, NodeId, Time, mutant};
 
-use crate::Settings;
 use crate::claim::Credentials;
 use crate::mutants::Mutant;
 use crate::rejection::Rejection;
+use crate::{Quorum, Settings};
 
 /// Peers that this member's configuration does not name; further ones are refused.
 const GUESTS_MAX: usize = 64;
-/// Such a peer is forgotten when it has not responded for this many times
-/// [`Settings::steady_after`].
+/// A guest is forgotten when it has not responded for this many times [`Settings::steady_after`].
 const GUEST_STEADIES: u32 = 12;
-/// A link counts as down when its peer has not responded for this many times that.
+/// A link counts as down when its peer has not responded for this many times
+/// [`Settings::steady_after`].
 const LINK_STEADIES: u32 = 3;
 
 /// What a member remembers of the others between runs.
@@ -87,26 +86,32 @@ impl LinkEvent {
 /// An open connection.
 #[derive(Clone, Copy, Debug)]
 struct Link {
-    /// When the uninterrupted contact began, and when the peer last responded.
+    /// When the uninterrupted contact began.
     since: Time,
+    /// When the peer last responded.
     heard: Time,
 }
 
 /// What a node knows of the members.
 pub(crate) struct Roster {
     me: NodeId,
+    /// What this member's release understands.
     level: Level,
     steady_after: Duration,
     admits_guests: bool,
+    /// The configuration with which the cluster began.
     founders: Members,
     in_force: Members,
     latest: Members,
-    /// A copy of the store's table, and the level of its state.
+    /// The store's table of members, as of the last status.
     table: Arc<BTreeMap<u64, MemberAttributes>>,
+    /// The highest level of a command that has changed the state.
     level_in_use: Level,
-    /// Everybody who was in force during this run.
+    /// The members of every configuration that was in force during this run.
     former: BTreeSet<NodeId>,
+    /// The peers that the host dials, and stores for the next start.
     known: KnownPeers,
+    /// See [`Settings::moved`].
     moved: BTreeMap<NodeId, Vec<String>>,
     /// When each peer outside the configuration was last heard of.
     guests: BTreeMap<NodeId, Time>,
@@ -114,10 +119,10 @@ pub(crate) struct Roster {
     /// The levels announced during this run, also by barred peers.
     announced: BTreeMap<NodeId, Level>,
     barred: BTreeSet<NodeId>,
-    /// Whether `known` and `barred` must be derived again, and whether the host has been told of
-    /// them.
+    /// Whether `known` and `barred` must be derived again.
     is_dirty: bool,
-    is_told: bool,
+    /// Whether the host has the present `known` and `barred`.
+    is_host_current: bool,
 }
 
 /// The facts about a node that decide who is barred or forgotten.
@@ -154,7 +159,7 @@ impl Roster {
             announced: BTreeMap::new(),
             barred: BTreeSet::new(),
             is_dirty: true,
-            is_told: false,
+            is_host_current: false,
         }
     }
 
@@ -177,6 +182,7 @@ impl Roster {
         self.founders.is_only_voter(self.me)
     }
 
+    /// Whether the configuration in force or the newest configuration has this member.
     pub(crate) fn is_member(&self, id: NodeId) -> bool {
         self.latest.contains(id) || self.in_force.contains(id)
     }
@@ -186,6 +192,7 @@ impl Roster {
         self.table.get(&id.0)
     }
 
+    /// All entries of the store's table, which also has tombstones and vacancies.
     pub(crate) fn entries(&self) -> impl Iterator<Item = &MemberAttributes> {
         self.table.values()
     }
@@ -194,40 +201,45 @@ impl Roster {
         self.attributes(id).is_some_and(MemberAttributes::has_started)
     }
 
+    /// A member's peer URLs: from the operator if it has moved, else from the store, else those
+    /// that this member has known before.
     pub(crate) fn addresses(&self, id: NodeId) -> &[String] {
         let stored =
             self.attributes(id).map(|stored| &stored.peer_urls).filter(|urls| !urls.is_empty());
         self.moved.get(&id).or(stored).or(self.known.addresses.get(&id)).map_or(&[], Vec::as_slice)
     }
 
-    /// Whether this member is known to be removed, so that it may stop.
+    /// Whether the member `id` has a tombstone, so that it may stop.
     pub(crate) fn is_removed(&self, id: NodeId) -> bool {
-        let remembers = !Mutant::ForgetsRemovedMembers.is_on() || self.former.contains(&id);
-        remembers
-            && !self.is_member(id)
-            && self.attributes(id).is_some_and(MemberAttributes::is_tombstone)
+        mutant!(ForgetsRemovedMembers => if !self.former.contains(&id) { return false });
+        !self.is_member(id) && self.has_tombstone(id)
     }
 
-    /// Whether this was a member once, and is none now.
+    fn has_tombstone(&self, id: NodeId) -> bool {
+        self.attributes(id).is_some_and(MemberAttributes::is_tombstone)
+    }
+
+    /// Whether the table shows that `id` has started or was removed. An address alone may be left
+    /// from an addition that failed.
+    fn has_started_or_tombstone(&self, id: NodeId) -> bool {
+        self.attributes(id).is_some_and(|stored| stored.has_started() || stored.is_tombstone())
+    }
+
+    /// Whether `id` was a member once, and is not a member now.
     pub(crate) fn has_left(&self, id: NodeId) -> bool {
         let was_member = self.former.contains(&id)
             || self.founders.contains(id)
-            || self
-                .attributes(id)
-                .is_some_and(|stored| stored.has_started() || stored.is_tombstone());
+            || self.has_started_or_tombstone(id);
         was_member && !self.is_member(id)
     }
 
-    /// Those who have left, and have no tombstone yet.
-    pub(crate) fn unburied(&self) -> BTreeSet<NodeId> {
+    /// The members that have left, and have no tombstone yet.
+    pub(crate) fn lacking_tombstones(&self) -> BTreeSet<NodeId> {
         let stored =
-            self.table.iter().filter(|(_, it)| !it.is_tombstone()).map(|(id, _)| NodeId(*id));
+            self.table.iter().filter(|(_, entry)| !entry.is_tombstone()).map(|(id, _)| NodeId(*id));
         let all =
             stored.chain(self.former.iter().copied()).chain(self.founders.voters.iter().copied());
-        all.filter(|id| {
-            self.has_left(*id) && !self.attributes(*id).is_some_and(MemberAttributes::is_tombstone)
-        })
-        .collect()
+        all.filter(|id| self.has_left(*id) && !self.has_tombstone(*id)).collect()
     }
 
     /// Whether this member keeps a connection to that peer.
@@ -248,8 +260,7 @@ impl Roster {
         self.known.levels.get(&id).copied()
     }
 
-    /// A member that may not know commands of this level. One that joins later does, or it is
-    /// barred.
+    /// A member that may not know commands of this level, if there is one.
     pub(crate) fn member_below(&self, needed: Level) -> Option<NodeId> {
         if self.level < needed {
             return Some(self.me);
@@ -258,11 +269,13 @@ impl Roster {
         if self.level_in_use >= needed.max(Level::HISTORIES) {
             return None;
         }
+        let may_be_below = |id: NodeId| match self.level_of(id) {
+            Some(level) => level < needed,
+            // A member that has yet to join will know the level, or it will be barred.
+            None => !self.is_joining(id),
+        };
         let mut members = self.latest.all().chain(self.in_force.all());
-        members.find(|id| {
-            let knows = *id == self.me || self.level_of(*id).is_some_and(|level| level >= needed);
-            !knows && (!self.is_joining(*id) || self.level_of(*id).is_some())
-        })
+        members.find(|id| *id != self.me && may_be_below(*id))
     }
 
     /// Whether all members know this level. A barred one counts, because its publication may be in
@@ -274,10 +287,11 @@ impl Roster {
     /// A barred member that the first command of this level would stop: a peer that lags may still
     /// pass it on.
     pub(crate) fn barred_below(&self, needed: Level) -> Option<NodeId> {
+        mutant!(GateIgnoresBarred => return None);
         let is_below = |id: &NodeId| {
-            self.is_member(*id) && self.announced.get(id).is_some_and(|it| *it < needed)
+            self.is_member(*id) && self.announced.get(id).is_some_and(|level| *level < needed)
         };
-        self.barred.iter().copied().find(is_below).filter(|_| !Mutant::GateIgnoresBarred.is_on())
+        self.barred.iter().copied().find(is_below)
     }
 
     /// Whether a member has not started yet, although the cluster has.
@@ -285,23 +299,26 @@ impl Roster {
         if !self.founders.contains(id) {
             return self.attributes(id).is_some_and(|stored| !stored.has_started());
         }
-        let has_run = |id: &NodeId| {
-            self.attributes(*id).is_some_and(|it| it.has_started() || it.is_tombstone())
-        };
-        let founders = &self.founders.voters;
-        !has_run(&id) && 2 * founders.iter().filter(|id| has_run(id)).count() > founders.len()
+        // A founder that never starts must not keep the others from using a new level.
+        let has_run = |id| self.has_started_or_tombstone(id);
+        !has_run(id) && Quorum::majority_among(&self.founders.voters).is_met_by(has_run)
     }
 
+    /// Whether a peer that has announced this level must be disconnected.
     fn is_barred(&self, id: NodeId, announced: Level, context: Context) -> bool {
-        // Releases that announce no level may know users; none of them knows marks.
-        let was_newer = self.level_of(id).is_some_and(|was| announced < was);
-        let is_downgraded =
-            announced < self.level_in_use && (was_newer || self.level_in_use >= Level::HISTORIES);
-        // A member that is catching up must listen to any leader.
-        let is_sure =
-            (context.has_caught_up || announced < self.level_in_use) && context.leader != Some(id);
-        let joins_older = announced < self.level && is_sure && self.is_joining(id);
-        (is_downgraded || joins_older) && !Mutant::IgnoresOlderMembers.is_on()
+        mutant!(IgnoresOlderMembers => return false);
+        let is_below_state = announced < self.level_in_use;
+        // A release that announces no level may know users all the same. So a low level bars a
+        // peer only if it was downgraded, or if the state has marks, which no such release knows.
+        let is_downgraded = self.level_of(id).is_some_and(|was| announced < was);
+        let is_level_reliable = is_downgraded || self.level_in_use >= Level::HISTORIES;
+        if is_below_state && is_level_reliable {
+            return true;
+        }
+        // `member_below` does not wait for joining members, so they must not be older. But to a
+        // member that is catching up, any peer may seem to be joining, even the leader.
+        let can_judge = context.has_caught_up || is_below_state;
+        can_judge && context.leader != Some(id) && announced < self.level && self.is_joining(id)
     }
 
     /// Decides about a peer that connects.
@@ -317,17 +334,19 @@ impl Roster {
         }
         let is_named = self.is_member(from) || self.attributes(from).is_some();
         let is_known = self.known.addresses.contains_key(&from);
-        let has_room = self.admits_guests
-            && self.guests.len() < GUESTS_MAX
-            && !Mutant::RefusesUnknownPeers.is_on();
+        let has_room = self.admits_guests && self.guests.len() < GUESTS_MAX;
+        mutant!(RefusesUnknownPeers => let has_room = false);
         if !is_known {
-            if !(is_named || has_room) || addresses.is_empty() {
+            let has_place = is_named || has_room;
+            if !has_place || addresses.is_empty() {
                 return Err(Rejection::Unknown(from));
             }
             self.known.addresses.insert(from, addresses);
-            self.is_told = false;
+            self.is_host_current = false;
         }
-        self.guests.entry(from).and_modify(|heard| *heard = now);
+        if let Some(heard) = self.guests.get_mut(&from) {
+            *heard = now;
+        }
         self.announced.insert(from, level);
         self.is_dirty = true;
         if self.is_barred(from, level, context) { Err(Rejection::Older(from)) } else { Ok(()) }
@@ -337,9 +356,11 @@ impl Roster {
         match event {
             LinkEvent::Up(level) => {
                 self.links.insert(peer, Link { since: now, heard: now });
-                self.is_dirty |= self.announced.insert(peer, level) != Some(level);
+                let previous = self.announced.insert(peer, level);
+                self.is_dirty |= previous != Some(level);
             }
             LinkEvent::Answered => {
+                // An answer after a long silence begins a new period of contact.
                 let steady =
                     self.links.get(&peer).filter(|link| now.since(link.heard) <= self.steady_after);
                 let since = steady.map_or(now, |link| link.since);
@@ -379,14 +400,16 @@ impl Roster {
 
     /// Takes the present configurations; returns whether they have changed.
     pub(crate) fn set_members(&mut self, in_force: Members, latest: Members) -> bool {
-        let has_changed = (&in_force, &latest) != (&self.in_force, &self.latest);
+        let has_changed = in_force != self.in_force || latest != self.latest;
         if has_changed {
             assert!(
                 in_force.is_sound() && latest.is_sound(),
                 "voters and learners are distinct: {latest:?}"
             );
             self.former.extend(in_force.all());
-            (self.in_force, self.latest, self.is_dirty) = (in_force, latest, true);
+            self.in_force = in_force;
+            self.latest = latest;
+            self.is_dirty = true;
         }
         has_changed
     }
@@ -397,10 +420,11 @@ impl Roster {
         table: Arc<BTreeMap<u64, MemberAttributes>>,
         level_in_use: Level,
     ) {
-        // The table grows with every member that is ever removed.
+        // The table grows with every member that is ever removed, so compare the pointers first.
         let is_same = Arc::ptr_eq(&table, &self.table) || table == self.table;
         self.is_dirty |= !is_same || level_in_use != self.level_in_use;
-        (self.table, self.level_in_use) = (table, level_in_use);
+        self.table = table;
+        self.level_in_use = level_in_use;
     }
 
     /// The peers and the barred ones among them, if they have changed since the last call.
@@ -410,31 +434,20 @@ impl Roster {
         context: Context,
     ) -> Option<(&KnownPeers, &BTreeSet<NodeId>)> {
         self.forget_silent_guests(now, context);
+        // Whether an older peer is barred also depends on the context, which may change any time.
         let has_older = self.announced.values().any(|level| *level < self.level);
-        if !std::mem::take(&mut self.is_dirty) && !has_older {
+        if !self.is_dirty && !has_older {
             return None;
         }
-        let everybody = self
-            .known
-            .addresses
-            .keys()
-            .copied()
-            .chain(self.latest.all())
-            .chain(self.in_force.all());
-        let kept = everybody.filter(|id| {
-            *id == self.me || !self.is_removed(*id) && !self.addresses(*id).is_empty()
-        });
-        let addresses: BTreeMap<_, _> = kept.map(|id| (id, self.addresses(id).to_vec())).collect();
+        self.is_dirty = false;
+        let addresses = self.addresses_to_keep();
         self.announced.retain(|id, _| addresses.contains_key(id));
         let is_barred = |(id, level): &(&NodeId, &Level)| self.is_barred(**id, **level, context);
         let barred: BTreeSet<NodeId> =
             self.announced.iter().filter(is_barred).map(|(id, _)| *id).collect();
-        let mut levels = self.known.levels.clone();
-        levels.extend(self.announced.iter().filter(|(id, _)| !barred.contains(id)));
-        // The level of a joining member that is barred is of no account.
-        levels.retain(|id, _| {
-            addresses.contains_key(id) && !(barred.contains(id) && self.is_joining(*id))
-        });
+        let mut levels = self.levels_to_keep(&barred);
+        levels.retain(|id, _| addresses.contains_key(id));
+
         let outside = addresses.keys().filter(|id| **id != self.me && !self.is_member(**id));
         self.guests =
             outside.map(|id| (*id, self.guests.get(id).copied().unwrap_or(now))).collect();
@@ -450,13 +463,33 @@ impl Roster {
             "a removed member is no peer"
         );
         let known = KnownPeers { addresses, levels };
-        let has_changed = !std::mem::replace(&mut self.is_told, true)
-            || (&known, &barred) != (&self.known, &self.barred);
-        (self.known, self.barred) = (known, barred);
+        let has_changed = !self.is_host_current || known != self.known || barred != self.barred;
+        self.is_host_current = true;
+        self.known = known;
+        self.barred = barred;
         has_changed.then_some((&self.known, &self.barred))
     }
 
-    /// Until a member has caught up, such peers may be the only way to the cluster.
+    /// The addresses of this member, and of all members and guests that are not removed.
+    fn addresses_to_keep(&self) -> BTreeMap<NodeId, Vec<String>> {
+        let can_be_dialled = |id| !self.is_removed(id) && !self.addresses(id).is_empty();
+        let everybody = self.known_peers().chain(self.latest.all()).chain(self.in_force.all());
+        let kept = everybody.filter(|id| *id == self.me || can_be_dialled(*id));
+        kept.map(|id| (id, self.addresses(id).to_vec())).collect()
+    }
+
+    /// The levels that the peers have announced, in this run or before.
+    fn levels_to_keep(&self, barred: &BTreeSet<NodeId>) -> BTreeMap<NodeId, Level> {
+        let mut levels = self.known.levels.clone();
+        // A barred peer keeps its earlier level, which shows that it was downgraded.
+        levels.extend(self.announced.iter().filter(|(id, _)| !barred.contains(id)));
+        // A joining member that is barred must not count in `member_below`.
+        levels.retain(|id, _| !(barred.contains(id) && self.is_joining(*id)));
+        levels
+    }
+
+    /// Stops dialling guests that do not respond. A member that has not caught up, or has no
+    /// leader, keeps them: they may be its only way to the cluster.
     fn forget_silent_guests(&mut self, now: Time, context: Context) {
         let silence_max = self.steady_after * GUEST_STEADIES;
         for (id, heard) in &mut self.guests {
@@ -466,7 +499,8 @@ impl Roster {
                 || context.leader.is_none();
             if now.since(*heard) > silence_max && !is_needed {
                 self.known.addresses.remove(id);
-                (self.is_dirty, self.is_told) = (true, false);
+                self.is_dirty = true;
+                self.is_host_current = false;
             }
         }
     }

@@ -103,6 +103,11 @@ impl Settings {
         }
     }
 
+    /// How long the disk may complete no write before it counts as stalled.
+    pub(crate) fn stall_after(&self) -> Duration {
+        self.election_timeout * 2
+    }
+
     /// The pause before a refused request is tried again.
     pub(crate) fn retry_interval(&self) -> Duration {
         self.heartbeat / 5

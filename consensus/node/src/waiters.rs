@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{ReadId, Time};
+use synod_core::{ReadId, Time, mutant};
 
 use crate::mutants::Mutant;
 use crate::numbered::NumberedSlots;
@@ -30,6 +30,13 @@ pub(crate) enum Reader<W> {
     Client(W),
     /// A client whose leadership transfer has succeeded, whatever becomes of the barrier.
     Handover(W),
+    /// A task of the node itself.
+    Own(BarrierPurpose),
+}
+
+/// What the node itself has started a read barrier for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum BarrierPurpose {
     /// The request with this number, which is sent after the barrier.
     Request(u64),
     /// This member as the leader that inherited the log up to this position.
@@ -45,27 +52,24 @@ pub(crate) enum Reader<W> {
 }
 
 /// A request for the coordinator.
-pub(crate) struct Request<R> {
-    pub(crate) request: MemberRequest,
+struct Request<R> {
+    request: MemberRequest,
     /// `None` for the last step of a membership change, sent to an older leader.
     requester: Option<R>,
     /// When it was last sent to another member, if it waits for that response.
-    pub(crate) sent_at: Option<Time>,
+    sent_at: Option<Time>,
+    /// Whether a retry is scheduled.
     is_parked: bool,
 }
 
-/// The end of a wait of the node itself.
-pub(crate) enum Done {
+/// The end of a wait of the node itself. Most arise while the replica is at work, so the node
+/// handles them later in the flush. The numbers are those of commands.
+pub(crate) enum Completion {
     ChangeStep(u64, Result<(), Failure>),
     ChangeForwarded(Result<MemberReply, Failure>),
-    PublishBarrier(Result<(), Failure>),
     Publish(Result<(), Failure>),
-    GateBarrier(u64, Result<(), Failure>),
-    RequestBarrier(u64),
-    FirstMarkBarrier(u64, Result<(), Failure>),
-    InheritanceBarrier(u64),
-    NoticeBarrier(u64, Result<(), Failure>),
     Renewals(u64, Result<(), Failure>),
+    Barrier(BarrierPurpose, Result<(), Failure>),
 }
 
 /// A wait, by its number.
@@ -83,6 +87,9 @@ struct Command<W> {
 }
 
 /// All waiting clients of a node.
+///
+/// Invariant: every open wait is in `deadlines`. It ends when it is removed from `commands`,
+/// `barriers` or `requests`, so its client gets exactly one outcome.
 pub(crate) struct Waiters<C: Callers> {
     timeout: Duration,
     waits_for_leader: bool,
@@ -95,7 +102,7 @@ pub(crate) struct Waiters<C: Callers> {
     deadlines: VecDeque<(Time, WaitId)>,
     /// What to retry once there is a coordinator.
     parked: Vec<WaitId>,
-    done: Vec<Done>,
+    completions: Vec<Completion>,
     last_barrier: u64,
     last_request: u64,
 }
@@ -112,7 +119,7 @@ impl<C: Callers> Waiters<C> {
             sent: VecDeque::new(),
             deadlines: VecDeque::new(),
             parked: Vec::new(),
-            done: Vec::new(),
+            completions: Vec::new(),
             last_barrier: 0,
             last_request,
         }
@@ -179,9 +186,13 @@ impl<C: Callers> Waiters<C> {
         let Some(Command { writer, payload }) = self.commands.remove(number) else { return };
         match writer {
             Writer::Client(writer) => callers.written(writer, payload.len(), outcome),
-            Writer::ChangeStep => self.done.push(Done::ChangeStep(number, outcome.map(drop))),
-            Writer::Publish => self.done.push(Done::Publish(outcome.map(drop))),
-            Writer::Renewals => self.done.push(Done::Renewals(number, outcome.map(drop))),
+            Writer::ChangeStep => {
+                self.completions.push(Completion::ChangeStep(number, outcome.map(drop)))
+            }
+            Writer::Publish => self.completions.push(Completion::Publish(outcome.map(drop))),
+            Writer::Renewals => {
+                self.completions.push(Completion::Renewals(number, outcome.map(drop)))
+            }
         }
     }
 
@@ -192,32 +203,32 @@ impl<C: Callers> Waiters<C> {
         callers: &mut C,
     ) {
         for reader in self.barriers.remove(&barrier.0).into_iter().flatten() {
-            match (reader, outcome) {
-                (Reader::Client(waiter), _) => callers.released(waiter, outcome.clone()),
-                (Reader::Handover(waiter), _) => callers.released(waiter, Ok(())),
-                (Reader::Gate(number), _) => {
-                    self.done.push(Done::GateBarrier(number, outcome.clone()))
-                }
-                (Reader::FirstMark(number), _) => {
-                    self.done.push(Done::FirstMarkBarrier(number, outcome.clone()))
-                }
-                (Reader::Publish, _) => self.done.push(Done::PublishBarrier(outcome.clone())),
-                (Reader::Inheritance(end), Ok(()) | Err(Failure::Unsupported(_))) => {
-                    self.done.push(Done::InheritanceBarrier(end))
-                }
-                (Reader::Inheritance(_), Err(_)) => {}
-                (Reader::Notice(number), outcome) => {
-                    self.done.push(Done::NoticeBarrier(number, outcome.clone()))
-                }
-                // Where barriers are refused permanently (asynchronous replication after a
-                // failover), the leader relies on its clock.
-                (Reader::Request(number), Ok(()) | Err(Failure::Unsupported(_))) => {
-                    self.done.push(Done::RequestBarrier(number));
-                }
-                (Reader::Request(number), Err(failure)) => {
-                    self.end_request(number, Err(failure.clone()), callers)
-                }
+            match reader {
+                Reader::Client(waiter) => callers.released(waiter, outcome.clone()),
+                Reader::Handover(waiter) => callers.released(waiter, Ok(())),
+                Reader::Own(purpose) => self.end_own_barrier(purpose, outcome.clone(), callers),
             }
+        }
+    }
+
+    fn end_own_barrier(
+        &mut self,
+        purpose: BarrierPurpose,
+        outcome: Result<(), Failure>,
+        callers: &mut C,
+    ) {
+        match (purpose, outcome) {
+            // Some protocols refuse barriers permanently, as asynchronous replication does after a
+            // failover. The node's own tasks must continue there, and rely on the local state.
+            (_, Ok(()) | Err(Failure::Unsupported(_))) => {
+                self.completions.push(Completion::Barrier(purpose, Ok(())));
+            }
+            // The leader starts another barrier when it next needs one.
+            (BarrierPurpose::Inheritance(_), Err(_)) => {}
+            (BarrierPurpose::Request(number), Err(failure)) => {
+                self.end_request(number, Err(failure), callers);
+            }
+            (_, Err(failure)) => self.completions.push(Completion::Barrier(purpose, Err(failure))),
         }
     }
 
@@ -227,20 +238,20 @@ impl<C: Callers> Waiters<C> {
         outcome: Result<MemberReply, Failure>,
         callers: &mut C,
     ) {
-        match self.requests.remove(&number).map(|request| request.requester) {
-            Some(Some(requester)) => callers.answered(requester, outcome),
-            Some(None) => self.done.push(Done::ChangeForwarded(outcome)),
-            None => {}
+        let Some(request) = self.requests.remove(&number) else { return };
+        match request.requester {
+            Some(requester) => callers.answered(requester, outcome),
+            None => self.completions.push(Completion::ChangeForwarded(outcome)),
         }
     }
 
     /// The waits of the node itself that have ended.
-    pub(crate) fn take_done(&mut self) -> Vec<Done> {
-        std::mem::take(&mut self.done)
+    pub(crate) fn take_completions(&mut self) -> Vec<Completion> {
+        std::mem::take(&mut self.completions)
     }
 
-    pub(crate) fn has_done(&self) -> bool {
-        !self.done.is_empty()
+    pub(crate) fn has_completions(&self) -> bool {
+        !self.completions.is_empty()
     }
 
     /// Schedules a retry for when there is a coordinator; false if this wait must fail instead.
@@ -251,23 +262,25 @@ impl<C: Callers> Waiters<C> {
                 let is_clients = self
                     .commands
                     .get(number)
-                    .is_some_and(|it| matches!(it.writer, Writer::Client(_)));
+                    .is_some_and(|command| matches!(command.writer, Writer::Client(_)));
                 self.waits_for_leader && is_clients
             }
             WaitId::Barrier(_) => self.waits_for_leader,
             WaitId::Request(number) => {
-                let Some(request) = self.request(number) else { return false };
+                let Some(request) = self.requests.get_mut(&number) else { return false };
                 request.sent_at = None;
+                mutant!(RefusalsMultiplyRetries => request.is_parked = false);
                 // Each attempt may get several responses, which must not multiply the retries.
-                if std::mem::replace(&mut request.is_parked, true)
-                    && !Mutant::RefusalsMultiplyRetries.is_on()
-                {
+                if request.is_parked {
                     return true;
                 }
+                request.is_parked = true;
                 true
             }
         };
-        self.parked.extend(waits.then_some(who));
+        if waits {
+            self.parked.push(who);
+        }
         waits
     }
 
@@ -280,7 +293,7 @@ impl<C: Callers> Waiters<C> {
         let parked = std::mem::take(&mut self.parked);
         for who in &parked {
             if let WaitId::Request(number) = who
-                && let Some(request) = self.request(*number)
+                && let Some(request) = self.requests.get_mut(number)
             {
                 request.is_parked = false;
             }
@@ -298,13 +311,14 @@ impl<C: Callers> Waiters<C> {
         Some(command.payload.clone())
     }
 
-    pub(crate) fn request(&mut self, number: u64) -> Option<&mut Request<C::Requester>> {
-        self.requests.get_mut(&number)
+    /// The request with this number, if it still waits.
+    pub(crate) fn request(&mut self, number: u64) -> Option<&mut MemberRequest> {
+        self.requests.get_mut(&number).map(|waiting| &mut waiting.request)
     }
 
     /// A request was sent to another member.
     pub(crate) fn note_sent(&mut self, now: Time, number: u64) {
-        if let Some(request) = self.request(number) {
+        if let Some(request) = self.requests.get_mut(&number) {
             request.sent_at = Some(now);
             self.sent.push_back((now, number));
         }
@@ -389,17 +403,25 @@ impl<C: Callers> Waiters<C> {
             }
         }
         while let Some((_, who)) = self.deadlines.pop_front() {
-            let is_change = |number| {
-                self.requests.get(&number).is_some_and(
-                    |it| matches!(&it.request, MemberRequest::Change(change) if change.is_repeat),
-                )
-            };
-            let failure = match who {
-                WaitId::Barrier(_) => Failure::NoLeader,
-                WaitId::Request(number) if !is_change(number) => Failure::NoLeader,
-                WaitId::Command(_) | WaitId::Request(_) => Failure::TimedOut(Cause::ConnectionLost),
+            // A timeout tells the client that the outcome is unknown.
+            let failure = if self.may_take_effect(who) {
+                Failure::TimedOut(Cause::ConnectionLost)
+            } else {
+                Failure::NoLeader
             };
             self.fail(who, failure, callers);
+        }
+    }
+
+    /// Whether a wait is for a command, or for a membership change that was sent at least once.
+    fn may_take_effect(&self, who: WaitId) -> bool {
+        match who {
+            WaitId::Command(_) => true,
+            WaitId::Barrier(_) => false,
+            WaitId::Request(number) => {
+                let request = self.requests.get(&number).map(|waiting| &waiting.request);
+                matches!(request, Some(MemberRequest::Change(change)) if change.is_repeat)
+            }
         }
     }
 

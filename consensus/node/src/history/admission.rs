@@ -1,157 +1,213 @@
-//! What the handshake shows: a second process of one member.
+//! The handshake, which keeps a second process of one member out of the cluster.
+//!
+//! A copy of a data directory has the same member ID as the original. If both took part, the member
+//! could vote twice in one term. So peers refuse a new process while the known process is alive,
+//! and a process that stays refused stops.
 
-use synod_core::{Described, NodeId, Time};
+use std::time::Duration;
 
-use super::{Contact, IDLE_HEARTBEATS};
-use crate::claim::{Credentials, Verdict, name_digest};
+use synod_core::{NodeId, Time, mutant};
+
+use super::{Contact, HistoryGuard, IDLE_HEARTBEATS, includes_honest_peer};
+use crate::claim::{ClaimVerdict, Credentials, name_digest};
+use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::vacancy::overlap;
-use crate::{Application, Greeting, Host, LinkEvent, Node, Rejection, Stop};
+use crate::view::View;
+use crate::{Greeting, LinkEvent, Rejection, Stop};
 
 /// A process is alive until it has missed this many of its claims.
 const CLAIMS_MISSED: u32 = 3;
 
-/// A process stops when it has been refused as a second one for this many election timeouts. For a
+/// A process stops when it has been refused as a duplicate for this many election timeouts. For a
 /// shorter time a peer may not have noticed the end of the member's last run.
 const REFUSED_ELECTIONS: u32 = 4;
 
-impl<M: Application, H: Host<M>> Node<M, H> {
+/// The first and the last time that a peer has refused this process as a duplicate.
+pub(super) struct RefusalPeriod {
+    first: Time,
+    last: Time,
+}
+
+/// How long a process counts as alive after its last claim.
+fn alive_for(view: &View) -> Duration {
+    view.settings.heartbeat * IDLE_HEARTBEATS * CLAIMS_MISSED
+}
+
+impl HistoryGuard {
     /// What this member says when it connects to a peer.
-    pub fn credentials(&mut self, now: Time, to: NodeId) -> Option<Credentials> {
-        let has_history = self.head().is_some();
-        self.history.as_ref().map(|guard| Credentials {
-            process: guard.runs.current().process,
-            directory: guard.runs.directory,
-            has_history,
-            is_restored: guard.runs.is_restored,
-            founders_digest: self.settings.founders_digest,
-            expected_directory: guard.witnessed.get(&to).map(|known| known.directory),
-            expected_name: self
-                .roster
-                .attributes(to)
-                .map_or(0, |it| name_digest(&self.settings.token, &it.name)),
-            has_quorum: self.has_quorum(guard, now),
-            exchanges: Some(guard.exchanges.for_peer(to)),
-        })
+    pub(crate) fn credentials(&self, view: &View, to: NodeId) -> Credentials {
+        let attributes = view.roster.attributes(to);
+        Credentials {
+            process: self.runs.current().process,
+            directory: self.runs.directory,
+            has_history: view.replica.head().is_some(),
+            is_restored: self.runs.is_restored,
+            founders_digest: view.settings.founders_digest,
+            expected_directory: self.records.get(to).map(|known| known.directory),
+            expected_name: attributes
+                .map_or(0, |peer| name_digest(&view.settings.token, &peer.name)),
+            has_quorum: self.has_quorum(view),
+            exchanges: Some(self.exchanges.for_peer(to)),
+        }
     }
 
-    pub(crate) fn check_credentials(
-        &self,
-        now: Time,
+    /// Decides whether a process with this cluster's ID may connect.
+    pub(crate) fn check_greeting(
+        &mut self,
+        view: &View,
         greeting: &Greeting,
+        out: &mut Effects,
     ) -> Result<(), Rejection> {
-        let (Some(guard), from) = (&self.history, greeting.from) else { return Ok(()) };
-        if let Some(theirs) = greeting.credentials
-            && theirs.founders_digest != self.settings.founders_digest
-            && guard.witnessed.get(&from).is_none_or(|known| known.directory != theirs.directory)
-            && !overlap(self.roster.addresses(from), &greeting.addresses)
-        {
-            return Err(Rejection::OtherFounders(from));
-        }
-        if let Some(theirs) = &greeting.credentials {
-            guard.check_exchanges(from, theirs)?;
-        }
-        let is_second = guard.contacts.get(&from).is_some_and(|known| {
-            greeting.credentials.is_none_or(|theirs| theirs.process != known.credentials.process)
-                && known.reached_at.is_some_and(|at| now.since(at) < self.alive_for())
-        });
-        if is_second && !Mutant::AdmitsClones.is_on() {
-            Err(Rejection::Duplicate(from))
-        } else {
-            Ok(())
-        }
+        let Some(theirs) = &greeting.credentials else {
+            return self.check_duplicate(view, greeting);
+        };
+        self.check_founders(view, greeting, theirs, out)?;
+        self.check_exchanges(greeting.from, theirs)?;
+        self.check_duplicate(view, greeting)?;
+        self.check_rival(view, greeting.from, theirs, out)
     }
 
-    /// How long a process counts as alive after its last claim.
-    fn alive_for(&self) -> std::time::Duration {
-        self.settings.heartbeat * IDLE_HEARTBEATS * CLAIMS_MISSED
+    /// Refuses a member of a cluster that has the same IDs, but was founded at other addresses. A
+    /// peer with a known directory or address belongs here, whatever founders it lists.
+    fn check_founders(
+        &mut self,
+        view: &View,
+        greeting: &Greeting,
+        theirs: &Credentials,
+        out: &mut Effects,
+    ) -> Result<(), Rejection> {
+        let from = greeting.from;
+        let has_same_founders = theirs.founders_digest == view.settings.founders_digest;
+        let has_known_directory =
+            self.records.get(from).is_some_and(|known| known.directory == theirs.directory);
+        let has_known_address = overlap(view.roster.addresses(from), &greeting.addresses);
+        if has_same_founders || has_known_directory || has_known_address {
+            return Ok(());
+        }
+        if theirs.has_history {
+            let reason = "its cluster was founded at other addresses";
+            self.conflicts.report(from, theirs.process, reason, out);
+        }
+        Err(Rejection::OtherFounders(from))
     }
 
-    /// A new process of a peer starts without a verdict.
+    /// Refuses a process while another process of the same member is alive.
+    fn check_duplicate(&self, view: &View, greeting: &Greeting) -> Result<(), Rejection> {
+        mutant!(AdmitsClones => return Ok(()));
+        let Some(known) = self.contacts.get(&greeting.from) else { return Ok(()) };
+        let is_another_process =
+            greeting.credentials.is_none_or(|theirs| theirs.process != known.credentials.process);
+        let is_known_alive =
+            known.reached_at.is_some_and(|at| view.now.since(at) < alive_for(view));
+        if is_another_process && is_known_alive {
+            return Err(Rejection::Duplicate(greeting.from));
+        }
+        Ok(())
+    }
+
+    /// Begins the comparison with a peer that was admitted. A new process starts without a verdict,
+    /// because anything may have happened to its directory since its last run.
     pub(crate) fn on_admitted(
         &mut self,
-        now: Time,
+        view: &View,
         from: NodeId,
         credentials: Option<Credentials>,
+        out: &mut Effects,
     ) {
-        self.with_guard(|node, guard| {
-            let Some(credentials) = credentials else {
-                guard.contacts.remove(&from);
-                guard.unchecked.insert(from);
-                return;
-            };
-            guard.unchecked.remove(&from);
-            if guard
-                .contacts
-                .get(&from)
-                .is_some_and(|known| known.credentials.process == credentials.process)
-            {
-                if let Some(theirs) = &credentials.exchanges {
-                    node.on_reconnection(guard, from, theirs);
-                }
-                return;
+        let Some(credentials) = credentials else {
+            self.contacts.remove(&from);
+            self.unchecked.insert(from);
+            return;
+        };
+        self.unchecked.remove(&from);
+        let known_process = self.contacts.get(&from).map(|known| known.credentials.process);
+        if known_process == Some(credentials.process) {
+            if let Some(theirs) = &credentials.exchanges {
+                self.on_reconnection(view, from, theirs, out);
             }
-            let contact = Contact {
-                credentials,
-                claim: None,
-                own: Verdict::Pending,
-                theirs: Verdict::Pending,
-                reached_at: None,
-                is_branch: false,
-                admitted_after: guard.sequence,
-            };
-            // It may stop before it has sent a claim.
-            let known = guard.witnessed.get(&from).filter(|_| credentials.directory != 0);
-            if known.is_some_and(|known| known.directory != credentials.directory) {
-                node.report_conflict(
-                    guard,
-                    from,
-                    credentials.process,
-                    "it has another data directory than before",
-                );
-            }
-            guard.contacts.insert(from, contact);
-            node.send_claim(guard, from);
-            guard.check_at = guard.check_at.min(now + node.settings.heartbeat);
-        });
+            return;
+        }
+        // The peer may stop before it has sent a claim, so the alert cannot wait for that.
+        let has_another_directory = credentials.directory != 0
+            && self.records.get(from).is_some_and(|known| known.directory != credentials.directory);
+        if has_another_directory {
+            let reason = "it has another data directory than before";
+            self.conflicts.report(from, credentials.process, reason, out);
+        }
+        let contact = Contact {
+            credentials,
+            claim: None,
+            own_verdict: ClaimVerdict::Pending,
+            their_verdict: ClaimVerdict::Pending,
+            reached_at: None,
+            is_branch: false,
+            admitted_after: self.sequence,
+        };
+        self.contacts.insert(from, contact);
+        self.send_claim(view, from, out);
+        self.compare_soon(view);
     }
 
-    pub(crate) fn on_history_link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
-        self.with_guard(|node, guard| match event {
-            LinkEvent::Up(_) | LinkEvent::Down => {
-                guard.refusals.remove(&peer);
-                guard.contacts.entry(peer).and_modify(|contact| contact.reached_at = None);
-                if event != LinkEvent::Down {
-                    node.send_claim(guard, peer);
-                }
+    /// Processes a change of this member's connection to a peer.
+    pub(crate) fn on_link(
+        &mut self,
+        view: &View,
+        peer: NodeId,
+        event: LinkEvent,
+        out: &mut Effects,
+    ) {
+        match event {
+            LinkEvent::Up(_) => {
+                self.forget_connection(peer);
+                self.send_claim(view, peer, out);
             }
-            LinkEvent::Duplicate => {
-                guard.refusals.entry(peer).or_insert((now, now)).1 = now;
-                // With a short election timeout, a peer may remember the last run for longer than
-                // that.
-                let mut limit = node.settings.election_timeout * REFUSED_ELECTIONS;
-                if !Mutant::StopsAsOwnDuplicate.is_on() {
-                    limit = limit.max(node.alive_for() * 2);
-                }
-                let lasting =
-                    guard.refusals.values().filter(|(first, last)| last.since(*first) >= limit);
-                let is_accepted = guard.contacts.values().any(|it| it.reached_at.is_some());
-                if lasting.count() > node.liars_max() && !is_accepted {
-                    guard.stop = Some(Stop::Duplicate(peer));
-                }
+            LinkEvent::Down => {
+                self.forget_connection(peer);
+                // The peer may come back as an older copy, and the records are the evidence.
+                out.extend(self.sync_records().map(Effect::Record));
             }
-            // Where peers may lie, one of them must not stop a member.
-            LinkEvent::Superseded
-                if node.replica.properties().peers_are_honest && !node.has_quorum(guard, now) =>
-            {
-                node.exclude(guard, Exclusion::Superseded(peer));
+            LinkEvent::Duplicate => self.on_refused_as_duplicate(view, peer),
+            // Neither a liar nor a mistaken restore may stop a member of a cluster that serves.
+            LinkEvent::Superseded if view.protocol.peers_are_honest && !self.has_quorum(view) => {
+                self.exclude(Exclusion::Superseded(peer), out);
             }
             LinkEvent::Answered | LinkEvent::Gone | LinkEvent::Removed | LinkEvent::Superseded => {}
-        });
-        // The peer may come back with less.
-        if event == LinkEvent::Down {
-            self.sync_witnessed();
         }
+    }
+
+    /// Forgets what the last connection has shown, so that a restarted peer is admitted at once.
+    fn forget_connection(&mut self, peer: NodeId) {
+        self.refusals.remove(&peer);
+        if let Some(contact) = self.contacts.get_mut(&peer) {
+            contact.reached_at = None;
+        }
+    }
+
+    /// Stops this process if it has been refused for long, and no peer exchanges claims with it.
+    fn on_refused_as_duplicate(&mut self, view: &View, peer: NodeId) {
+        let now = view.now;
+        let period = self.refusals.entry(peer).or_insert(RefusalPeriod { first: now, last: now });
+        period.last = now;
+
+        // With a short election timeout, a peer may take this member's last run for alive during
+        // all these elections. A restarted member must outlast that.
+        let elections = view.settings.election_timeout * REFUSED_ELECTIONS;
+        let limit = elections.max(alive_for(view) * 2);
+        mutant!(StopsAsOwnDuplicate => let limit = elections);
+        let lasting =
+            self.refusals.values().filter(|period| period.last.since(period.first) >= limit);
+        let is_admitted_elsewhere =
+            self.contacts.values().any(|contact| contact.reached_at.is_some());
+        if includes_honest_peer(view, lasting.count()) && !is_admitted_elsewhere {
+            self.stop = Some(Stop::Duplicate(peer));
+        }
+    }
+
+    /// Whether a peer has recently refused this process as a duplicate.
+    pub(super) fn is_refused_as_duplicate(&self, view: &View) -> bool {
+        let recently = view.settings.election_timeout * 2;
+        self.refusals.values().any(|period| view.now.since(period.last) < recently)
     }
 }

@@ -5,72 +5,70 @@
 //! volume. So the next run begins *on probation*: it only compares histories, and stops again
 //! unless that peer, or a majority without this member, accepts it.
 
-use synod_core::{NodeId, Time};
+use synod_core::{NodeId, mutant};
 
 use super::{HistoryGuard, Phase};
-use crate::claim::Verdict;
+use crate::claim::ClaimVerdict;
+use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::run_files::RunWrite;
 use crate::runs::Usability;
-use crate::{Application, Host, Node};
+use crate::view::View;
 
 /// How many election timeouts a member on probation waits for its peers.
 const PROBATION_ELECTIONS: u32 = 3;
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// Stops this member at the next flush.
-    pub(super) fn exclude(&mut self, guard: &mut HistoryGuard, why: Exclusion) {
-        if guard.stop.is_none() {
-            self.store_exclusion(guard, why);
-            (guard.stop, self.is_flush_due) = (Some(why.into()), true);
+impl HistoryGuard {
+    /// Stops this member at the next flush. If there are several reasons, the first one counts.
+    pub(super) fn exclude(&mut self, why: Exclusion, out: &mut Effects) {
+        if self.stop.is_some() {
+            return;
         }
+        self.store_exclusion(why, out);
+        self.stop = Some(why.into());
+        out.push(Effect::Flush);
     }
 
     /// Stores that a peer knows of this member's removal, which its own log may lack.
-    pub(crate) fn store_removal(&mut self, told_by: NodeId) {
-        self.with_guard(|node, guard| node.store_exclusion(guard, Exclusion::Removed(told_by)));
+    pub(crate) fn on_removed(&mut self, reported_by: NodeId, out: &mut Effects) {
+        self.store_exclusion(Exclusion::Removed(reported_by), out);
     }
 
-    fn store_exclusion(&mut self, guard: &mut HistoryGuard, why: Exclusion) {
-        if Mutant::ForgetsExclusion.is_on() {
-            return;
-        }
-        // The runs that show a rollback are forgotten when its repair begins, so a probation could
-        // not find it again.
-        guard.runs.usability = match guard.runs.usability {
+    /// Stores whether the next start is refused, or begins on probation.
+    fn store_exclusion(&mut self, why: Exclusion, out: &mut Effects) {
+        mutant!(ForgetsExclusion => return);
+        let usability = match self.runs.usability {
+            // The runs that show a rollback are forgotten when its repair begins, so a probation
+            // could not find the rollback again.
             Usability::RolledBack | Usability::Excluded(_) => Usability::Excluded(why),
-            // Only peers that it has known can take it back.
-            _ if why.may_be_lifted() && !guard.witnessed.is_empty() => Usability::Suspended(why),
+            // Only peers that this member has known can accept it again.
+            _ if why.may_be_lifted() && !self.records.is_empty() => Usability::Suspended(why),
             _ => Usability::Excluded(why),
         };
-        self.outside.host.record(RunWrite::of_runs(&guard.runs));
+        self.store_usability(usability, out);
     }
 
-    /// Whether the probation is passed. If its time is over, the member stops.
-    pub(super) fn passes_probation(&mut self, guard: &mut HistoryGuard, now: Time) -> bool {
-        assert_eq!(guard.phase, Phase::Probation);
-        let Usability::Suspended(why) = guard.runs.usability else { return false };
+    /// Ends the probation if the peers accept this member, and stops it if the time is over.
+    pub(super) fn judge_probation(&mut self, view: &View, out: &mut Effects) {
+        assert_eq!(self.phase, Phase::Probation);
+        let Usability::Suspended(why) = self.runs.usability else { return };
         let accepts = |id: NodeId| {
-            guard
-                .contacts
-                .get(&id)
-                .is_some_and(|it| it.theirs == Verdict::Accepted && it.own >= Verdict::SameHistory)
+            self.contacts.get(&id).is_some_and(|contact| {
+                contact.their_verdict == ClaimVerdict::Accepted
+                    && contact.own_verdict >= ClaimVerdict::SameHistory
+            })
         };
-        let is_accepted = accepts(why.peer()) || self.is_majority(accepts);
-        if is_accepted
-            && guard.stop.is_none()
-            && self.leave_at.is_none()
-            && !Mutant::ExcludesForEver.is_on()
-        {
+        let is_accepted = accepts(why.peer()) || view.majority().is_met_by(accepts);
+        mutant!(ExcludesForEver => let is_accepted = false);
+        // Passing would erase a new reason to stop that this run has stored.
+        let is_stopping = self.stop.is_some() || view.is_leaving;
+        let ends_at = self.listen_until + view.settings.election_timeout * PROBATION_ELECTIONS;
+        if is_accepted && !is_stopping {
             tracing::warn!(stopped_because = %why, "the peers are on this member's history again; continuing");
-            guard.runs.usability = Usability::Usable;
-            self.outside.host.record(RunWrite::of_runs(&guard.runs));
-            return true;
+            self.store_usability(Usability::Usable, out);
+            self.enter(Phase::Listening, out);
+        } else if view.now >= ends_at {
+            self.exclude(why, out);
         }
-        if now >= guard.listen_until + self.settings.election_timeout * PROBATION_ELECTIONS {
-            self.exclude(guard, why);
-        }
-        false
     }
 }

@@ -1,66 +1,92 @@
 //! Proposes the [marks](synod_core::Lineage) of a history: one for each leadership, or without
 //! leaders, for each run.
 //!
+//! A mark is a command with a random number. Two branches of a history get different marks, so
+//! members can tell them apart long after the entries have left the log.
+//!
 //! Older releases do not know the command, so the first mark waits until a read barrier has shown
-//! all members to know it.
+//! that all members know it.
 
-use synod_core::{Coordinator, Level, Managed, NodeCommand, Order, Time};
+use synod_core::{Coordinator, Level, NodeCommand, Order, Rng, Time};
 
 use super::{HistoryGuard, Phase};
-use crate::waiters::Reader;
-use crate::{Application, Failure, Host, Node};
+use crate::effects::{Effect, Effects};
+use crate::view::View;
+use crate::waiters::BarrierPurpose;
 
-/// The mark that this member is to commit.
-#[derive(Default)]
-pub(super) struct Marking {
-    /// The term, and the mark for it.
-    wanted: Option<(u64, u64)>,
+/// The source of this member's marks.
+pub(super) struct Marker {
+    rng: Rng,
+    mark: Option<TermMark>,
+}
+
+/// The mark that this member is to commit in one term.
+struct TermMark {
+    term: u64,
+    number: u64,
     is_applied: bool,
+    /// Nobody waits for the command, so it is proposed again until the state shows it.
     retry_at: Time,
 }
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// A new leader's mark goes before its clients' commands.
-    pub(crate) fn mark_leadership(&mut self, now: Time) {
-        self.with_guard(|node, guard| node.propose_mark(guard, now));
+impl Marker {
+    pub(super) fn new(seed: u64) -> Marker {
+        Marker { rng: Rng::new(seed), mark: None }
     }
 
-    pub(super) fn propose_mark(&mut self, guard: &mut HistoryGuard, now: Time) {
-        let term = match self.replica.properties().coordinator {
-            _ if self.replica.properties().order != Order::Total
-                || guard.phase != Phase::Running =>
-            {
-                return;
-            }
-            Coordinator::Leader if self.leads() => self.seen.status.term,
-            Coordinator::Majority if self.seen.status.coordinator.is_some() && self.is_open() => 0,
-            _ => return,
-        };
-        let marking = &mut guard.marking;
-        if marking.wanted.is_none_or(|(known, _)| known != term) {
-            *marking = Marking { wanted: Some((term, guard.rng.next_u64())), ..Marking::default() };
+    /// The mark for `term`, which is drawn at the first call in that term.
+    fn mark_for(&mut self, term: u64) -> &mut TermMark {
+        if self.mark.as_ref().is_some_and(|mark| mark.term != term) {
+            self.mark = None;
         }
-        let Some((_, number)) = marking.wanted.filter(|_| !marking.is_applied) else { return };
-        marking.is_applied =
-            self.with_state(|state| state.lineage().is_none_or(|it| it.has_mark(number)));
-        if marking.is_applied || now < marking.retry_at {
+        self.mark.get_or_insert_with(|| TermMark {
+            term,
+            number: self.rng.next_u64(),
+            is_applied: false,
+            retry_at: Time::ZERO,
+        })
+    }
+}
+
+impl HistoryGuard {
+    /// Proposes this member's mark, if one is due.
+    pub(crate) fn propose_mark(&mut self, view: &View, out: &mut Effects) {
+        // Without a total order, members apply different sequences by design.
+        if view.protocol.order != Order::Total || self.phase != Phase::Running {
             return;
         }
-        if self.head().is_some() {
-            self.submit_anywhere(M::State::encode(NodeCommand::Mark(number)));
-        } else if self.roster.is_upgraded_to(Level::HISTORIES) {
-            self.readers.push(Reader::FirstMark(number));
+        let term = match view.protocol.coordinator {
+            Coordinator::Leader if view.leads() => view.status.term,
+            Coordinator::Majority
+                if view.status.coordinator.is_some() && view.replica.is_open() =>
+            {
+                0
+            }
+            _ => return,
+        };
+        let mark = self.marker.mark_for(term);
+        if !mark.is_applied {
+            mark.is_applied = !view.replica.lacks_mark(mark.number);
+        }
+        if mark.is_applied || view.now < mark.retry_at {
+            return;
+        }
+        let has_earlier_mark = view.replica.head().is_some();
+        if has_earlier_mark {
+            out.push(Effect::Propose(NodeCommand::Mark(mark.number)));
+        } else if view.roster.is_upgraded_to(Level::HISTORIES) {
+            out.push(Effect::ReadBarrier(BarrierPurpose::FirstMark(mark.number)));
         } else {
             return;
         }
-        (marking.retry_at, self.is_flush_due) = (now + self.settings.election_timeout * 2, true);
+        mark.retry_at = view.now + view.settings.election_timeout * 2;
+        out.push(Effect::Flush);
     }
 
-    pub(crate) fn on_first_mark_barrier(&mut self, number: u64, outcome: Result<(), Failure>) {
-        // Without barriers the local state must do.
-        let is_current = matches!(outcome, Ok(()) | Err(Failure::Unsupported(_)));
-        if is_current && self.roster.is_upgraded_to(Level::HISTORIES) {
-            self.submit_anywhere(M::State::encode(NodeCommand::Mark(number)));
+    /// The barrier before the first mark has passed, so the roster has all present members.
+    pub(crate) fn on_first_mark_barrier(&self, view: &View, number: u64, out: &mut Effects) {
+        if view.roster.is_upgraded_to(Level::HISTORIES) {
+            out.push(Effect::Propose(NodeCommand::Mark(number)));
         }
     }
 }

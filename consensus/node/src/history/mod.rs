@@ -1,70 +1,82 @@
 //! Keeps a member on the cluster's one history, whatever has happened to its data directory.
 //!
-//! Protocols assume that a member keeps its disk, and that committed entries are equal everywhere.
-//! A wiped, copied or restored directory breaks both. So a peer's messages reach the protocol only
-//! while both members accept each other's latest [`Claim`], and a starting member first waits a
-//! moment for its peers: one of them may know more than its disk.
+//! A *history* is the sequence of a cluster's committed commands. Protocols assume that a member
+//! keeps its disk, and that committed entries are equal everywhere. Accidents break both:
 //!
-//! | module | what |
-//! |---|---|
-//! | this one | the state, the wait at the start, sending claims |
-//! | `admission` | a second process of one member |
-//! | `reverts` | a machine that is reverted or cloned with its memory |
-//! | `rivals` | members of other clusters |
-//! | `exclusion` | stopping, and the next start |
-//! | `verdict` | judging a claim: who stops, and who is repaired |
-//! | `first_election` | letting the newest copy win after all volumes were put back |
-//! | `marks` | the commands that [identify a history](synod_core::Lineage) |
+//! | accident | what would follow | found in |
+//! |---|---|---|
+//! | a directory is wiped, or an older copy is put back | the member votes twice in a term, or for a leader that lacks acknowledged writes | `verdict` |
+//! | a member has committed other commands than its peers | the protocol continues both logs alike, and the states differ permanently | `verdict`, `marks` |
+//! | a copy of a directory runs beside the original | two processes vote as one member | `admission` |
+//! | a machine is reverted or cloned with its memory | a leader fills the same log positions twice | `reverts` |
+//! | a restore misses some members | two clusters serve the same clients | `rivals` |
+//! | all volumes are put back | older copies outvote the newest copy | `first_election` |
+//!
+//! So members regularly send each other a [`Claim`]: where the sender is in its history, what its
+//! disk holds, and what it remembers of the receiver. A peer's messages reach the protocol only
+//! while both members accept each other's latest claim. A starting member first waits a moment for
+//! its peers, because one of them may know more than its disk.
+//!
+//! Read this file first, then `phases` (from the start until the protocol runs), `promises` (what
+//! peers remember), `verdict`, and `exclusion` (stopping, and the next start).
 
 mod admission;
 mod exclusion;
 mod first_election;
 mod marks;
+mod phases;
+mod promises;
 mod reverts;
 mod rivals;
+#[cfg(test)]
+mod tests;
 mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use synod_core::outline::Layout;
-use synod_core::{Head, Index, Lsn, Managed, NodeId, Rng, Time};
+use synod_core::{Head, NodeId, Time};
 use synod_replica::Packet;
 
-use self::marks::Marking;
-use crate::claim::{Claim, Credentials, LastField, RevertCheck, Verdict};
+use self::admission::RefusalPeriod;
+use self::first_election::HoldBack;
+use self::marks::Marker;
+use self::phases::Phase;
+use self::promises::{OwnPromise, PeerRecords};
+use self::verdict::ConflictReports;
+pub(crate) use self::verdict::ROLLED_BACK;
+use crate::claim::{Claim, ClaimVerdict, Credentials, LastField, RevertCheck};
+use crate::effects::{Effect, Effects};
 use crate::exchanges::Exchanges;
-use crate::mutants::Mutant;
-use crate::run_files::{RunWrite, WriteKind};
-use crate::runs::{Promise, Runs, Usability, Witnessed};
+use crate::run_files::RunWrite;
+use crate::runs::{Promise, Runs, Usability};
 use crate::start::Run;
-use crate::{Application, Envelope, Host, Node, Report, Stop};
+use crate::view::View;
+use crate::{Envelope, Stop};
 
 /// A member with nothing new repeats its claims after this many heartbeats.
 const IDLE_HEARTBEATS: u32 = 5;
 
-/// A conflict that lasts is reported again after this time, because its alert looks only at the
-/// last hour.
-const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
-
 /// A peer's process that has connected in this run.
 struct Contact {
     credentials: Credentials,
+    /// The peer's latest claim.
     claim: Option<Claim>,
-    /// This member's verdict on that claim, and the peer's on this member's.
-    own: Verdict,
-    theirs: Verdict,
-    /// When it last showed that this member's present connection reaches it.
+    /// This member's verdict on `claim`.
+    own_verdict: ClaimVerdict,
+    /// The peer's verdict on this member's claim.
+    their_verdict: ClaimVerdict,
+    /// When the process last showed that this member's present connection reaches it.
     reached_at: Option<Time>,
-    /// Whether its state has contradicted this member's.
+    /// Whether the peer's state has ever contradicted this member's state.
     is_branch: bool,
     /// The sequence number of this member's last claim before the process was admitted.
     admitted_after: u64,
 }
 
 impl Contact {
-    fn verdict(&self) -> Verdict {
-        self.own.min(self.theirs)
+    /// The verdict that holds between the two members.
+    fn verdict(&self) -> ClaimVerdict {
+        self.own_verdict.min(self.their_verdict)
     }
 
     /// Stores the peer's claim and its verdict.
@@ -73,430 +85,276 @@ impl Contact {
         // That verdict must not count, or this member would replace its record of the later run,
         // which is the evidence of the revert.
         if claim.revert_check.0.is_some_and(|check| check.judged_sequence <= self.admitted_after) {
-            claim.verdict = claim.verdict.min(Verdict::Pending);
+            claim.verdict = claim.verdict.min(ClaimVerdict::Pending);
         }
-        self.theirs = claim.verdict;
+        self.their_verdict = claim.verdict;
         self.claim = Some(claim);
     }
 
+    /// Whether both members accept each other, and both know that.
     fn is_settled(&self) -> bool {
-        self.verdict() == Verdict::Accepted && self.claim.is_some_and(|claim| !claim.is_waiting)
+        self.verdict() == ClaimVerdict::Accepted
+            && self.claim.is_some_and(|claim| !claim.is_waiting)
     }
 }
 
-/// How far a member has come since its start. The protocol runs only in the last phase.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Phase {
-    /// It applies its own log, and cannot say yet where it is.
-    Replaying,
-    /// An earlier run was stopped; it waits for peers that take it back.
-    Probation,
-    /// It waits for its peers' claims.
-    Listening,
-    /// Its repair begins once it has applied what was delivered.
-    RolledBack,
-    /// It is repaired after a rollback.
-    Repairing,
-    Running,
+/// What this member last claimed to all its peers at once, and when.
+#[derive(Default)]
+struct Announcement {
+    head: Option<Head>,
+    promise: Promise,
+    at: Time,
 }
 
-/// The state of the comparison.
+/// The comparison of this member's history with its peers' histories.
+///
+/// Invariant: no peer is in both `contacts` and `unchecked`. A peer in neither is not trusted.
 pub(crate) struct HistoryGuard {
+    /// The content of the file `runs`.
     runs: Runs,
-    witnessed: BTreeMap<NodeId, Witnessed>,
-    /// The write that `witnessed` needs.
-    unsaved: Option<WriteKind>,
-    phase: Phase,
-    listen_until: Time,
-    /// Until when this member may leave the first election to a peer, and whether it does so now.
-    may_hold_back_until: Option<Time>,
-    is_holding_back: bool,
-    /// Whether `runs` has what this run has found on the disk.
+    /// Whether `runs` says what this run has found on the disk. Only then can it show a rollback.
     has_closed_runs: bool,
+    /// The content of the file `peers`.
+    records: PeerRecords,
+    promise: OwnPromise,
+
+    phase: Phase,
+    /// Until when a starting member waits for peers that have not connected.
+    listen_until: Time,
+    hold_back: HoldBack,
+    marker: Marker,
+
     contacts: BTreeMap<NodeId, Contact>,
-    exchanges: Exchanges,
-    /// The last process of each peer that the operator was told of.
-    reported: BTreeMap<NodeId, u64>,
-    /// When `reported` was last emptied.
-    reported_since: Time,
-    /// Peers of older releases, which cannot be compared.
+    /// Peers of older releases, which send no claims and have to be trusted.
     unchecked: BTreeSet<NodeId>,
+    exchanges: Exchanges,
+    /// The sequence number of this member's last claim, to any peer.
+    sequence: u64,
+    announced: Announcement,
+    /// When the regular comparison is due; [`Time::ZERO`] for the next flush.
+    check_at: Time,
+
     /// The peers that remember more of this member than its directory holds.
     accusers: BTreeSet<NodeId>,
-    /// When each voter last connected as a member of a restored cluster with another ID.
+    /// When each member last connected as a member of a restored cluster with another ID.
     restored_elsewhere: BTreeMap<NodeId, Time>,
-    /// The first and the last time that each peer refused this process as a second one.
-    refusals: BTreeMap<NodeId, (Time, Time)>,
-    /// What is durable, and what will be with this record.
-    promise: Promise,
-    next_promise: Option<(Lsn, Promise)>,
-    sequence: u64,
-    /// What all peers were told last, and when.
-    told: (Option<Head>, Promise),
-    told_at: Time,
-    check_at: Time,
-    marking: Marking,
-    rng: Rng,
+    /// The peers that refuse this process as a duplicate.
+    refusals: BTreeMap<NodeId, RefusalPeriod>,
+    conflicts: ConflictReports,
+    /// Why the member stops at its next flush. Until then no message is accepted.
     stop: Option<Stop>,
 }
 
 impl HistoryGuard {
+    /// Creates the guard of a run. The replica must be paused until the guard resumes it.
     pub(crate) fn new(Run { runs, witnessed }: Run, listen_until: Time) -> HistoryGuard {
+        let process = runs.current().process;
         HistoryGuard {
-            rng: Rng::new(runs.current().process),
-            exchanges: Exchanges::new(runs.current().process),
             runs,
-            witnessed,
-            unsaved: None,
+            has_closed_runs: false,
+            records: PeerRecords::new(witnessed),
+            promise: OwnPromise::default(),
             phase: Phase::Replaying,
             listen_until,
-            may_hold_back_until: None,
-            is_holding_back: false,
-            has_closed_runs: false,
+            hold_back: HoldBack::default(),
+            marker: Marker::new(process),
             contacts: BTreeMap::new(),
             unchecked: BTreeSet::new(),
-            reported: BTreeMap::new(),
-            reported_since: listen_until,
+            exchanges: Exchanges::new(process),
+            sequence: 0,
+            announced: Announcement::default(),
+            check_at: Time::ZERO,
             accusers: BTreeSet::new(),
             restored_elsewhere: BTreeMap::new(),
             refusals: BTreeMap::new(),
-            promise: Promise::default(),
-            next_promise: None,
-            sequence: 0,
-            told: (None, Promise::default()),
-            told_at: Time::ZERO,
-            check_at: Time::ZERO,
-            marking: Marking::default(),
+            conflicts: ConflictReports::new(listen_until),
             stop: None,
         }
     }
 
+    /// Whether this message of a peer may have an effect.
+    pub(crate) fn accepts(&self, from: NodeId, envelope: &Envelope, is_repairing: bool) -> bool {
+        if self.stop.is_some() {
+            return false;
+        }
+        let verdict = self.verdict(from);
+        // A rolled-back member is accepted only after its repair. So the messages of a repair,
+        // which include snapshots and their acknowledgements, need only the same history.
+        let has_same_history = verdict >= ClaimVerdict::SameHistory;
+        match envelope {
+            Envelope::Claim(_) => true,
+            Envelope::Packet(Packet::Repair(_)) => {
+                has_same_history && matches!(self.phase, Phase::Repairing | Phase::Running)
+            }
+            Envelope::Packet(Packet::Chunk(_)) if is_repairing => has_same_history,
+            Envelope::Service(_)
+            | Envelope::Packet(
+                Packet::Held { .. } | Packet::Arrived { .. } | Packet::Rejected { .. },
+            ) => has_same_history,
+            _ => verdict == ClaimVerdict::Accepted && self.phase == Phase::Running,
+        }
+    }
+
+    /// Returns why this member must stop, if it must.
+    pub(crate) fn take_stop(&mut self) -> Option<Stop> {
+        self.stop.take()
+    }
+
+    /// When [`HistoryGuard::settle`] must be called at the latest.
     pub(crate) fn deadline(&self) -> Time {
         self.check_at
     }
 
-    /// The repair after a rollback begins when the last write is durable.
-    pub(crate) fn awaits_disk(&self) -> bool {
-        self.phase == Phase::RolledBack && !Mutant::RollbackForgetsDisk.is_on()
-    }
-
-    fn verdict(&self, peer: NodeId) -> Verdict {
-        match self.contacts.get(&peer) {
-            Some(contact) => contact.verdict(),
-            None if self.unchecked.contains(&peer) => Verdict::Accepted,
-            None => Verdict::Pending,
+    /// Does what is due. Called in every flush, after the phase was advanced.
+    pub(crate) fn settle(&mut self, view: &View, out: &mut Effects) {
+        self.hold_back_if_behind(view, out);
+        self.close_earlier_runs(view, out);
+        if view.now >= self.check_at {
+            self.compare(view, out);
         }
     }
 
-    /// Remembers that a peer has promised this much in its present run.
-    fn witness(&mut self, peer: NodeId, promise: Promise) {
-        let Some(contact) = self.contacts.get(&peer).filter(|it| it.verdict() == Verdict::Accepted)
-        else {
-            return;
-        };
-        let run = contact.claim.expect("a verdict is on a claim").run;
-        let write = match self.witnessed.get(&peer) {
-            Some(known) if known.run == run && known.promise >= promise => return,
-            Some(known) if known.run == run => WriteKind::Peers,
-            _ => WriteKind::PeersSynced,
-        };
-        self.witnessed
-            .insert(peer, Witnessed { directory: contact.credentials.directory, run, promise });
-        self.unsaved = self.unsaved.max(Some(write));
-    }
-}
-
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// Runs `work` with the guard, unless this node compares no histories.
-    fn with_guard<R>(&mut self, work: impl FnOnce(&mut Self, &mut HistoryGuard) -> R) -> Option<R> {
-        let mut guard = self.history.take()?;
-        let result = work(self, &mut guard);
-        self.history = Some(guard);
-        Some(result)
-    }
-
-    /// Whether this message of a peer may have an effect.
-    pub fn accepts(&self, from: NodeId, envelope: &Envelope) -> bool {
-        let Some(guard) = &self.history else { return true };
-        let verdict = guard.verdict(from);
-        match envelope {
-            _ if guard.stop.is_some() => false,
-            Envelope::Claim(_) => true,
-            Envelope::Packet(Packet::Repair(_)) => {
-                verdict >= Verdict::SameHistory
-                    && matches!(guard.phase, Phase::Repairing | Phase::Running)
-            }
-            Envelope::Packet(Packet::Chunk(_)) if self.replica.repair_status().is_some() => {
-                verdict >= Verdict::SameHistory
-            }
-            Envelope::Service(_)
-            | Envelope::Packet(
-                Packet::Held { .. } | Packet::Arrived { .. } | Packet::Rejected { .. },
-            ) => verdict >= Verdict::SameHistory,
-            _ => verdict == Verdict::Accepted && guard.phase == Phase::Running,
-        }
-    }
-
-    /// Where this member's state is in its history; `None` until that has an identity.
-    pub fn head(&mut self) -> Option<Head> {
-        self.with_state(|state| state.lineage()?.head())
-    }
-
-    /// The end of the log, in the terms in which peers remember it.
-    pub fn log_end(&self) -> Promise {
-        let status = self.replica.status();
-        // The protocols that can be repaired are those whose term is a promise.
-        Promise {
-            term: if self.replica.properties().is_repairable { status.term } else { 0 },
-            index: status.last,
-        }
-    }
-
-    /// Records what the disk holds, once the log is replayed or repaired.
-    fn close_earlier_runs(&mut self, guard: &mut HistoryGuard) {
-        if guard.has_closed_runs
-            || guard.phase == Phase::Replaying
-            || self.replica.repair_status().is_some()
-        {
+    /// Records what the earlier runs have left on the disk, once the log is replayed or repaired.
+    /// Otherwise an older copy could hide its loss by growing past what it had promised.
+    fn close_earlier_runs(&mut self, view: &View, out: &mut Effects) {
+        if self.has_closed_runs || !self.knows_own_state(view) {
             return;
         }
-        (guard.has_closed_runs, guard.check_at) = (true, Time::ZERO);
-        if guard.runs.close_earlier(self.log_end()) {
-            self.outside.host.record(RunWrite::of_runs(&guard.runs));
+        self.has_closed_runs = true;
+        self.check_at = Time::ZERO;
+        let has_changed = self.runs.close_earlier(view.replica.log_end());
+        if has_changed {
+            out.push(Effect::Record(RunWrite::of_runs(&self.runs)));
         }
     }
 
-    /// A leader knows what its followers have acknowledged, sooner than they say it themselves.
-    pub(crate) fn witness_followers(&mut self) {
-        // An acceptor of Multi-Paxos also reports decided slots that are not on its disk yet.
-        let leads = self
-            .replica
-            .protocol_type()
-            .repair
-            .is_some_and(|it| !matches!(it.rules.layout, Layout::Slots))
-            && self.leads();
-        let Some(guard) = self.history.as_mut().filter(|_| leads) else { return };
-        let (term, decided) = (self.seen.status.term, Index(self.seen.status.decided));
-        for peer in self.seen.peers.iter().filter(|peer| peer.matched > Index::ZERO) {
-            let known = guard.witnessed.get(&peer.id).map_or(0, |known| known.promise.term);
-            // Only the peer can say that the term is on its disk.
-            if known == term || known < term && !self.replica.protocol().may_lose_decisions() {
-                guard.witness(peer.id, Promise { term: known, index: peer.matched.min(decided) });
-            }
-        }
-    }
-
-    /// Why this member must stop, if it must.
-    pub(crate) fn history_stop(&mut self) -> Result<(), Stop> {
-        self.history.as_mut().and_then(|guard| guard.stop.take()).map_or(Ok(()), Err)
-    }
-
-    /// The part of a flush that follows the replica's.
-    pub(crate) fn settle_history(&mut self, now: Time) {
-        self.with_guard(|node, guard| {
-            node.advance_phase(guard, now);
-            node.hold_back_if_behind(guard, now);
-            node.close_earlier_runs(guard);
-            if now >= guard.check_at {
-                node.check_history(guard, now);
-            }
-        });
-    }
-
-    fn advance_phase(&mut self, guard: &mut HistoryGuard, now: Time) {
-        let is_repairing = self.replica.repair_status().is_some();
-        let phase = guard.phase;
-        let next = match phase {
-            Phase::Replaying if self.replica.has_applied_all() => {
-                // Its peers could not get an answer so far.
-                if !guard.contacts.is_empty() || !self.roster.latest().is_only_voter(self.id()) {
-                    guard.listen_until = now + self.settings.listen_at_start;
-                }
-                match guard.runs.usability {
-                    Usability::Usable => Phase::Listening,
-                    Usability::RolledBack => {
-                        // The run that has found the rollback has ended, and so have its metrics.
-                        self.outside.host.report(Report::RolledBack);
-                        Phase::RolledBack
-                    }
-                    Usability::Suspended(_) | Usability::Excluded(_) => Phase::Probation,
-                }
-            }
-            Phase::Probation if self.passes_probation(guard, now) => Phase::Listening,
-            Phase::Listening if is_repairing || self.has_listened(guard, now) => Phase::Running,
-            Phase::RolledBack if self.replica.begin_repair(now, verdict::ROLLED_BACK) => {
-                Phase::Repairing
-            }
-            Phase::Repairing if !is_repairing && guard.runs.usability == Usability::RolledBack => {
-                guard.runs.usability = Usability::Usable;
-                self.outside.host.record(RunWrite::of_runs(&guard.runs));
-                self.report_accepted_loss();
-                Phase::Running
-            }
-            _ => return,
-        };
-        // The protocols that can be repaired are those that elect a leader among honest members.
-        if phase == Phase::Listening && !is_repairing && self.replica.properties().is_repairable {
-            let limit = self.settings.election_timeout * first_election::HOLD_BACK_ELECTIONS;
-            guard.may_hold_back_until = Some(now + limit);
-        }
-        if matches!(next, Phase::Repairing | Phase::Running) {
-            self.replica.resume();
-            self.replica.set_repair_peers(self.roster.known_peers());
-        }
-        (guard.phase, guard.check_at) = (next, Time::ZERO);
-        (self.is_flush_due, self.outside.has_new_members) = (true, true);
-    }
-
-    /// Reports a repair that has continued from the newest copy, because the later writes were on
-    /// no member.
-    fn report_accepted_loss(&mut self) {
-        let Some(last) = self.replica.take_accepted_loss() else { return };
-        tracing::error!(
-            last_index = last.0,
-            "a majority of the members was started on older copies of their data directories; the cluster \
-             continues from the newest copy, and acknowledged writes after it are lost"
-        );
-        self.outside.host.report(Report::LossAccepted);
-    }
-
-    fn has_listened(&self, guard: &HistoryGuard, now: Time) -> bool {
-        if guard
-            .refusals
-            .values()
-            .any(|(_, last)| now.since(*last) < self.settings.election_timeout * 2)
-        {
-            return false;
-        }
-        let is_heard =
-            |id: NodeId| matches!(guard.verdict(id), Verdict::Accepted | Verdict::Conflict);
-        // A peer that has connected is about to answer, however far away it is.
-        let is_answer_due = guard.contacts.values().any(|it| it.verdict() == Verdict::Pending);
-        if is_answer_due {
-            return now >= guard.listen_until + self.settings.election_timeout;
-        }
-        let members = self.roster.latest();
-        let has_heard_all = match members.is_only_voter(self.id()) {
-            // The cluster may have grown since this directory was copied. A new one has listened
-            // before its creation.
-            true => guard.runs.is_first() && !guard.runs.is_restored,
-            false => members
-                .voters
-                .iter()
-                .chain(&members.outgoing)
-                .all(|id| *id == self.id() || is_heard(*id)),
-        };
-        has_heard_all || now >= guard.listen_until
-    }
-
-    /// The regular work: judges again what is not settled, and tells the peers what is new.
-    fn check_history(&mut self, guard: &mut HistoryGuard, now: Time) {
-        guard.check_at = now + self.settings.heartbeat;
-        if guard.phase == Phase::Replaying {
+    /// The regular comparison.
+    fn compare(&mut self, view: &View, out: &mut Effects) {
+        self.check_at = view.now + view.settings.heartbeat;
+        if self.phase == Phase::Replaying {
             return;
         }
-        if now >= guard.reported_since + REPORT_AGAIN_AFTER {
-            guard.reported.clear();
-            guard.reported_since = now;
-        }
-        guard.contacts.retain(|id, _| self.roster.is_known(*id));
-        guard.witnessed.retain(|id, _| !self.roster.is_removed(*id));
-        self.update_promise(guard);
-        let news = (self.head(), guard.promise);
-        let is_due = news != guard.told
-            || now.since(guard.told_at) >= self.settings.heartbeat * IDLE_HEARTBEATS;
-        if is_due {
-            (guard.told, guard.told_at) = (news, now);
-        }
-        let mut is_settled = guard.phase == Phase::Running;
-        for id in guard.contacts.keys().copied().collect::<Vec<_>>() {
-            let is_open = !guard.contacts[&id].is_settled();
-            if is_open {
-                self.judge_claim(guard, id);
-            }
-            if (is_due || is_open) && self.roster.is_connected(now, id) {
-                is_settled &= !is_open;
-                self.send_claim(guard, id);
-            }
-        }
-        self.yield_to_majority(guard, now);
-        self.propose_mark(guard, now);
-        self.save_witnessed(guard);
+        self.conflicts.forget_old(view.now);
+        self.contacts.retain(|id, _| view.roster.is_known(*id));
+        self.records.forget_removed(view.roster);
+        self.promise.update(view, self.phase);
+
+        let is_settled = self.exchange_claims(view, out);
+        self.yield_to_majority(view, out);
+        self.propose_mark(view, out);
+        self.records.save(out);
+
         if is_settled {
-            guard.check_at = now + self.settings.compare_interval;
-        } else if guard.phase == Phase::Listening && now < guard.listen_until {
-            guard.check_at = guard.check_at.min(guard.listen_until);
+            self.check_at = view.now + view.settings.compare_interval;
+        } else if self.phase == Phase::Listening && view.now < self.listen_until {
+            self.check_at = self.check_at.min(self.listen_until);
         }
     }
 
-    fn update_promise(&mut self, guard: &mut HistoryGuard) {
-        if guard.phase != Phase::Running || self.replica.repair_status().is_some() {
-            return (guard.promise, guard.next_promise) = (Promise::default(), None);
+    /// Judges the unsettled claims again, because this member's state may have changed, and sends
+    /// the claims that are due. Returns whether the member runs, and is settled with every
+    /// connected peer.
+    fn exchange_claims(&mut self, view: &View, out: &mut Effects) -> bool {
+        let head = view.replica.head();
+        let promise = self.promise.synced();
+        let has_news = head != self.announced.head || promise != self.announced.promise;
+        let idle_time = view.now.since(self.announced.at);
+        let is_due_to_all = has_news || idle_time >= view.settings.heartbeat * IDLE_HEARTBEATS;
+        if is_due_to_all {
+            self.announced = Announcement { head, promise, at: view.now };
         }
-        let (written, durable) = self.replica.log_marks();
-        let is_final = self.replica.properties().recovers_last
-            && !self.replica.protocol().may_lose_decisions();
-        let present = Promise {
-            index: if is_final { self.replica.applied() } else { Index::ZERO },
-            ..self.log_end()
-        };
-        if written == durable {
-            return (guard.promise, guard.next_promise) = (present, None);
+
+        let mut are_all_settled = self.phase == Phase::Running;
+        let peers: Vec<NodeId> = self.contacts.keys().copied().collect();
+        for peer in peers {
+            let is_settled = self.contacts[&peer].is_settled();
+            if !is_settled {
+                self.judge_claim(view, peer, out);
+            }
+            let needs_claim = is_due_to_all || !is_settled;
+            if needs_claim && view.is_connected(peer) {
+                are_all_settled &= is_settled;
+                self.send_claim(view, peer, out);
+            }
         }
-        if let Some((_, promise)) = guard.next_promise.take_if(|(record, _)| *record <= durable) {
-            guard.promise = promise;
-        }
-        guard.next_promise.get_or_insert((written, present));
+        are_all_settled
     }
 
-    fn send_claim(&mut self, guard: &mut HistoryGuard, to: NodeId) {
-        let Some(contact) = guard.contacts.get(&to).filter(|_| guard.phase != Phase::Replaying)
-        else {
+    /// Sends a peer this member's position, and its verdict on that peer.
+    fn send_claim(&mut self, view: &View, to: NodeId, out: &mut Effects) {
+        if self.phase == Phase::Replaying {
             return;
-        };
-        guard.sequence += 1;
+        }
+        let Some(contact) = self.contacts.get(&to) else { return };
+        self.sequence += 1;
+        // A release that does not count exchanges cannot decode a claim with this field.
         let mut revert_check = None;
         if contact.credentials.exchanges.is_some() {
             revert_check = Some(RevertCheck {
-                exchanges: guard.exchanges.for_peer(to),
+                exchanges: self.exchanges.for_peer(to),
                 judged_sequence: contact.claim.map_or(0, |claim| claim.sequence),
             });
         }
+        // Claims with a quorum can stop the receiver, which members on probation must not do.
+        let agrees = |id| id == view.me || self.verdict(id) >= ClaimVerdict::SameHistory;
+        let has_quorum = self.phase != Phase::Probation && view.majority().is_met_by(agrees);
         let claim = Claim {
-            run: guard.runs.current(),
-            sequence: guard.sequence,
-            head: self.head(),
-            is_final: !self.replica.protocol().may_lose_decisions(),
-            has_quorum: guard.phase != Phase::Probation
-                && self
-                    .is_majority(|id| id == self.id() || guard.verdict(id) >= Verdict::SameHistory),
-            promise: guard.promise,
+            run: self.runs.current(),
+            sequence: self.sequence,
+            head: view.replica.head(),
+            is_final: !view.replica.may_lose_decisions(),
+            has_quorum,
+            promise: self.promise.synced(),
             receiver: contact.credentials.process,
-            verdict: contact.own,
-            is_waiting: contact.theirs != Verdict::Accepted,
-            witnessed: guard.witnessed.get(&to).copied(),
-            has_started: self.roster.has_started(to),
+            verdict: contact.own_verdict,
+            is_waiting: contact.their_verdict != ClaimVerdict::Accepted,
+            witnessed: self.records.get(to),
+            has_started: view.roster.has_started(to),
             revert_check: LastField(revert_check),
         };
-        self.outside.host.post(to, Envelope::Claim(Box::new(claim)));
+        out.push(Effect::SendClaim(to, Box::new(claim)));
     }
 
-    fn is_majority(&self, test: impl Fn(NodeId) -> bool) -> bool {
-        let voters = &self.roster.latest().voters;
-        voters.iter().filter(|id| test(**id)).count() * 2 > voters.len()
-    }
-
-    fn save_witnessed(&mut self, guard: &mut HistoryGuard) {
-        if let Some(kind) = guard.unsaved.take() {
-            self.outside.host.record(RunWrite::of_peers(kind, &guard.witnessed));
+    /// The verdict that holds between this member and a peer.
+    fn verdict(&self, peer: NodeId) -> ClaimVerdict {
+        match self.contacts.get(&peer) {
+            Some(contact) => contact.verdict(),
+            None if self.unchecked.contains(&peer) => ClaimVerdict::Accepted,
+            None => ClaimVerdict::Pending,
         }
     }
 
-    /// Makes what this member remembers of its peers durable.
-    pub(crate) fn sync_witnessed(&mut self) {
-        if let Some(guard) = self.history.as_mut().filter(|guard| !guard.witnessed.is_empty()) {
-            guard.unsaved = None;
-            self.outside.host.record(RunWrite::of_peers(WriteKind::PeersSynced, &guard.witnessed));
-        }
+    /// Whether this member takes part in the protocol, and is connected to a majority that does.
+    fn has_quorum(&self, view: &View) -> bool {
+        let takes_part = |id| self.verdict(id) == ClaimVerdict::Accepted && view.is_connected(id);
+        self.phase == Phase::Running
+            && view.majority().is_met_by(|id| id == view.me || takes_part(id))
     }
+
+    /// Whether the replica shows all that the disk holds, including the configuration.
+    fn knows_own_state(&self, view: &View) -> bool {
+        self.phase != Phase::Replaying && !view.replica.is_repairing()
+    }
+
+    /// Whether this member is a cluster of one, and no operator has made it so by a restore. That
+    /// is what the only founder of a larger cluster becomes when it loses its disk.
+    fn is_lone(&self, view: &View) -> bool {
+        self.knows_own_state(view) && !self.runs.is_restored && view.is_only_voter()
+    }
+
+    /// Brings the next comparison forward to at most a heartbeat interval from now.
+    fn compare_soon(&mut self, view: &View) {
+        self.check_at = self.check_at.min(view.now + view.settings.heartbeat);
+    }
+
+    /// Stores for the next start whether the data directory may be used.
+    fn store_usability(&mut self, usability: Usability, out: &mut Effects) {
+        self.runs.usability = usability;
+        out.push(Effect::Record(RunWrite::of_runs(&self.runs)));
+    }
+}
+
+/// Whether so many peers include an honest peer. Under PBFT, liars alone must not stop a member.
+fn includes_honest_peer(view: &View, peers: usize) -> bool {
+    peers > view.protocol.liars_max(view.roster.latest().voters.len())
 }

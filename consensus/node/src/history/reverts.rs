@@ -9,15 +9,16 @@
 //! The process stops, and is not repaired while it runs: all of its memory is suspect, including
 //! its waiting clients. Its next start begins with the repair of a rollback.
 
-use synod_core::{NodeId, Role};
+use synod_core::{NodeId, mutant};
 
 use super::{HistoryGuard, Phase};
-use crate::claim::{Claim, Credentials, Verdict};
+use crate::claim::{Claim, ClaimVerdict, Credentials};
+use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::run_files::RunWrite;
 use crate::runs::{Usability, Witnessed};
-use crate::{Application, ExchangeCounts, Host, Node, Rejection, Stop};
+use crate::view::View;
+use crate::{ExchangeCounts, Rejection, Stop};
 
 const REVERTED: &str = "this machine was reverted or cloned together with its memory";
 
@@ -28,111 +29,127 @@ impl HistoryGuard {
         from: NodeId,
         credentials: &Credentials,
     ) -> Result<(), Rejection> {
+        mutant!(IgnoresExchangeCounts => return Ok(()));
         let Some(theirs) = &credentials.exchanges else { return Ok(()) };
-        let is_reverted = self.exchanges.is_peer_behind(from, credentials.process, theirs);
-        if is_reverted && !Mutant::IgnoresExchangeCounts.is_on() {
+        if self.exchanges.is_peer_behind(from, credentials.process, theirs) {
             return Err(Rejection::Reverted(from));
         }
         Ok(())
     }
-}
 
-impl<M: Application, H: Host<M>> Node<M, H> {
     /// Compares the counts in the handshake of a peer's process that is already known.
     pub(super) fn on_reconnection(
         &mut self,
-        guard: &mut HistoryGuard,
+        view: &View,
         from: NodeId,
         theirs: &ExchangeCounts,
+        out: &mut Effects,
     ) {
-        if guard.exchanges.is_echoed(theirs) {
-            return self.stop_if_behind(guard, from, theirs);
+        if self.exchanges.is_echoed(theirs) {
+            self.stop_if_behind(view, from, theirs, out);
+            return;
         }
         // The peer has met another process of this member since it accepted this one. That may have
         // been a later run, which a revert has undone. The peer's next claim will tell.
-        if let Some(contact) = guard.contacts.get_mut(&from)
-            && contact.theirs > Verdict::Pending
+        if let Some(contact) = self.contacts.get_mut(&from)
+            && contact.their_verdict > ClaimVerdict::Pending
         {
-            contact.theirs = Verdict::Pending;
-            self.send_claim(guard, from);
+            contact.their_verdict = ClaimVerdict::Pending;
+            self.send_claim(view, from, out);
         }
     }
 
     /// Processes the counts in a peer's claim, after the claim was judged.
-    pub(super) fn count_exchange(&mut self, guard: &mut HistoryGuard, from: NodeId, claim: &Claim) {
+    pub(super) fn count_exchange(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        claim: &Claim,
+        out: &mut Effects,
+    ) {
         let Some(check) = &claim.revert_check.0 else { return };
-        self.stop_if_behind(guard, from, &check.exchanges);
-        if guard.verdict(from) == Verdict::Accepted {
-            guard.exchanges.complete(from, &check.exchanges);
+        self.stop_if_behind(view, from, &check.exchanges, out);
+        if self.verdict(from) == ClaimVerdict::Accepted {
+            self.exchanges.complete(from, &check.exchanges);
         }
     }
 
-    fn stop_if_behind(&mut self, guard: &mut HistoryGuard, peer: NodeId, theirs: &ExchangeCounts) {
-        if !guard.exchanges.is_behind(peer, theirs) || Mutant::IgnoresExchangeCounts.is_on() {
+    /// Stops this process if the peer remembers exchanges that the process has forgotten.
+    fn stop_if_behind(
+        &mut self,
+        view: &View,
+        peer: NodeId,
+        theirs: &ExchangeCounts,
+        out: &mut Effects,
+    ) {
+        mutant!(IgnoresExchangeCounts => return);
+        if !self.exchanges.is_behind(peer, theirs) {
             return;
         }
-        if self.is_accused(guard, peer) {
-            self.stop_as_reverted(
-                guard,
-                peer,
-                "a peer remembers messages that this process has not sent",
-            );
+        self.accusers.insert(peer);
+        if self.believes_accusers(view) {
+            let evidence = "a peer remembers messages that this process has not sent";
+            self.stop_as_reverted(view, peer, evidence, out);
         }
     }
 
     /// Whether a peer remembers a promise of the present run that this process no longer keeps.
-    pub(super) fn has_forgotten_promise(&self, guard: &HistoryGuard, seen: &Witnessed) -> bool {
-        if seen.run != guard.runs.current() || Mutant::IgnoresForgottenPromises.is_on() {
+    pub(super) fn has_forgotten_promise(&self, view: &View, record: &Witnessed) -> bool {
+        mutant!(IgnoresForgottenPromises => return false);
+        if record.run != self.runs.current() {
             return false;
         }
-        let log_end = self.log_end();
-        let applied = self.replica.applied();
-        let leads = matches!(self.replica.status().role, Role::Leader | Role::Primary);
+        let log_end = view.replica.log_end();
+        let applied = view.replica.applied();
         // A follower promises entries before it applies them. A leader promises only what it has
         // applied, and its log proves nothing: a reverted leader keeps appending entries that
         // nobody accepts.
-        let is_leaders_promise = leads && seen.promise.term == log_end.term;
+        let is_leaders_promise = view.replica.is_leader() && record.promise.term == log_end.term;
         let kept_index = if is_leaders_promise { applied } else { log_end.index.max(applied) };
         // An asynchronous failover may shorten the log.
-        let lacks_entries =
-            seen.promise.index > kept_index && !self.replica.protocol().may_lose_decisions();
-        lacks_entries || seen.promise.term > log_end.term
+        let lacks_entries = record.promise.index > kept_index && !view.replica.may_lose_decisions();
+        lacks_entries || record.promise.term > log_end.term
     }
 
-    /// Handles a committed command of this run that the process does not remember.
-    pub(crate) fn on_forgotten_command(&mut self) {
+    /// Handles a committed command of this run that the process does not remember. A node that
+    /// compares no histories has no `guard`, and only logs it.
+    pub(crate) fn on_forgotten_command(guard: Option<&mut Self>, view: &View, out: &mut Effects) {
         let evidence = "the log has a command of this process that it does not remember";
         // Where peers may lie, or anybody may mine a block, a forged command must not stop a
         // member.
-        if !self.replica.properties().peers_are_honest || self.history.is_none() {
+        if let Some(guard) = guard
+            && view.protocol.peers_are_honest
+        {
+            let accuser = view.status.coordinator.unwrap_or(view.me);
+            guard.stop_as_reverted(view, accuser, evidence, out);
+        } else {
             tracing::error!(evidence, "{REVERTED}; the outcome of its waiting writes is unknown");
-            return;
         }
-        let witness = self.seen.status.coordinator.unwrap_or(self.id());
-        self.with_guard(|node, guard| node.stop_as_reverted(guard, witness, evidence));
     }
 
     /// Stops this process at the next flush, and records that its data directory is an older copy.
     pub(super) fn stop_as_reverted(
         &mut self,
-        guard: &mut HistoryGuard,
-        witness: NodeId,
+        view: &View,
+        accuser: NodeId,
         evidence: &str,
+        out: &mut Effects,
     ) {
-        if guard.stop.is_some() {
+        if self.stop.is_some() {
             return;
         }
-        tracing::error!(%witness, evidence, "{REVERTED}");
-        if !self.replica.properties().is_repairable {
-            return self.exclude(guard, Exclusion::RolledBack(witness));
+        tracing::error!(witness = %accuser, evidence, "{REVERTED}");
+        if !view.protocol.is_repairable {
+            self.exclude(Exclusion::RolledBack(accuser), out);
+            return;
         }
         // The peers alone might not notice the rollback at the next start: a reverted leader may
-        // have made its log as long as it had promised, but with other entries.
-        if guard.phase != Phase::Probation {
-            guard.runs.usability = Usability::RolledBack;
-            self.outside.host.record(RunWrite::of_runs(&guard.runs));
+        // have made its log as long as it had promised, but with other entries. A member on
+        // probation keeps the reason that is stored already.
+        if self.phase != Phase::Probation {
+            self.store_usability(Usability::RolledBack, out);
         }
-        guard.stop = Some(Stop::Reverted);
-        self.is_flush_due = true;
+        self.stop = Some(Stop::Reverted);
+        out.push(Effect::Flush);
     }
 }

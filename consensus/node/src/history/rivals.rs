@@ -15,121 +15,97 @@
 //! | was restored as a cluster of one | has a quorum | this member: a restore never stops a cluster that serves |
 //! | is one of several voters | was restored, with most of them | this member, in `verdict` |
 
-use synod_core::{NodeId, Time};
+use synod_core::{NodeId, mutant};
 
-use super::{HistoryGuard, Phase};
-use crate::claim::{Credentials, Verdict, name_digest};
+use super::HistoryGuard;
+use crate::claim::{Credentials, name_digest};
+use crate::effects::Effects;
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::{Application, Caller, Greeting, Host, Node, Rejection};
+use crate::view::View;
+use crate::{Caller, Rejection};
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// Processes the call of a process with another cluster ID, which is never admitted.
-    ///
-    /// # Errors
-    /// If the caller must learn more than that.
-    pub fn greeted_by_other_cluster(
+impl HistoryGuard {
+    /// Processes the call of a process with another cluster ID. Returns an error if the caller is
+    /// to stop.
+    pub(crate) fn on_other_cluster(
         &mut self,
-        now: Time,
+        view: &View,
         caller: &Caller,
+        out: &mut Effects,
     ) -> Result<(), Rejection> {
-        let (greeting, settings) = (&caller.greeting, &self.settings);
-        let Some(theirs) = greeting.credentials else { return Ok(()) };
-        let has_same_founders = theirs.founders_digest == settings.founders_digest;
-        let name =
+        let from = caller.greeting.from;
+        let Some(theirs) = caller.greeting.credentials else { return Ok(()) };
+        let is_conflict = caller.has_data();
+        mutant!(ReportsOnlyKnownRivals => let is_conflict = theirs.expected_directory.is_some());
+        if is_conflict {
+            let reason = "it has another cluster ID, and expects one of its members at this member's address";
+            self.conflicts.report(from, theirs.process, reason, out);
+        }
+        // A cluster with other founders is a stranger, and stops nobody.
+        let settings = view.settings;
+        if theirs.founders_digest != settings.founders_digest {
+            return Ok(());
+        }
+        // A restore has changed the caller's ID, so its address shows which member it replaces.
+        if theirs.is_restored
+            && let Some(peer) = view.roster.member_at(&caller.greeting.addresses)
+        {
+            self.restored_elsewhere.insert(peer, view.now);
+        }
+        let own_name =
             settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
-        let mut is_conflict = caller.has_data();
-        if Mutant::ReportsOnlyKnownRivals.is_on() {
-            is_conflict = theirs.expected_directory.is_some();
+        if !caller.has_known(view.me, own_name) {
+            return Ok(());
         }
-        let outcome = self.with_guard(|node, guard| {
-            if is_conflict {
-                let reason =
-                    "it has another cluster ID, and expects one of its members at this member's address";
-                node.report_conflict(guard, greeting.from, theirs.process, reason);
-            }
-            if !has_same_founders {
-                return Ok(());
-            }
-            if theirs.is_restored
-                && let Some(peer) = node.roster.member_at(&greeting.addresses)
-            {
-                guard.restored_elsewhere.insert(peer, now);
-            }
-            if !caller.has_known(node.id(), name) {
-                return Ok(());
-            }
-            if node.is_lone(guard) && node.roster.is_only_founder() {
-                node.exclude(guard, Exclusion::OtherHistory(greeting.from));
-            }
-            node.judge_predecessor(guard, now, greeting.from, &theirs)
-        });
-        outcome.unwrap_or(Ok(()))
-    }
-
-    /// Reports a caller whose cluster has this cluster's ID, and was founded at other addresses.
-    pub(crate) fn report_other_founders(&mut self, greeting: &Greeting) {
-        let Some(theirs) = greeting.credentials else { return };
-        if theirs.has_history {
-            let reason = "its cluster was founded at other addresses";
-            self.with_guard(|node, guard| {
-                node.report_conflict(guard, greeting.from, theirs.process, reason)
-            });
+        // This member belonged to the caller's cluster, and has founded another cluster since.
+        if self.is_lone(view) && view.roster.is_only_founder() {
+            self.exclude(Exclusion::OtherHistory(from), out);
         }
+        self.judge_predecessor(view, from, &theirs, out)
     }
 
-    /// Whether this member has recently reported that the peer is on another history.
-    pub fn has_reported_conflict(&self, peer: NodeId) -> bool {
-        self.history.as_ref().is_some_and(|guard| guard.reported.contains_key(&peer))
-    }
-
-    /// Checks a caller with this cluster's ID, which a backup keeps when it is restored for the
-    /// second time.
-    pub(crate) fn check_rival(&mut self, now: Time, greeting: &Greeting) -> Result<(), Rejection> {
-        let (from, Some(theirs)) = (greeting.from, greeting.credentials) else { return Ok(()) };
-        let outcome = self.with_guard(|node, guard| {
-            let has_known_another =
-                theirs.expected_directory.is_some_and(|it| guard.runs.replaces(it));
-            if !guard.runs.is_restored || !has_known_another || !node.roster.is_only_founder() {
-                return Ok(());
-            }
-            node.report_conflict(guard, from, theirs.process, "a restore has missed it");
-            node.judge_predecessor(guard, now, from, &theirs)
-        });
-        outcome.unwrap_or(Ok(()))
+    /// Checks for a rival with this cluster's ID. A backup that is restored twice gives both
+    /// clusters the same ID.
+    pub(super) fn check_rival(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        theirs: &Credentials,
+        out: &mut Effects,
+    ) -> Result<(), Rejection> {
+        let is_restored_alone = self.runs.is_restored && view.roster.is_only_founder();
+        let expects_another_directory =
+            theirs.expected_directory.is_some_and(|expected| self.runs.replaces(expected));
+        if !is_restored_alone || !expects_another_directory {
+            return Ok(());
+        }
+        self.conflicts.report(from, theirs.process, "a restore has missed it", out);
+        self.judge_predecessor(view, from, theirs, out)
     }
 
     /// Decides between a restored member and a member of the cluster that was here before.
     fn judge_predecessor(
         &mut self,
-        guard: &mut HistoryGuard,
-        now: Time,
+        view: &View,
         from: NodeId,
         theirs: &Credentials,
+        out: &mut Effects,
     ) -> Result<(), Rejection> {
-        if !guard.runs.is_restored
-            || !self.knows_members(guard)
-            || Mutant::RestoreIgnoresOldMembers.is_on()
-        {
+        mutant!(RestoreIgnoresOldMembers => return Ok(()));
+        if !self.runs.is_restored || !self.knows_own_state(view) {
             return Ok(());
         }
-        let is_alone = self.roster.latest().is_only_voter(self.id());
+        // The restore may be a mistake, so it never stops a cluster that still serves.
         if theirs.has_quorum {
-            if is_alone && self.roster.is_only_founder() {
-                self.exclude(guard, Exclusion::OldClusterServes(from));
+            if view.is_only_voter() && view.roster.is_only_founder() {
+                self.exclude(Exclusion::OldClusterServes(from), out);
             }
             return Ok(());
         }
-        let serves = guard.stop.is_none()
-            && self.head().is_some()
-            && (is_alone || self.has_quorum(guard, now));
+        // The old member must stop before it finds a quorum, but only for a cluster that works.
+        let can_commit = view.is_only_voter() || self.has_quorum(view);
+        let serves = can_commit && self.stop.is_none() && view.replica.head().is_some();
         if serves { Err(Rejection::Superseded(from)) } else { Ok(()) }
-    }
-
-    /// Whether this member takes part, and is connected to a majority that does.
-    pub(super) fn has_quorum(&self, guard: &HistoryGuard, now: Time) -> bool {
-        let takes_part =
-            |id| guard.verdict(id) == Verdict::Accepted && self.roster.is_connected(now, id);
-        guard.phase == Phase::Running && self.is_majority(|id| id == self.id() || takes_part(id))
     }
 }

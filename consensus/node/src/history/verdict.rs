@@ -11,229 +11,296 @@
 //! So one peer from an old cluster cannot stop a majority, and a restored member never yields to
 //! what it replaces.
 
-use synod_core::{Described, Managed, NodeId, Time};
+use std::collections::BTreeMap;
+use std::time::Duration;
 
-use super::{HistoryGuard, Phase};
-use crate::claim::{Claim, Verdict};
+use synod_core::{NodeId, Time, mutant};
+
+use super::{HistoryGuard, Phase, includes_honest_peer};
+use crate::claim::{Claim, ClaimVerdict};
+use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::run_files::RunWrite;
 use crate::runs::{Usability, Witnessed};
-use crate::{Application, Host, MEMBERS_MAX, Node, Report};
+use crate::view::View;
+use crate::{MEMBERS_MAX, Report};
 
-pub(super) const ROLLED_BACK: &str =
+/// The cause of the repair after a rollback, for the operator.
+pub(crate) const ROLLED_BACK: &str =
     "this member's data directory is older than what it has promised to its peers";
 
 /// A peer of another cluster dials again within this many election timeouts.
 const REDIAL_ELECTIONS: u32 = 20;
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    pub(crate) fn on_claim(&mut self, now: Time, from: NodeId, claim: Claim) {
-        self.with_guard(|node, guard| {
-            let Some(contact) = guard.contacts.get_mut(&from) else { return };
-            let is_current = claim.run.process == contact.credentials.process
-                && claim.receiver == guard.runs.current().process
-                && contact.claim.is_none_or(|known| known.sequence < claim.sequence);
-            if !is_current {
-                return;
-            }
-            contact.take_claim(claim);
-            if let Some(check) = &claim.revert_check.0 {
-                guard.exchanges.hear(from, claim.run.process, &check.exchanges);
-            }
-            if contact.theirs != Verdict::Pending && node.roster.is_connected(now, from) {
-                contact.reached_at = Some(now);
-            }
-            if guard.phase == Phase::Replaying {
-                return;
-            }
-            let before = contact.own;
-            node.judge_claim(guard, from);
-            node.count_exchange(guard, from, &claim);
-            if guard.contacts[&from].own != before {
-                node.send_claim(guard, from);
-            }
-            if !guard.contacts[&from].is_settled() {
-                guard.check_at = guard.check_at.min(now + node.settings.heartbeat);
-                node.yield_to_majority(guard, now);
-            }
-            // The peer's next message may follow at once.
-            if guard.phase == Phase::Listening {
-                node.advance_phase(guard, now);
-            }
-            node.hold_back_if_behind(guard, now);
-        });
+/// A conflict that lasts is reported again after this time, because its alert looks only at the
+/// last hour.
+const REPORT_AGAIN_AFTER: Duration = Duration::from_secs(600);
+
+impl HistoryGuard {
+    /// Judges a peer's claim, and answers at once if the verdict has changed.
+    pub(crate) fn on_claim(&mut self, view: &View, from: NodeId, claim: Claim, out: &mut Effects) {
+        let Some(contact) = self.contacts.get_mut(&from) else { return };
+        // A delayed claim may be from or for an earlier process, or a later claim has overtaken it.
+        let is_current = claim.run.process == contact.credentials.process
+            && claim.receiver == self.runs.current().process
+            && contact.claim.is_none_or(|known| known.sequence < claim.sequence);
+        if !is_current {
+            return;
+        }
+        contact.take_claim(claim);
+        if let Some(check) = &claim.revert_check.0 {
+            self.exchanges.hear(from, claim.run.process, &check.exchanges);
+        }
+        // A verdict shows that this member's claims arrive at that process.
+        if contact.their_verdict != ClaimVerdict::Pending && view.is_connected(from) {
+            contact.reached_at = Some(view.now);
+        }
+        if self.phase == Phase::Replaying {
+            return;
+        }
+
+        let verdict_before = contact.own_verdict;
+        self.judge_claim(view, from, out);
+        self.count_exchange(view, from, &claim, out);
+        if self.contacts[&from].own_verdict != verdict_before {
+            self.send_claim(view, from, out);
+        }
+        if !self.contacts[&from].is_settled() {
+            self.compare_soon(view);
+            self.yield_to_majority(view, out);
+        }
+        // The peer's next message may come before the next flush, and should not be dropped.
+        if self.phase == Phase::Listening {
+            self.advance_phase(view, out);
+        }
+        self.hold_back_if_behind(view, out);
     }
 
-    pub(super) fn judge_claim(&mut self, guard: &mut HistoryGuard, from: NodeId) {
-        assert_ne!(guard.phase, Phase::Replaying, "a member compares all that its disk has");
-        let Some(claim) = guard.contacts[&from].claim else { return };
-        let verdict = self.verdict_on(guard, from, &claim);
-        let contact = guard.contacts.get_mut(&from).expect("it has sent the claim");
-        contact.own = verdict;
-        if contact.verdict() == Verdict::Conflict {
-            self.report_conflict(
-                guard,
-                from,
-                claim.run.process,
-                "it has not applied the same commands",
-            );
+    /// Sets this member's verdict on the peer's latest claim, and acts on what the claim shows.
+    pub(super) fn judge_claim(&mut self, view: &View, from: NodeId, out: &mut Effects) {
+        assert_ne!(self.phase, Phase::Replaying, "a member compares all that its disk has");
+        let Some(claim) = self.contacts[&from].claim else { return };
+        let verdict = match self.compare_histories(view, from, &claim, out) {
+            ClaimVerdict::Conflict => ClaimVerdict::Conflict,
+            _ => self.check_own_promises(view, from, &claim, out),
+        };
+        let contact = self.contacts.get_mut(&from).expect("it has sent the claim");
+        contact.own_verdict = verdict;
+        if contact.verdict() == ClaimVerdict::Conflict {
+            let reason = "it has not applied the same commands";
+            self.conflicts.report(from, claim.run.process, reason, out);
         }
-        guard.witness(from, claim.promise);
+        self.note_promise(from, claim.promise);
     }
 
-    fn verdict_on(&mut self, guard: &mut HistoryGuard, from: NodeId, claim: &Claim) -> Verdict {
-        if !Mutant::MergesHistories.is_on() && self.is_conflict(guard, from, claim) {
-            return Verdict::Conflict;
+    /// The first question: are both members on one history? Returns `Conflict` or `SameHistory`,
+    /// and stops this member if the claim alone shows that it is on the wrong side.
+    fn compare_histories(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        claim: &Claim,
+        out: &mut Effects,
+    ) -> ClaimVerdict {
+        mutant!(MergesHistories => return ClaimVerdict::SameHistory);
+        let identity = view.replica.head().map(|head| head.identity);
+        let has_same_identity =
+            identity.is_some() && identity == claim.head.map(|head| head.identity);
+        if self.had_another_directory(view, claim) && !has_same_identity {
+            self.on_lost_directory(view, from, claim, identity.is_some(), out);
+            return ClaimVerdict::Conflict;
         }
-        if !guard.has_closed_runs || !matches!(guard.phase, Phase::Listening | Phase::Running) {
-            return Verdict::SameHistory;
+
+        // An asynchronous failover drops the end of a history by design.
+        let is_comparable = claim.is_final && !view.replica.may_lose_decisions();
+        let differs =
+            is_comparable && claim.head.is_some_and(|head| view.replica.contradicts(&head));
+
+        // If the peer knows this member, and this member has never heard of the peer, the cluster
+        // has grown since this directory was founded or copied. A cluster of one is its own
+        // majority, so `yield_to_majority` would never stop it.
+        let has_joined_later =
+            claim.has_started && !view.roster.is_member(from) && !view.roster.has_left(from);
+        let either_sees_conflict = differs || claim.verdict == ClaimVerdict::Conflict;
+        if either_sees_conflict && has_joined_later && self.is_lone(view) {
+            self.exclude(Exclusion::OtherHistory(from), out);
         }
-        let Some(seen) = claim.witnessed else { return Verdict::Accepted };
-        let has_forgotten_promise = self.has_forgotten_promise(guard, &seen);
-        let lacks_run = guard.runs.lacks(&seen) && !Mutant::RolledBackVotes.is_on();
+
+        // Only the longer of two branches can see the difference, and the shorter branch may
+        // overtake it. So a difference is remembered.
+        let contact = self.contacts.get_mut(&from).expect("it has sent the claim");
+        let was_branch = has_same_identity && contact.is_branch;
+        contact.is_branch |= differs;
+        if differs || was_branch { ClaimVerdict::Conflict } else { ClaimVerdict::SameHistory }
+    }
+
+    /// Whether the claim shows that this member has run on another data directory before.
+    fn had_another_directory(&self, view: &View, claim: &Claim) -> bool {
+        match claim.witnessed {
+            Some(record) => self.runs.replaces(record.directory),
+            // The peer's state has this member's attributes, but no run on this directory has
+            // published them.
+            None => claim.has_started && self.runs.is_first() && !view.has_proposed_attributes,
+        }
+    }
+
+    /// Stops a member whose earlier directory is gone, unless an operator has restored it.
+    fn on_lost_directory(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        claim: &Claim,
+        has_history: bool,
+        out: &mut Effects,
+    ) {
+        // An empty member has forgotten its votes and its entries, so it must not vote again.
+        if !has_history && !self.runs.is_restored {
+            self.accusers.insert(from);
+            if self.believes_accusers(view) {
+                self.exclude(Exclusion::LostData(from), out);
+                return;
+            }
+        }
+        // It has founded a second cluster on the empty directory.
+        if claim.witnessed.is_some() && self.is_lone(view) {
+            self.exclude(Exclusion::OtherHistory(from), out);
+        }
+    }
+
+    /// The second question: does this member still have all that the peer remembers of it? Returns
+    /// `Accepted` if so. Otherwise it returns `SameHistory`, and may begin a repair or a stop.
+    fn check_own_promises(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        claim: &Claim,
+        out: &mut Effects,
+    ) -> ClaimVerdict {
+        let can_vouch_for_disk =
+            self.has_closed_runs && matches!(self.phase, Phase::Listening | Phase::Running);
+        if !can_vouch_for_disk {
+            return ClaimVerdict::SameHistory;
+        }
+        let Some(record) = claim.witnessed else { return ClaimVerdict::Accepted };
+        let has_forgotten_promise = self.has_forgotten_promise(view, &record);
+        let lacks_run = self.runs.lacks(&record);
+        mutant!(RolledBackVotes => let lacks_run = false);
         if !has_forgotten_promise && !lacks_run {
-            return Verdict::Accepted;
+            return ClaimVerdict::Accepted;
         }
-        // The peer may be the one that can see a branch, and a repair must not join two.
-        if claim.verdict < Verdict::SameHistory {
-            return Verdict::SameHistory;
+        // Perhaps only the peer can see that the two are on different branches, and a repair must
+        // not join two branches. So wait for its verdict.
+        if claim.verdict < ClaimVerdict::SameHistory {
+            return ClaimVerdict::SameHistory;
         }
-        if !self.is_accused(guard, from) {
-            return Verdict::Accepted;
+        self.accusers.insert(from);
+        if !self.believes_accusers(view) {
+            return ClaimVerdict::Accepted;
         }
         // An older directory is found at the first contact with a peer. If the peer has accepted
         // this process before, the process itself has gone back in time.
-        if has_forgotten_promise || guard.exchanges.has_completed_any(from) {
-            self.stop_as_reverted(
-                guard,
-                from,
-                "a peer remembers promises that this process has not made",
-            );
+        if has_forgotten_promise || self.exchanges.has_completed_any(from) {
+            let evidence = "a peer remembers promises that this process has not made";
+            self.stop_as_reverted(view, from, evidence, out);
         } else {
-            self.on_rollback(guard, from, &seen);
+            self.on_rollback(view, from, &record, out);
         }
-        Verdict::SameHistory
+        ClaimVerdict::SameHistory
     }
 
-    fn is_conflict(&mut self, guard: &mut HistoryGuard, from: NodeId, claim: &Claim) -> bool {
-        let identity = self.head().map(|head| head.identity);
-        let is_replacement = match claim.witnessed {
-            Some(seen) => guard.runs.replaces(seen.directory),
-            None => claim.has_started && guard.runs.is_first() && !self.has_proposed_attributes,
-        };
-        let has_same_identity =
-            identity.is_some() && identity == claim.head.map(|head| head.identity);
-        if is_replacement && !has_same_identity {
-            if identity.is_none() && !guard.runs.is_restored && self.is_accused(guard, from) {
-                self.exclude(guard, Exclusion::LostData(from));
-            } else if claim.witnessed.is_some() && self.is_lone(guard) {
-                self.exclude(guard, Exclusion::OtherHistory(from));
-            }
-            return true;
-        }
-        // An asynchronous failover drops the end of a history by design.
-        let is_comparable = claim.is_final && !self.replica.protocol().may_lose_decisions();
-        let theirs = claim.head.filter(|_| is_comparable);
-        let differs = self.with_state(|state| {
-            state.lineage().zip(theirs).is_some_and(|(own, it)| own.contradicts(&it))
-        });
-        // The cluster has grown since this directory was founded or copied.
-        let is_outsider = claim.has_started && !self.roster.is_member(from);
-        if (differs || claim.verdict == Verdict::Conflict)
-            && is_outsider
-            && !self.roster.has_left(from)
-            && self.is_lone(guard)
-        {
-            self.exclude(guard, Exclusion::OtherHistory(from));
-        }
-        // Only the longer branch can tell, and the other may overtake it.
-        let was_branch = has_same_identity && guard.contacts[&from].is_branch;
-        guard.contacts.entry(from).and_modify(|contact| contact.is_branch |= differs);
-        differs || was_branch
+    pub(super) fn believes_accusers(&self, view: &View) -> bool {
+        includes_honest_peer(view, self.accusers.len())
     }
 
-    /// Whether this member is a cluster of one, and no operator has made it so.
-    pub(super) fn is_lone(&self, guard: &HistoryGuard) -> bool {
-        self.knows_members(guard)
-            && !guard.runs.is_restored
-            && self.roster.latest().is_only_voter(self.id())
-    }
-
-    pub(super) fn knows_members(&self, guard: &HistoryGuard) -> bool {
-        guard.phase != Phase::Replaying && self.replica.repair_status().is_none()
-    }
-
-    pub(super) fn liars_max(&self) -> usize {
-        self.replica.properties().liars_max(self.roster.latest().voters.len())
-    }
-
-    /// Counts a peer that remembers more of this member; true once an honest one must be among
-    /// them.
-    pub(super) fn is_accused(&self, guard: &mut HistoryGuard, by: NodeId) -> bool {
-        guard.accusers.insert(by);
-        guard.accusers.len() > self.liars_max()
-    }
-
-    fn on_rollback(&mut self, guard: &mut HistoryGuard, witness: NodeId, seen: &Witnessed) {
-        tracing::error!(%witness, term = seen.promise.term, index = seen.promise.index.0, "{ROLLED_BACK}");
-        self.outside.host.report(Report::RolledBack);
-        if !self.replica.properties().is_repairable {
-            return self.exclude(guard, Exclusion::RolledBack(witness));
-        }
-        guard.runs.forget_earlier(seen.run.number);
-        guard.runs.usability = Usability::RolledBack;
-        self.outside.host.record(RunWrite::of_runs(&guard.runs));
-        guard
-            .contacts
-            .values_mut()
-            .for_each(|contact| contact.own = contact.own.min(Verdict::SameHistory));
-        guard.phase = Phase::RolledBack;
-        self.replica.pause();
-        self.is_flush_due = true;
-    }
-
-    /// Stops this member if its history can never have a quorum again, and another one has.
-    pub(super) fn yield_to_majority(&mut self, guard: &mut HistoryGuard, now: Time) {
-        if self.replica.repair_status().is_some() || self.head().is_none() {
+    /// Takes this member out of the protocol, because its directory is an older copy.
+    fn on_rollback(&mut self, view: &View, accuser: NodeId, record: &Witnessed, out: &mut Effects) {
+        let promise = record.promise;
+        tracing::error!(witness = %accuser, term = promise.term, index = promise.index.0, "{ROLLED_BACK}");
+        out.push(Effect::Report(Report::RolledBack));
+        if !view.protocol.is_repairable {
+            self.exclude(Exclusion::RolledBack(accuser), out);
             return;
         }
-        let recently = self.settings.election_timeout * REDIAL_ELECTIONS;
-        let has_left = |id: NodeId| match guard.contacts.get(&id) {
-            Some(contact) if contact.verdict() == Verdict::Conflict => {
-                contact.claim.is_some_and(|claim| claim.has_quorum && claim.head.is_some())
-            }
-            _ => {
-                guard.restored_elsewhere.get(&id).is_some_and(|at| now.since(*at) < recently)
-                    && guard.phase == Phase::Running
-                    && !self.roster.is_connected(now, id)
-            }
-        };
-        if self.is_majority(has_left) {
-            let peer = self.roster.latest().voters.iter().copied().find(|id| has_left(*id));
-            self.exclude(guard, Exclusion::OtherHistory(peer.expect("a majority is not empty")));
+        // After the repair, peers must not find the same rollback again. Until then the stored
+        // usability stands in for the evidence, also across a restart.
+        self.runs.forget_earlier(record.run.number);
+        self.store_usability(Usability::RolledBack, out);
+        for contact in self.contacts.values_mut() {
+            contact.own_verdict = contact.own_verdict.min(ClaimVerdict::SameHistory);
+        }
+        self.phase = Phase::RolledBack;
+        out.push(Effect::PauseReplica);
+        out.push(Effect::Flush);
+    }
+
+    /// Stops this member if its history can never have a quorum again, and another history has one.
+    pub(super) fn yield_to_majority(&mut self, view: &View, out: &mut Effects) {
+        if view.replica.is_repairing() || view.replica.head().is_none() {
+            return;
+        }
+        let has_left = |id| self.serves_another_history(view, id);
+        if view.majority().is_met_by(has_left) {
+            let peer = view.roster.latest().voters.iter().copied().find(|id| has_left(*id));
+            self.exclude(Exclusion::OtherHistory(peer.expect("a majority is not empty")), out);
         }
     }
 
-    /// Reports each process once, until the reports are forgotten.
-    pub(super) fn report_conflict(
-        &mut self,
-        guard: &mut HistoryGuard,
-        peer: NodeId,
-        process: u64,
-        reason: &str,
-    ) {
-        if guard.reported.len() > 2 * MEMBERS_MAX {
-            guard.reported.clear();
+    /// Whether a voter has a quorum on another history, or was restored into another cluster.
+    fn serves_another_history(&self, view: &View, voter: NodeId) -> bool {
+        if let Some(contact) = self.contacts.get(&voter)
+            && contact.verdict() == ClaimVerdict::Conflict
+        {
+            return contact.claim.is_some_and(|claim| claim.has_quorum && claim.head.is_some());
         }
-        if guard.reported.insert(peer, process) != Some(process) {
-            tracing::error!(
-                %peer,
-                reason,
-                "a peer is on another history, and its messages are ignored; check which of the two members was wiped, \
-                 copied or restored, and replace that one"
-            );
-            self.outside.host.report(Report::HistoryConflict);
+        // A restored voter has another cluster ID. It sends no claims, and only keeps dialling.
+        let Some(dialled_at) = self.restored_elsewhere.get(&voter) else { return false };
+        let still_dials =
+            view.now.since(*dialled_at) < view.settings.election_timeout * REDIAL_ELECTIONS;
+        still_dials && self.phase == Phase::Running && !view.is_connected(voter)
+    }
+
+    /// Whether this member has recently reported that the peer is on another history.
+    pub(crate) fn has_reported_conflict(&self, peer: NodeId) -> bool {
+        self.conflicts.processes.contains_key(&peer)
+    }
+}
+
+/// The conflicts that were reported recently. Every claim shows a conflict again, and would flood
+/// the log.
+pub(super) struct ConflictReports {
+    /// The last reported process of each peer.
+    processes: BTreeMap<NodeId, u64>,
+    /// When the reports were last forgotten because of their age.
+    since: Time,
+}
+
+impl ConflictReports {
+    pub(super) fn new(since: Time) -> ConflictReports {
+        ConflictReports { processes: BTreeMap::new(), since }
+    }
+
+    pub(super) fn forget_old(&mut self, now: Time) {
+        if now >= self.since + REPORT_AGAIN_AFTER {
+            *self = ConflictReports::new(now);
         }
+    }
+
+    /// Reports a peer's process, unless it was reported recently.
+    pub(super) fn report(&mut self, peer: NodeId, process: u64, reason: &str, out: &mut Effects) {
+        // Callers from other clusters can have any number of IDs.
+        if self.processes.len() > 2 * MEMBERS_MAX {
+            self.processes.clear();
+        }
+        let previous = self.processes.insert(peer, process);
+        if previous == Some(process) {
+            return;
+        }
+        tracing::error!(
+            %peer,
+            reason,
+            "a peer is on another history, and its messages are ignored; check which of the two members was wiped, \
+             copied or restored, and replace that one"
+        );
+        out.push(Effect::Report(Report::HistoryConflict));
     }
 }

@@ -1,222 +1,251 @@
-//! Leases: the leader alone keeps their time, renews them, and proposes the end of those that
-//! expire.
+//! Clients' leases: the leader alone keeps their time, renews them, and revokes those that expire.
 //!
-//! The next leader must know how long each lease has left, so renewals are [shared](sharing) with a
-//! quorum. They go through the log under PBFT, while a member is of an older release, and for a
-//! long lease whose remaining time is in the log. All renewals before a flush share one notice or
-//! command.
+//! A client that holds a lock trusts an acknowledged renewal. So a lease must never end early, also
+//! across a failover. But if every new leader restarted all timers, frequent elections would keep a
+//! dead client's lock forever.
+//!
+//! | failure | prevented by |
+//! |---|---|
+//! | a new leader revokes a lease that its predecessor has just renewed | a renewal is acknowledged only when a quorum knows of it |
+//! | a deposed leader renews a lease that its successor is revoking | and only if this member still leads the same term afterwards |
+//! | a new leader answers or revokes from a state that lacks grants and renewals | it first applies the log that it has inherited |
+//!
+//! Renewals are usually [shared](sharing) in memory, which needs no sync. They go through the log
+//! under PBFT, while a member is of an older release, and for a long lease whose remaining time is
+//! in the log. All renewals before a flush share one notice or command.
+//!
+//! The [timers] themselves are in the state machine.
 
-mod notice;
+pub(crate) mod notice;
 mod sharing;
+#[cfg(test)]
+mod tests;
+pub(crate) mod timers;
 
 use std::collections::BTreeMap;
 use std::time::Duration;
 
-use synod_core::{LeaseKeeper, Level, Managed as _, NodeId, Time};
+use synod_core::{Level, Renewal, Time, mutant};
 
-pub(crate) use self::notice::LeaseMessage;
 use self::sharing::Sharing;
-use crate::changes::Origin;
+use self::timers::TimerRole;
+use crate::MemberReply;
+use crate::effects::{Effect, Effects, Origin};
 use crate::mutants::Mutant;
-use crate::waiters::{Reader, Writer};
-use crate::{Application, Failure, Host, MemberReply, Node, Report};
+use crate::view::View;
+use crate::waiters::BarrierPurpose;
 
 /// Leases revoked at a time, twice a second; further expired ones live a little longer.
-const REVOKES_MAX: usize = 500;
+pub(crate) const REVOKES_MAX: usize = 500;
 const REVOKE_EVERY: Duration = Duration::from_millis(500);
 
-/// Renewals in one command.
-const RENEWALS_PER_COMMAND: usize = 4096;
+/// Renewals in one command or notice.
+pub(crate) const RENEWALS_PER_COMMAND: usize = 4096;
 
-/// The node's part of leases.
-#[derive(Default)]
-pub(crate) struct LeaseState {
-    /// The earliest time for the next revocations.
-    revoke_at: Time,
-    /// Renewals for the next command: who asked, and for which lease.
-    waiting: Vec<(Origin, i64)>,
-    /// The same for the next notice.
-    unshared: Vec<(Origin, i64)>,
-    sharing: Sharing,
-    /// Those of each command in flight, with the term in which it was proposed.
-    proposed: BTreeMap<u64, (u64, Vec<(Origin, i64)>)>,
-    /// The last term with a known leader, and the last time at which it was known.
-    led: (u64, Time),
-    /// Whether a leader may renew leases without the log.
-    has_unlogged_renewals: bool,
+/// A request to renew a lease, and who waits for the response.
+#[derive(Clone, Copy)]
+pub(crate) struct RenewalRequest {
+    pub(crate) origin: Origin,
+    pub(crate) lease: i64,
 }
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    fn with_leases<R>(&mut self, work: impl FnOnce(&mut dyn LeaseKeeper) -> R) -> Option<R> {
-        self.with_state(|state| state.lease_keeper().map(work))
+/// The renewals of one command or notice, which this member made as the leader of `term`.
+struct RenewalBatch {
+    term: u64,
+    requests: Vec<RenewalRequest>,
+}
+
+impl RenewalBatch {
+    /// Acknowledges the renewals if a quorum has them. Otherwise their senders try again.
+    fn answer(self, view: &View, has_quorum: bool, out: &mut Effects) {
+        // If another member has been the leader meanwhile, it may be revoking these leases.
+        let is_confirmed = has_quorum && view.leads() && view.status.term == self.term;
+        for RenewalRequest { origin, lease } in self.requests {
+            let reply = if !is_confirmed {
+                MemberReply::NotLeader
+            } else if let Some((_, ttl)) = view.replica.lease_time(view.now, lease) {
+                renewed(ttl)
+            } else {
+                MemberReply::NoLease
+            };
+            out.push(Effect::Respond(origin, reply));
+        }
+    }
+}
+
+/// The renewals in progress, and what this member knows of earlier leaders' renewals.
+#[derive(Default)]
+pub(crate) struct Leases {
+    /// The earliest time for the next revocations.
+    revoke_at: Time,
+    /// The renewals for the next command.
+    unlogged: Vec<RenewalRequest>,
+    /// The renewals in each command in flight, by the command's number.
+    proposed: BTreeMap<u64, RenewalBatch>,
+    sharing: Sharing,
+    /// The last term with a known leader. That leader was last known at `leader_known_at`.
+    leader_term: u64,
+    leader_known_at: Time,
+    /// Whether, at the last status, a leader could acknowledge renewals that only it knows.
+    had_private_renewals: bool,
+    /// The end of the log when this member became leader, until a barrier has shown that all
+    /// decisions of earlier leaders are applied.
+    inherited: Option<u64>,
+}
+
+impl Leases {
+    /// The role of the timers under a new status. The node applies it, and then calls
+    /// [`Leases::on_status`].
+    pub(crate) fn timer_role(&mut self, view: &View) -> TimerRole {
+        let timeout = view.settings.election_timeout;
+        let has_private_renewals =
+            view.replica.may_lose_decisions() || view.roster.member_below(Level::BEATS).is_some();
+        let had_private_renewals =
+            std::mem::replace(&mut self.had_private_renewals, has_private_renewals);
+        let mut may_lack_renewals = has_private_renewals || had_private_renewals;
+        if view.status.leader.is_some() && view.status.term > self.leader_term {
+            // A leader that this member has missed may be of an older release. And after a long
+            // outage clients need time to reconnect, so every lease gets its full TTL.
+            let has_missed_term = view.status.term > self.leader_term + 1;
+            let was_long_outage = view.now.since(self.leader_known_at) > timeout * 2;
+            may_lack_renewals |= has_missed_term || was_long_outage;
+        }
+        TimerRole { leads: view.leads(), may_lack_renewals, extension: timeout }
     }
 
-    /// Starts or stops keeping the time of leases, after the status was read.
-    pub(crate) fn observe_leases(&mut self, now: Time, leader: Option<NodeId>, term: u64) {
-        let (leads, timeout) = (self.leads(), self.settings.election_timeout);
-        let (last_term, led_at) = self.leasing.led;
-        let is_unlogged = self.replica.protocol().may_lose_decisions()
-            || self.roster.member_below(Level::BEATS).is_some();
-        let was_unlogged = std::mem::replace(&mut self.leasing.has_unlogged_renewals, is_unlogged);
-        // A leader that this member has missed may be of an older release. And after a long outage
-        // clients need time to reconnect, so every lease gets its full TTL.
-        let has_gap = leader.is_some()
-            && (term > last_term + 1 || term > last_term && now.since(led_at) > timeout * 2);
-        if leader.is_some() {
-            self.leasing.led = (term, now);
-        }
-        let is_promoted = self.with_leases(|leases| {
-            if is_unlogged || was_unlogged || has_gap {
-                leases.assume_renewed(now);
+    /// Processes a new status. `is_promoted` is the result of [`TimerRole::apply`].
+    pub(crate) fn on_status(&mut self, view: &View, is_promoted: bool, out: &mut Effects) {
+        if is_promoted {
+            self.inherited = Some(view.last_index);
+            self.begin_survey(view, self.leader_term, out);
+        } else if !view.leads() {
+            self.inherited = None;
+            // A deposed leader refuses its waiting renewals at once, so that they reach its
+            // successor in time.
+            let must_refuse = self.sharing.has_unnoted();
+            mutant!(DeposedKeepsRenewals => let must_refuse = false);
+            if must_refuse {
+                out.push(Effect::Flush);
             }
-            let was_leading = leases.is_leading();
-            match (leads, was_leading) {
-                (true, false) => leases.promote(now, timeout),
-                (false, true) => leases.demote(),
-                _ => {}
+        }
+        if view.status.leader.is_some() {
+            self.leader_term = view.status.term;
+            self.leader_known_at = view.now;
+        }
+    }
+
+    /// Whether this leader may answer a request about a lease. It must first apply what its
+    /// predecessor proposed, which may grant or revoke that lease.
+    pub(crate) fn check_ready(&self, view: &View, out: &mut Effects) -> bool {
+        let unapplied_end = self.inherited.filter(|end| view.replica.applied().0 < *end);
+        mutant!(RenewsBeforeApplying => let unapplied_end = None);
+        if let Some(end) = unapplied_end {
+            // Under PBFT the log may end with positions that are never decided. The barrier ends
+            // the wait then.
+            confirm_inheritance(end, out);
+            return false;
+        }
+        !self.sharing.is_surveying()
+    }
+
+    /// The barrier has passed that this member began when it had inherited the log up to `end`.
+    pub(crate) fn on_inheritance_barrier(&mut self, end: u64) {
+        if self.inherited == Some(end) {
+            self.inherited = None;
+        }
+    }
+
+    /// The leader's own timer of a lease was renewed. Decides how a quorum learns of that.
+    pub(crate) fn on_renewed(
+        &mut self,
+        view: &View,
+        request: RenewalRequest,
+        renewal: Renewal,
+        out: &mut Effects,
+    ) {
+        // Where this is false, successors assume that all leases were renewed; see `timer_role`.
+        let needs_quorum =
+            view.settings.level >= Level::BEATS && !view.replica.may_lose_decisions();
+        mutant!(RenewsWithoutLog => let needs_quorum = false);
+        // A checkpoint has put a shorter remaining time into the log, and only a command resets it.
+        let needs_command = renewal.has_checkpoint;
+        if !needs_quorum {
+            if needs_command {
+                out.push(Effect::ProposeRenewal(request.lease));
             }
-            leads && !was_leading
-        });
-        // A deposed leader refuses its waiting renewals at once, so that they reach its successor.
-        self.is_flush_due |=
-            !leads && self.leasing.sharing.has_unnoted() && !Mutant::DeposedKeepsRenewals.is_on();
-        if !leads || is_promoted == Some(true) {
-            self.seen.inherited = leads.then_some(self.seen.last);
+            out.push(Effect::Respond(request.origin, renewed(renewal.ttl)));
+            return;
         }
-        if is_promoted == Some(true) {
-            self.begin_survey(now, last_term);
+        if !needs_command && sharing::is_possible(view) {
+            self.sharing.queue(request);
+        } else {
+            self.unlogged.push(request);
+        }
+        out.push(Effect::Flush);
+    }
+
+    /// Takes the renewals that the node is to propose.
+    pub(crate) fn take_unlogged(&mut self) -> Vec<RenewalRequest> {
+        std::mem::take(&mut self.unlogged)
+    }
+
+    /// The node has proposed these renewals in `term`, as the command with this number.
+    pub(crate) fn on_proposed(&mut self, number: u64, term: u64, requests: Vec<RenewalRequest>) {
+        self.proposed.insert(number, RenewalBatch { term, requests });
+    }
+
+    /// The command with this number was applied, or has failed.
+    pub(crate) fn on_command_ended(
+        &mut self,
+        view: &View,
+        number: u64,
+        is_applied: bool,
+        out: &mut Effects,
+    ) {
+        if let Some(batch) = self.proposed.remove(&number) {
+            batch.answer(view, is_applied, out);
         }
     }
 
-    /// Whether this new leader has yet to apply what its predecessor proposed, which may grant or
-    /// revoke a lease.
-    pub(crate) fn awaits_inheritance(&mut self) -> bool {
-        // Under PBFT the log may end with positions that are never decided. A barrier ends the wait
-        // then.
-        self.seen.inherited.is_some_and(|end| self.replica.applied().0 < end)
-            && !Mutant::RenewsBeforeApplying.is_on()
-            && self.confirm_inheritance()
-            || self.leasing.sharing.is_surveying()
-    }
-
-    /// Starts a barrier, unless one has shown that this leader has applied all decisions of earlier
-    /// ones.
-    fn confirm_inheritance(&mut self) -> bool {
-        let Some(end) = self.seen.inherited else { return false };
-        self.readers.push(Reader::Inheritance(end));
-        self.is_flush_due = true;
+    /// Returns whether the node is to revoke the expired leases now.
+    pub(crate) fn begin_revocations(&mut self, view: &View, out: &mut Effects) -> bool {
+        if self.revocation_deadline(view).is_none_or(|due| due > view.now) {
+            return false;
+        }
+        if let Some(end) = self.inherited {
+            confirm_inheritance(end, out);
+        }
+        // A lease may only seem expired. Its renewal may be in the inherited log or at a peer, or
+        // may wait behind a slow read from the disk.
+        let may_lack_renewals = self.inherited.is_some()
+            || self.sharing.is_surveying()
+            || view.replica.read_wait(view.now) > view.settings.heartbeat;
+        if may_lack_renewals {
+            self.revoke_at = view.now + view.settings.heartbeat;
+            return false;
+        }
+        assert!(view.leads(), "only a leader that is up to date revokes leases");
+        self.revoke_at = view.now + REVOKE_EVERY;
         true
     }
 
-    pub(crate) fn renew_lease(&mut self, now: Time, origin: Origin, lease: i64) {
-        let Some(renewal) = self.with_leases(|leases| leases.renew(lease, now)).flatten() else {
-            return self.respond(origin, MemberReply::NoLease);
-        };
-        let is_logged = self.settings.level >= Level::BEATS
-            && !self.replica.protocol().may_lose_decisions()
-            && !Mutant::RenewsWithoutLog.is_on();
-        if is_logged {
-            self.is_flush_due = true;
-            let is_shared = self.shares_renewals() && !renewal.has_checkpoint;
-            let queue =
-                if is_shared { &mut self.leasing.unshared } else { &mut self.leasing.waiting };
-            return queue.push((origin, lease));
+    /// When a revocation or a checkpoint is due; `None` unless this member leads and has leases.
+    pub(crate) fn revocation_deadline(&self, view: &View) -> Option<Time> {
+        if !view.leads() {
+            return None;
         }
-        if renewal.has_checkpoint
-            && let Some(payload) = self.with_leases(|leases| leases.renewal_command(&[lease]))
-        {
-            self.submit_anywhere(payload);
-        }
-        self.respond(origin, renewed(renewal.ttl));
-    }
-
-    pub(crate) fn flush_renewals(&mut self, now: Time) {
-        for renewals in std::mem::take(&mut self.leasing.unshared).chunks(RENEWALS_PER_COMMAND) {
-            match self.leads() && !self.leasing.sharing.is_surveying() {
-                true => self.notify(now, renewals.to_vec()),
-                false => renewals
-                    .iter()
-                    .for_each(|(origin, _)| self.respond(*origin, MemberReply::NotLeader)),
-            }
-        }
-        self.settle_notices(now);
-        for renewals in std::mem::take(&mut self.leasing.waiting).chunks(RENEWALS_PER_COMMAND) {
-            let ids: Vec<i64> = renewals.iter().map(|(_, lease)| *lease).collect();
-            let Some(payload) = self.with_leases(|leases| leases.renewal_command(&ids)) else {
-                return;
-            };
-            let number = self.submit_own(now, payload, Some(Writer::Renewals)).number;
-            self.leasing.proposed.insert(number, (self.seen.status.term, renewals.to_vec()));
-        }
-    }
-
-    pub(crate) fn on_renewals(&mut self, now: Time, number: u64, outcome: Result<(), Failure>) {
-        if let Some((term, renewals)) = self.leasing.proposed.remove(&number) {
-            self.answer_renewals(now, term, renewals, outcome);
-        }
-    }
-
-    /// Only the leader that made the renewals may confirm them: another may be revoking the leases.
-    fn answer_renewals(
-        &mut self,
-        now: Time,
-        term: u64,
-        renewals: Vec<(Origin, i64)>,
-        outcome: Result<(), Failure>,
-    ) {
-        let is_confirmed = outcome.is_ok() && self.leads() && self.seen.status.term == term;
-        for (origin, lease) in renewals {
-            let reply = match self.lease_time(now, lease) {
-                _ if !is_confirmed => MemberReply::NotLeader,
-                MemberReply::Lives { granted, .. } => renewed(granted),
-                gone => gone,
-            };
-            self.respond(origin, reply);
-        }
-    }
-
-    pub(crate) fn lease_time(&mut self, now: Time, lease: i64) -> MemberReply {
-        match self.with_leases(|leases| leases.time_left(lease, now)).flatten() {
-            Some((remaining, granted)) => MemberReply::Lives { remaining, granted },
-            None => MemberReply::NoLease,
-        }
-    }
-
-    /// Proposes to revoke expired leases, and checkpoints the remaining time of long ones.
-    pub(crate) fn expire_leases(&mut self, now: Time) {
-        if self.lease_deadline().is_none_or(|due| due > now) {
-            return;
-        }
-        // The inherited log may hold renewals, and a slow read holds new ones back.
-        if self.confirm_inheritance()
-            || self.leasing.sharing.is_surveying()
-            || self.replica.read_wait(now) > self.settings.heartbeat
-        {
-            self.leasing.revoke_at = now + self.settings.heartbeat;
-            return;
-        }
-        assert!(
-            self.leads() && self.seen.inherited.is_none(),
-            "only a leader that is up to date revokes leases"
-        );
-        self.leasing.revoke_at = now + REVOKE_EVERY;
-        for (revoked, payload) in
-            self.with_leases(|leases| leases.due_commands(now, REVOKES_MAX)).unwrap_or_default()
-        {
-            let command = self.submit_own(now, payload, None);
-            if let Some(lease) = revoked {
-                self.outside.host.report(Report::Expiring(command, lease));
-            }
-        }
-    }
-
-    pub(crate) fn lease_deadline(&mut self) -> Option<Time> {
-        let due =
-            self.leads().then(|| self.with_leases(|leases| leases.deadline())).flatten().flatten();
-        due.map(|due| due.max(self.leasing.revoke_at))
+        let due = view.replica.lease_deadline()?;
+        Some(due.max(self.revoke_at))
     }
 }
 
+/// Starts the barrier that shows that a new leader has applied all decisions of earlier leaders.
+fn confirm_inheritance(end: u64, out: &mut Effects) {
+    out.push(Effect::ReadBarrier(BarrierPurpose::Inheritance(end)));
+    out.push(Effect::Flush);
+}
+
+/// The response for a lease that has its full TTL again, which is in seconds.
 fn renewed(ttl: i64) -> MemberReply {
     MemberReply::Lives { remaining: Duration::from_secs(ttl.unsigned_abs()), granted: ttl }
 }

@@ -27,7 +27,7 @@ pub enum LeaseMessage {
     Noted(NoticeId),
     /// The sender has missed a notice, and asks for the remaining times.
     Missed,
-    /// The leader's answer.
+    /// The leader's answer to [`LeaseMessage::Missed`].
     TimesLeft {
         /// Its last notice.
         last: Option<NoticeId>,
@@ -38,11 +38,11 @@ pub enum LeaseMessage {
     },
     /// The new leader of this term asks for the receiver's last notice.
     Ask(u64),
-    /// The answer.
+    /// The answer to [`LeaseMessage::Ask`].
     Last {
         /// The term of the question.
         term: u64,
-        /// `None` if the sender may have forgotten a notice.
+        /// The sender's last notice; `None` if it may have forgotten a notice.
         last: Option<NoticeId>,
     },
 }

@@ -1,23 +1,27 @@
-//! Renewals without a sync: the leader notifies its peers, which keep the leases' bounds in memory.
+//! Renewals without a sync: the leader sends its peers a *notice*, and they raise their
+//! [bounds](super::timers) in memory.
 //!
-//! Invariant: a member's bounds cover every acknowledged renewal up to its last notice. One that
-//! has missed a notice assumes that all leases were renewed just now, which is always safe, until
-//! the leader has sent it their remaining times.
+//! Invariant: a member's bounds cover every acknowledged renewal up to its last notice. A member
+//! that has missed a notice assumes that all leases were renewed just now, which is always safe,
+//! until the leader has sent it their remaining times.
 //!
 //! A renewal is acknowledged when a quorum has noted it, and a read barrier has shown afterwards
 //! that no successor was elected before. So a successor has all renewals if a quorum has no later
-//! notice than itself. If it cannot find that out, every lease gets its full TTL.
+//! notice than itself, which it asks in a *survey*. If the survey fails, every lease gets its full
+//! TTL.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::time::Duration;
 
-use synod_core::{Level, NodeId, Time};
+use synod_core::{Level, NodeId, Time, mutant};
 
 use super::notice::{LeaseMessage, NoticeId};
-use crate::changes::Origin;
+use super::timers::TimerChange;
+use super::{Leases, RENEWALS_PER_COMMAND, RenewalBatch, RenewalRequest};
+use crate::MemberReply;
+use crate::effects::{Effect, Effects};
 use crate::mutants::Mutant;
-use crate::waiters::Reader;
-use crate::{Application, Envelope, Failure, Host, Node};
+use crate::view::View;
+use crate::waiters::BarrierPurpose;
 
 /// Leases whose remaining times a leader sends to a peer; at that peer, further ones count as just
 /// renewed.
@@ -26,23 +30,31 @@ const TIMES_SENT_MAX: usize = 100_000;
 /// This member's place in the stream of notices, and what it waits for as leader.
 #[derive(Default)]
 pub(super) struct Sharing {
+    /// The last notice that this member has sent or noted; `None` if it cannot vouch for its place.
     last: Option<NoticeId>,
-    /// The same, but never forgotten: a delayed notice must not give this member an earlier place
-    /// than it had.
+    /// The highest value that `last` has had. A delayed notice must not give this member an earlier
+    /// place.
     highest: Option<NoticeId>,
     /// After a missed notice, when to ask for the remaining times.
     ask_at: Option<Time>,
-    /// Counts this run's notices.
-    number: u64,
+    /// The number of notices that this run has sent.
+    sent: u64,
     /// When the next notice is due, with or without renewals.
     notify_at: Time,
     /// The last notice that each peer has noted.
     noted: BTreeMap<NodeId, NoticeId>,
-    /// Renewals that wait for a quorum, with the time of their notice.
-    unnoted: BTreeMap<NoticeId, (Time, Vec<(Origin, i64)>)>,
-    /// Renewals that wait for their read barrier, by the number of their notice; with its term.
-    unconfirmed: BTreeMap<u64, (u64, Vec<(Origin, i64)>)>,
+    /// Renewals that wait for the next notice.
+    unsent: Vec<RenewalRequest>,
+    /// Renewals that wait for a quorum to note them.
+    unnoted: BTreeMap<NoticeId, SentNotice>,
+    /// Renewals that wait for their read barrier, by the number of their notice.
+    unconfirmed: BTreeMap<u64, RenewalBatch>,
     survey: Option<Survey>,
+}
+
+struct SentNotice {
+    at: Time,
+    batch: RenewalBatch,
 }
 
 /// A new leader's question whether it has missed a renewal.
@@ -53,6 +65,166 @@ struct Survey {
     covered: BTreeSet<NodeId>,
 }
 
+/// Whether this member sends and reads notices. Under PBFT they would save nothing, because a read
+/// barrier needs the log anyway.
+fn uses_notices(view: &View) -> bool {
+    view.protocol.peers_are_honest
+        && view.settings.level >= Level::RENEWALS
+        && !view.replica.may_lose_decisions()
+}
+
+/// Whether a notice is enough for a renewal. A successor of an older release would rely on the log.
+pub(super) fn is_possible(view: &View) -> bool {
+    uses_notices(view) && view.roster.member_below(Level::RENEWALS).is_none()
+}
+
+/// Sends a message to all other members whose release can decode it.
+fn broadcast(view: &View, message: &LeaseMessage, out: &mut Effects) {
+    for id in view.roster.latest().all() {
+        if id != view.me && view.roster.level_of(id) >= Some(Level::RENEWALS) {
+            out.push(Effect::SendLeaseMessage(id, message.clone()));
+        }
+    }
+}
+
+impl Leases {
+    /// Sends the notices for the renewals since the last flush.
+    pub(crate) fn share_renewals(&mut self, view: &View, out: &mut Effects) {
+        let requests = std::mem::take(&mut self.sharing.unsent);
+        if self.sharing.is_informed_leader(view) {
+            for chunk in requests.chunks(RENEWALS_PER_COMMAND) {
+                self.sharing.notify(view, chunk.to_vec(), out);
+            }
+        } else {
+            for request in requests {
+                out.push(Effect::Respond(request.origin, MemberReply::NotLeader));
+            }
+        }
+    }
+
+    /// When the survey times out, or the next notice is due. Without leases there are no notices.
+    pub(crate) fn notice_deadline(&self, view: &View) -> Option<Time> {
+        if let Some(survey) = &self.sharing.survey {
+            return Some(survey.until);
+        }
+        let sends_notices = self.revocation_deadline(view).is_some() && uses_notices(view);
+        sends_notices.then_some(self.sharing.notify_at)
+    }
+
+    /// Gives up an overdue survey, or sends an empty notice if a notice is due.
+    pub(crate) fn meet_notice_deadline(&mut self, view: &View, out: &mut Effects) {
+        if self.notice_deadline(view).is_none_or(|due| due > view.now) {
+            return;
+        }
+        if self.sharing.is_surveying() {
+            self.sharing.give_full_ttls(view, out);
+        } else {
+            // An empty notice makes up for a lost notice, and gives a restarted peer its place.
+            self.sharing.notify(view, Vec::new(), out);
+        }
+    }
+
+    /// Starts the read barriers of the renewals that a quorum has noted, and refuses the renewals
+    /// that cannot wait any longer.
+    pub(crate) fn settle_notices(&mut self, view: &View, out: &mut Effects) {
+        let sharing = &mut self.sharing;
+        while let Some(oldest) = sharing.unnoted.first_entry() {
+            let id = *oldest.key();
+            let is_noted = view.is_quorum_with(|peer| sharing.noted.get(&peer) >= Some(&id));
+            let is_overdue = view.now.since(oldest.get().at) >= view.settings.request_timeout;
+            if is_noted {
+                sharing.unconfirmed.insert(id.number, oldest.remove().batch);
+                out.push(Effect::ReadBarrier(BarrierPurpose::Notice(id.number)));
+            } else if is_overdue || !view.leads() {
+                oldest.remove().batch.answer(view, false, out);
+            } else {
+                return;
+            }
+        }
+    }
+
+    /// The read barrier after the notice with this number has passed, or has failed.
+    pub(crate) fn on_notice_barrier(
+        &mut self,
+        view: &View,
+        number: u64,
+        has_passed: bool,
+        out: &mut Effects,
+    ) {
+        if let Some(batch) = self.sharing.unconfirmed.remove(&number) {
+            batch.answer(view, has_passed, out);
+        }
+    }
+
+    /// Forgets this member's place. Quorums of different configurations need not overlap, so a
+    /// survey of the new voters could miss a notice that a quorum of the old voters has noted.
+    pub(crate) fn on_members_changed(&mut self, view: &View, out: &mut Effects) {
+        self.sharing.last = None;
+        self.sharing.notify_at = view.now;
+        if self.sharing.is_surveying() {
+            self.sharing.give_full_ttls(view, out);
+        }
+    }
+
+    /// Asks whether this new leader has missed a notice. Its predecessor led `previous_term`.
+    pub(super) fn begin_survey(&mut self, view: &View, previous_term: u64, out: &mut Effects) {
+        mutant!(TrustsOwnRenewals => return);
+        if !uses_notices(view) {
+            return;
+        }
+        let has_heard_predecessor =
+            self.sharing.last.is_some_and(|last| last.term == previous_term);
+        let is_quorum_alone = view.is_quorum_with(|_| false);
+        if !has_heard_predecessor || is_quorum_alone {
+            self.sharing.give_full_ttls(view, out);
+            return;
+        }
+        let term = view.status.term;
+        let until = view.now + view.settings.election_timeout / 2;
+        self.sharing.survey = Some(Survey { term, until, covered: BTreeSet::new() });
+        broadcast(view, &LeaseMessage::Ask(term), out);
+    }
+
+    pub(crate) fn on_message(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        message: LeaseMessage,
+        out: &mut Effects,
+    ) {
+        if !uses_notices(view) {
+            return;
+        }
+        let sharing = &mut self.sharing;
+        match message {
+            LeaseMessage::Notice { id, previous, leases } => {
+                sharing.on_notice(view, from, id, previous, leases, out);
+            }
+            LeaseMessage::Noted(id) => {
+                let known = sharing.noted.entry(from).or_insert(id);
+                *known = id.max(*known);
+            }
+            LeaseMessage::Missed => sharing.send_times_left(view, from, out),
+            LeaseMessage::TimesLeft { last, applied, leases } => {
+                // The times lower the bounds, and must not undo a later notice or command.
+                let is_current =
+                    last.is_some() && last == sharing.last && view.replica.applied().0 <= applied;
+                if is_current {
+                    sharing.ask_at = None;
+                    out.push(Effect::ChangeTimers(TimerChange::TimesLeft(leases)));
+                }
+            }
+            LeaseMessage::Ask(term) => {
+                let answer = LeaseMessage::Last { term, last: sharing.last };
+                out.push(Effect::SendLeaseMessage(from, answer));
+            }
+            LeaseMessage::Last { term, last } => {
+                sharing.on_survey_answer(view, from, term, last, out)
+            }
+        }
+    }
+}
+
 impl Sharing {
     pub(super) fn is_surveying(&self) -> bool {
         self.survey.is_some()
@@ -61,223 +233,119 @@ impl Sharing {
     pub(super) fn has_unnoted(&self) -> bool {
         !self.unnoted.is_empty()
     }
-}
 
-impl<M: Application, H: Host<M>> Node<M, H> {
-    /// Whether a leader of this cluster may share renewals. Under PBFT a read barrier needs the log
-    /// anyway.
-    fn knows_notices(&self) -> bool {
-        self.replica.properties().peers_are_honest
-            && self.settings.level >= Level::RENEWALS
-            && !self.replica.protocol().may_lose_decisions()
+    /// Adds a renewal to the next notice.
+    pub(super) fn queue(&mut self, request: RenewalRequest) {
+        self.unsent.push(request);
     }
 
-    /// A successor of an older release would rely on the log.
-    pub(super) fn shares_renewals(&self) -> bool {
-        self.knows_notices() && self.roster.member_below(Level::RENEWALS).is_none()
+    /// Whether this member is the leader, and its timers cover all notices of earlier leaders.
+    fn is_informed_leader(&self, view: &View) -> bool {
+        view.leads() && !self.is_surveying()
     }
 
-    fn post_to_members(&mut self, message: &LeaseMessage) {
-        let me = self.id();
-        let knows = |id: &NodeId| *id != me && self.roster.level_of(*id) >= Some(Level::RENEWALS);
-        for id in self.roster.latest().all().filter(knows) {
-            self.outside.host.post(id, Envelope::Lease(Box::new(message.clone())));
+    /// Sends the next notice, with these renewals.
+    fn notify(&mut self, view: &View, requests: Vec<RenewalRequest>, out: &mut Effects) {
+        assert!(self.is_informed_leader(view), "only a leader with all renewals notifies");
+        let leases: Vec<u64> =
+            requests.iter().map(|request| request.lease.cast_unsigned()).collect();
+        // The leader counts towards the quorum, so its own bounds must cover the notice too.
+        out.push(Effect::ChangeTimers(TimerChange::Renewed(leases.clone())));
+
+        self.sent += 1;
+        let id = NoticeId { term: view.status.term, leader: view.me, number: self.sent };
+        let previous = self.last.replace(id);
+        self.highest = self.highest.max(Some(id));
+        if !requests.is_empty() {
+            let batch = RenewalBatch { term: id.term, requests };
+            self.unnoted.insert(id, SentNotice { at: view.now, batch });
         }
+        // While clients wait, a lost notice is made up for sooner.
+        let settings = view.settings;
+        let pause = if self.has_unnoted() { settings.heartbeat } else { settings.election_timeout };
+        self.notify_at = view.now + pause;
+        broadcast(view, &LeaseMessage::Notice { id, previous, leases }, out);
     }
 
-    /// Quorums of different configurations need not overlap.
-    pub(crate) fn forget_notices(&mut self, now: Time) {
-        (self.leasing.sharing.last, self.leasing.sharing.notify_at) = (None, now);
-        if self.leasing.sharing.is_surveying() {
-            self.give_full_ttls(now);
-        }
-    }
-
-    /// This member has just become the leader, after the one of `last_term`.
-    pub(super) fn begin_survey(&mut self, now: Time, last_term: u64) {
-        if !self.knows_notices() || Mutant::TrustsOwnRenewals.is_on() {
+    /// Raises a follower's bounds so that they cover the notice `id`, and confirms that.
+    fn on_notice(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        id: NoticeId,
+        previous: Option<NoticeId>,
+        renewed: Vec<u64>,
+        out: &mut Effects,
+    ) {
+        // A leader must not confirm a notice, because its running timers would not follow it.
+        if view.leads() || self.highest >= Some(id) {
             return;
         }
-        if self.leasing.sharing.last.is_none_or(|last| last.term != last_term)
-            || self.is_quorum(|_| false)
-        {
-            return self.give_full_ttls(now);
+        let is_next = self.last.is_some() && previous == self.last;
+        if !is_next {
+            self.ask_at.get_or_insert(view.now);
         }
-        let (term, until) = (self.seen.status.term, now + self.settings.election_timeout / 2);
-        self.leasing.sharing.survey = Some(Survey { term, until, covered: BTreeSet::new() });
-        self.post_to_members(&LeaseMessage::Ask(term));
-    }
-
-    fn give_full_ttls(&mut self, now: Time) {
-        (self.leasing.sharing.survey, self.leasing.sharing.last) = (None, None);
-        let extension = self.settings.election_timeout;
-        self.with_leases(|leases| {
-            leases.assume_renewed(now);
-            if leases.is_leading() {
-                leases.promote(now, extension);
-            }
-        });
-    }
-
-    pub(super) fn notify(&mut self, now: Time, renewals: Vec<(Origin, i64)>) {
-        assert!(
-            self.leads() && !self.leasing.sharing.is_surveying(),
-            "only a leader with all renewals notifies"
-        );
-        self.with_leases(|leases| {
-            renewals.iter().for_each(|(_, lease)| leases.note_renewed(*lease, now))
-        });
-        let leader = self.id();
-        let sharing = &mut self.leasing.sharing;
-        sharing.number += 1;
-        let id = NoticeId { term: self.seen.status.term, leader, number: sharing.number };
-        let leases = renewals.iter().map(|(_, lease)| lease.cast_unsigned()).collect();
-        let previous = sharing.last.replace(id);
-        sharing.highest = sharing.highest.max(Some(id));
-        if !renewals.is_empty() {
-            sharing.unnoted.insert(id, (now, renewals));
+        if view.replica.is_open() && self.ask_at.is_some_and(|at| at <= view.now) {
+            self.ask_at = Some(view.now + view.settings.election_timeout);
+            out.push(Effect::SendLeaseMessage(from, LeaseMessage::Missed));
         }
-        // An empty notice makes up for a lost one, and gives a peer that has restarted its place.
-        let pause = if sharing.unnoted.is_empty() {
-            self.settings.election_timeout
-        } else {
-            self.settings.heartbeat
-        };
-        sharing.notify_at = now + pause;
-        self.post_to_members(&LeaseMessage::Notice { id, previous, leases });
+        let change =
+            if is_next { TimerChange::Renewed(renewed) } else { TimerChange::AssumeAllRenewed };
+        out.push(Effect::ChangeTimers(change));
+        self.last = Some(id);
+        self.highest = Some(id);
+        out.push(Effect::SendLeaseMessage(from, LeaseMessage::Noted(id)));
     }
 
-    pub(crate) fn on_lease_message(&mut self, now: Time, from: NodeId, message: LeaseMessage) {
-        let last = self.leasing.sharing.last;
-        let answer = match message {
-            _ if !self.knows_notices() => return,
-            // A leader's timers would not follow.
-            LeaseMessage::Notice { .. } if self.leads() => return,
-            LeaseMessage::Notice { id, previous, leases: renewed } => {
-                if self.leasing.sharing.highest >= Some(id) {
-                    return;
-                }
-                let is_next = last.is_some() && previous == last;
-                if !is_next {
-                    self.leasing.sharing.ask_at.get_or_insert(now);
-                }
-                self.ask_for_times(now, from);
-                self.with_leases(|leases| match is_next {
-                    true => renewed
-                        .iter()
-                        .for_each(|lease| leases.note_renewed(lease.cast_signed(), now)),
-                    false => leases.assume_renewed(now),
-                });
-                (self.leasing.sharing.last, self.leasing.sharing.highest) = (Some(id), Some(id));
-                LeaseMessage::Noted(id)
-            }
-            LeaseMessage::Missed if !self.leads() || self.leasing.sharing.is_surveying() => return,
-            LeaseMessage::Missed => {
-                let times = self
-                    .with_leases(|leases| leases.times_left(now, TIMES_SENT_MAX))
-                    .unwrap_or_default();
-                let leases = times
-                    .iter()
-                    .map(|(id, left)| (id.cast_unsigned(), left.as_millis() as u64 + 1))
-                    .collect();
-                LeaseMessage::TimesLeft { last, applied: self.replica.applied().0, leases }
-            }
-            LeaseMessage::TimesLeft { last: theirs, applied, leases: times } => {
-                // A later notice or command may have renewed one.
-                if last.is_some() && last == theirs && self.replica.applied().0 <= applied {
-                    self.leasing.sharing.ask_at = None;
-                    let ends = times.into_iter().map(|(id, millis)| {
-                        (id.cast_signed(), now + Duration::from_millis(millis))
-                    });
-                    self.with_leases(|leases| ends.for_each(|(id, end)| leases.note_end(id, end)));
-                }
-                return;
-            }
-            LeaseMessage::Ask(term) => LeaseMessage::Last { term, last },
-            LeaseMessage::Noted(id) => {
-                let known = self.leasing.sharing.noted.entry(from).or_insert(id);
-                return *known = id.max(*known);
-            }
-            LeaseMessage::Last { term, last: theirs } => {
-                return self.on_last_notice(now, from, term, theirs);
-            }
-        };
-        self.outside.host.post(from, Envelope::Lease(Box::new(answer)));
-    }
-
-    fn ask_for_times(&mut self, now: Time, leader: NodeId) {
-        if self.is_open() && self.leasing.sharing.ask_at.is_some_and(|at| at <= now) {
-            self.leasing.sharing.ask_at = Some(now + self.settings.election_timeout);
-            self.outside.host.post(leader, Envelope::Lease(Box::new(LeaseMessage::Missed)));
+    /// Answers a follower that has missed a notice.
+    fn send_times_left(&self, view: &View, to: NodeId, out: &mut Effects) {
+        if !self.is_informed_leader(view) {
+            return;
         }
+        let times = view.replica.lease_times(view.now, TIMES_SENT_MAX);
+        // The times are rounded up, because a bound must not be early.
+        let leases = times
+            .iter()
+            .map(|(id, left)| (id.cast_unsigned(), left.as_millis() as u64 + 1))
+            .collect();
+        let applied = view.replica.applied().0;
+        let answer = LeaseMessage::TimesLeft { last: self.last, applied, leases };
+        out.push(Effect::SendLeaseMessage(to, answer));
     }
 
-    fn on_last_notice(&mut self, now: Time, from: NodeId, term: u64, theirs: Option<NoticeId>) {
-        let Some(mut survey) = self.leasing.sharing.survey.take_if(|survey| survey.term == term)
-        else {
+    /// Ends the survey when a quorum has no later notice, or when one peer may have.
+    fn on_survey_answer(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        term: u64,
+        their_last: Option<NoticeId>,
+        out: &mut Effects,
+    ) {
+        let Some(survey) = self.survey.as_mut().filter(|survey| survey.term == term) else {
             return;
         };
-        // A peer that has restarted may have had its last notice from a deposed leader.
-        let both = theirs.zip(self.leasing.sharing.last);
-        if !both.is_some_and(|(theirs, own)| {
-            theirs <= own && (theirs.term, theirs.leader) == (own.term, own.leader)
-        }) {
-            return self.give_full_ttls(now);
+        // A notice of an earlier leader proves nothing. The peer may have restarted, forgotten its
+        // later notices, and got this notice from a deposed leader.
+        let is_covered = their_last.zip(self.last).is_some_and(|(theirs, own)| {
+            theirs.term == own.term && theirs.leader == own.leader && theirs.number <= own.number
+        });
+        if !is_covered {
+            self.give_full_ttls(view, out);
+            return;
         }
         survey.covered.insert(from);
-        if !self.is_quorum(|id| survey.covered.contains(&id)) {
-            self.leasing.sharing.survey = Some(survey);
+        if view.is_quorum_with(|id| survey.covered.contains(&id)) {
+            self.survey = None;
         }
     }
 
-    /// The part of a flush: ends what is overdue, and starts the read barriers of renewals that a
-    /// quorum has noted.
-    pub(super) fn settle_notices(&mut self, now: Time) {
-        if self.notice_deadline().is_some_and(|due| due <= now) {
-            match self.leasing.sharing.is_surveying() {
-                true => self.give_full_ttls(now),
-                false => self.notify(now, Vec::new()),
-            }
-        }
-        while let Some((&id, &(sent, _))) = self.leasing.sharing.unnoted.first_key_value() {
-            let is_noted =
-                self.is_quorum(|peer| self.leasing.sharing.noted.get(&peer) >= Some(&id));
-            if !is_noted && self.leads() && now.since(sent) < self.settings.request_timeout {
-                return;
-            }
-            let (_, renewals) = self.leasing.sharing.unnoted.remove(&id).expect("it is the first");
-            if is_noted {
-                self.leasing.sharing.unconfirmed.insert(id.number, (id.term, renewals));
-                self.readers.push(Reader::Notice(id.number));
-            } else {
-                self.answer_renewals(now, id.term, renewals, Err(Failure::LeaderChanged));
-            }
-        }
-    }
-
-    pub(crate) fn on_notice_barrier(
-        &mut self,
-        now: Time,
-        number: u64,
-        outcome: Result<(), Failure>,
-    ) {
-        if let Some((term, renewals)) = self.leasing.sharing.unconfirmed.remove(&number) {
-            // After an asynchronous failover there are no barriers, and the leader's word must do.
-            let is_unsupported = matches!(outcome, Err(Failure::Unsupported(_)));
-            self.answer_renewals(
-                now,
-                term,
-                renewals,
-                if is_unsupported { Ok(()) } else { outcome },
-            );
-        }
-    }
-
-    pub(crate) fn notice_deadline(&mut self) -> Option<Time> {
-        if let Some(survey) = &self.leasing.sharing.survey {
-            return Some(survey.until);
-        }
-        (self.lease_deadline().is_some() && self.knows_notices())
-            .then_some(self.leasing.sharing.notify_at)
+    /// Gives up finding out which leases were renewed. The next notice has no predecessor, so the
+    /// followers raise all their bounds too.
+    fn give_full_ttls(&mut self, view: &View, out: &mut Effects) {
+        self.survey = None;
+        self.last = None;
+        let extension = view.settings.election_timeout;
+        out.push(Effect::ChangeTimers(TimerChange::FullTtls { extension }));
     }
 }

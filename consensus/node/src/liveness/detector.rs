@@ -16,26 +16,31 @@ const SAMPLES_MIN: u32 = 10;
 const GAP_MEMORY: u32 = 600;
 /// One false suspicion is forgotten after this many heartbeats without another.
 const BACKOFF_MEMORY: u32 = 6000;
+/// How often false suspicions can double a peer's failure timeout.
 const BACKOFF_DOUBLINGS_MAX: u32 = 4;
 
 /// What the link from one peer has shown.
 #[derive(Debug, Default)]
-pub(crate) struct Detector {
-    /// The last beat, unless the next gap says nothing about the link.
+pub(super) struct Detector {
+    /// When the last beat arrived; `None` if the next gap will say nothing about the link.
     last_beat: Option<Time>,
-    /// Whether a beat has arrived since the connection changed. The peer's own connection may take
-    /// longer.
+    /// Whether a beat has arrived since this member's connection changed. Beats come over the
+    /// peer's own connection, which may take longer to open.
     is_beating: bool,
+    /// The number of measured gaps.
     samples: u32,
+    /// The longest gap between two beats. It shrinks a little with every shorter gap.
     longest_gap: Duration,
+    /// How often the timeout is doubled. That count last changed at `backed_off_at`.
     doublings: u32,
     backed_off_at: Time,
 }
 
 impl Detector {
-    pub(crate) fn on_beat(&mut self, now: Time, settings: &Settings) {
+    pub(super) fn on_beat(&mut self, now: Time, settings: &Settings) {
         self.is_beating = true;
-        let gap = self.last_beat.replace(now).map(|last| now.since(last));
+        let gap = self.last_beat.map(|last| now.since(last));
+        self.last_beat = Some(now);
         // A longer silence was an outage by any standard.
         if let Some(gap) = gap.filter(|gap| *gap < settings.election_timeout) {
             self.samples = self.samples.saturating_add(1);
@@ -43,26 +48,28 @@ impl Detector {
         }
         if self.doublings > 0 && now.since(self.backed_off_at) > settings.heartbeat * BACKOFF_MEMORY
         {
-            (self.doublings, self.backed_off_at) = (self.doublings - 1, now);
+            self.doublings -= 1;
+            self.backed_off_at = now;
         }
     }
 
-    pub(crate) fn on_reconnect(&mut self) {
-        (self.last_beat, self.is_beating) = (None, false);
+    pub(super) fn on_reconnect(&mut self) {
+        self.last_beat = None;
+        self.is_beating = false;
     }
 
-    /// This member was paused.
-    pub(crate) fn skip_gap(&mut self) {
+    /// Leaves the present gap unmeasured, because this member itself was paused.
+    pub(super) fn skip_gap(&mut self) {
         self.last_beat = None;
     }
 
-    pub(crate) fn on_false_suspicion(&mut self, now: Time) {
-        (self.doublings, self.backed_off_at) =
-            ((self.doublings + 1).min(BACKOFF_DOUBLINGS_MAX), now);
+    pub(super) fn on_false_suspicion(&mut self, now: Time) {
+        self.doublings = (self.doublings + 1).min(BACKOFF_DOUBLINGS_MAX);
+        self.backed_off_at = now;
     }
 
     /// The silence after which the peer is suspected.
-    pub(crate) fn timeout(&self, settings: &Settings) -> Duration {
+    pub(super) fn timeout(&self, settings: &Settings) -> Duration {
         let is_measured = self.samples >= SAMPLES_MIN && self.is_beating;
         if settings.detection != Detection::Adaptive || !is_measured {
             return settings.election_timeout;

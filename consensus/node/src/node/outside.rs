@@ -1,7 +1,7 @@
 //! The effects of the replica: those for disk and network go to the host, and the others to the
 //! waiting clients.
 
-use synod_core::{Command, CommandId, Index, Machine, Members, ReadId, Refusal};
+use synod_core::{Command, CommandId, Index, Machine, Members, ReadId, Refusal, mutant};
 use synod_replica::{Io, World};
 
 use crate::command_numbers::CommandNumbers;
@@ -9,29 +9,30 @@ use crate::mutants::Mutant;
 use crate::waiters::{WaitId, Waiters};
 use crate::{Callers, Failure, Host, Report};
 
-/// The environment of a node's replica.
-pub(crate) struct Outside<H: Callers> {
-    pub(crate) host: H,
-    pub(crate) waiters: Waiters<H>,
-    pub(crate) numbers: CommandNumbers,
+/// The environment of a node's replica. The replica cannot call the node during a flush, so it
+/// leaves its findings in the flags here.
+pub(super) struct Outside<H: Callers> {
+    pub(super) host: H,
+    pub(super) waiters: Waiters<H>,
+    pub(super) numbers: CommandNumbers,
     /// Whether the log has a command of this run that the process does not remember.
-    pub(crate) has_forgotten_command: bool,
-    /// Whether the configuration may have changed since the status was last read.
-    pub(crate) has_new_members: bool,
+    pub(super) has_forgotten_command: bool,
+    /// Whether the status must be read again, because the configuration may have changed.
+    pub(super) needs_status: bool,
     /// Why the protocol refused the last membership change or leadership transfer.
-    pub(crate) declined: Option<Refusal>,
+    pub(super) declined: Option<Refusal>,
     /// Whether the log has proven a command lost, so that it can be proposed again at once.
-    pub(crate) is_retry_due: bool,
+    pub(super) is_retry_due: bool,
 }
 
 impl<H: Callers> Outside<H> {
-    pub(crate) fn new(host: H, waiters: Waiters<H>, numbers: CommandNumbers) -> Outside<H> {
+    pub(super) fn new(host: H, waiters: Waiters<H>, numbers: CommandNumbers) -> Outside<H> {
         Outside {
             host,
             waiters,
             numbers,
             has_forgotten_command: false,
-            has_new_members: false,
+            needs_status: false,
             declined: None,
             is_retry_due: false,
         }
@@ -40,14 +41,12 @@ impl<H: Callers> Outside<H> {
     /// Whether this process has proposed the command at a time that it does not remember, because
     /// its machine was reverted or cloned.
     fn is_forgotten(&self, command: &Command) -> bool {
-        if Mutant::RepliesByNumberAlone.is_on() {
-            return false;
-        }
+        mutant!(RepliesByNumberAlone => return false);
         self.numbers.is_upcoming(command.id.number) || self.waiters.awaits_other_command(command)
     }
 
     /// Fails a command that the replica's full queue did not take.
-    pub(crate) fn refuse_at_once<M: Machine>(&mut self, id: CommandId, reason: Refusal)
+    pub(super) fn refuse_at_once<M: Machine>(&mut self, id: CommandId, reason: Refusal)
     where
         H: Host<M>,
     {
@@ -67,7 +66,8 @@ impl<M: Machine, H: Host<M>> World<M> for Outside<H> {
 
     fn reply(&mut self, command: &Command, reply: M::Reply) {
         if !self.is_forgotten(command) {
-            return self.waiters.end_command(command.id.number, Ok(reply), &mut self.host);
+            self.waiters.end_command(command.id.number, Ok(reply), &mut self.host);
+            return;
         }
         // More forgotten commands may follow, and one may have the same number and payload as a
         // waiting client's. So no waiting client can be told an outcome, and later clients need
@@ -83,7 +83,9 @@ impl<M: Machine, H: Host<M>> World<M> for Outside<H> {
         // waits for a snapshot or for its disk, which takes a moment.
         let is_temporary = lacks_leader(&reason) || reason == Refusal::Busy;
         self.is_retry_due |= reason == Refusal::LeaderChanged;
-        if !(is_temporary && self.waiters.park(WaitId::Command(id.number))) {
+        let is_parked =
+            if is_temporary { self.waiters.park(WaitId::Command(id.number)) } else { false };
+        if !is_parked {
             self.waiters.end_command(id.number, Err(reason.into()), &mut self.host);
         }
     }
@@ -97,7 +99,9 @@ impl<M: Machine, H: Host<M>> World<M> for Outside<H> {
     }
 
     fn unreadable(&mut self, read: ReadId, reason: Refusal) {
-        if !(lacks_leader(&reason) && self.waiters.park(WaitId::Barrier(read.0))) {
+        let is_parked =
+            if lacks_leader(&reason) { self.waiters.park(WaitId::Barrier(read.0)) } else { false };
+        if !is_parked {
             self.waiters.end_barrier(read, &Err(reason.into()), &mut self.host);
         }
     }
@@ -109,6 +113,6 @@ impl<M: Machine, H: Host<M>> World<M> for Outside<H> {
 
     fn members(&mut self, at: Index, members: &Members) {
         self.host.report(Report::Configured(at, members));
-        self.has_new_members = true;
+        self.needs_status = true;
     }
 }

@@ -1,66 +1,90 @@
 //! The node: its state, its inputs, and the order of a flush.
+//!
+//! Only the files of this directory can touch the replica and the host.
+//!
+//! | file | what |
+//! |---|---|
+//! | `parts` | builds the view for a part, and performs its effects |
+//! | `history`, `liveness`, `leases`, `peers` | which part is called when |
+//! | `observation` | reads the protocol's status, and notifies the parts |
+//! | `outside` | passes the replica's effects to the host and to waiting clients |
+//! | `requests` | routes requests to the coordinator, and retries |
+//! | `changes`, `handover`, `gate`, `sessions`, `publishing`, `space` | one procedure each, with state that is private to its file |
+
+mod changes;
+mod gate;
+mod handover;
+mod history;
+mod leases;
+mod liveness;
+mod observation;
+mod outside;
+mod parts;
+mod peers;
+mod publishing;
+mod requests;
+mod sessions;
+mod space;
 
 use bytes::Bytes;
-use synod_core::Level;
-use synod_core::Refusal;
 use synod_core::space::Room;
 use synod_core::{
-    AnyOptions, AnyRecord, Change, Command, CommandId, Config, Described, Index, Managed as _,
-    NodeId, ProtocolType, Recovered, Time,
+    AnyOptions, AnyRecord, Change, Command, CommandId, Config, Index, Level, Managed as _,
+    NodeCommand, NodeId, Properties, ProtocolType, Recovered, Refusal, Time, mutant,
 };
-use synod_replica::{Halt, Opening, Replica, World};
+use synod_replica::{Halt, Opening, Packet, Replica, World};
 
-use crate::changes::Changes;
+use self::changes::ChangeQueue;
+use self::gate::GatedCommands;
+use self::handover::Handover;
+use self::observation::Observation;
+use self::outside::Outside;
+use self::parts::Parts;
+use self::publishing::Publication;
+pub use self::sessions::Place;
+use self::sessions::SessionReads;
+use self::space::SpaceWatch;
 use crate::command_numbers::CommandNumbers;
-use crate::gate::GatedCommands;
-use crate::handover::Handover;
+use crate::disk_watch::DiskWatch;
+use crate::effects::Effects;
 use crate::history::HistoryGuard;
-use crate::leases::LeaseState;
-use crate::liveness::Liveness;
-use crate::mutants::Mutant;
-use crate::outside::Outside;
-use crate::pace::PaceWatch;
-use crate::placement::Placement;
-use crate::publishing::Publishing;
+use crate::mutants::{Mutant, shorten_timeout};
 use crate::roster::Roster;
-use crate::sessions::SessionRead;
-use crate::space::SpaceWatch;
-use crate::status::StatusTracker;
-use crate::succession::Succession;
-use crate::waiters::{Done, Reader, Waiters, Writer};
+use crate::waiters::{BarrierPurpose, Completion, Reader, Waiters, Writer};
 use crate::{Application, DiskEvent, Envelope, Failure, Host, KnownPeers, Report, Settings, Stop};
 
 /// One member: a replica of a protocol and the state machine `M`, in the environment `H`.
 pub struct Node<M: Application, H: Host<M>> {
-    pub(crate) replica: Replica<M>,
-    pub(crate) outside: Outside<H>,
-    pub(crate) settings: Settings,
-    pub(crate) roster: Roster,
-    pub(crate) seen: StatusTracker,
-    pub(crate) history: Option<Box<HistoryGuard>>,
-    pub(crate) liveness: Liveness,
-    pub(crate) placement: Placement,
-    pub(crate) pace: PaceWatch,
-    pub(crate) space: SpaceWatch,
-    pub(crate) leasing: LeaseState,
-    pub(crate) changes: Changes,
-    pub(crate) succession: Succession,
-    pub(crate) handover: Option<Handover<H::Waiter>>,
-    pub(crate) publishing: Publishing,
-    /// Whether this run has proposed the member's attributes.
-    pub(crate) has_proposed_attributes: bool,
-    pub(crate) reaching: Vec<SessionRead<H::Waiter>>,
-    /// Reads that share the next barrier.
-    pub(crate) readers: Vec<Reader<H::Waiter>>,
-    pub(crate) gated: GatedCommands<H::Writer>,
-    /// The earliest times for the next retry and the next tombstone.
-    pub(crate) retry_at: Time,
+    replica: Replica<M>,
+    outside: Outside<H>,
 
-    pub(crate) bury_at: Time,
+    protocol: &'static Properties,
+    settings: Settings,
+    roster: Roster,
+    observation: Observation,
+    disk: DiskWatch,
+
+    parts: Parts,
+    /// The buffer for a part's effects. It is empty between calls, and kept for its capacity.
+    effects: Effects,
+
+    changes: ChangeQueue,
+    handover: Option<Handover<H::Waiter>>,
+    gated: GatedCommands<H::Writer>,
+    session_reads: SessionReads<H::Waiter>,
+    publication: Publication,
+    space: SpaceWatch,
+
+    /// The reads that share the next barrier.
+    readers: Vec<Reader<H::Waiter>>,
+    /// The earliest time for the next retry of what waits for a coordinator.
+    retry_at: Time,
+    /// The earliest time to look for removed members that lack a tombstone.
+    tombstones_at: Time,
     /// When this member stops because it was removed.
-    pub(crate) leave_at: Option<Time>,
+    leave_at: Option<Time>,
     /// Whether the replica has inputs that the last flush did not cover.
-    pub(crate) is_flush_due: bool,
+    is_flush_due: bool,
     has_background_work: bool,
 }
 
@@ -81,74 +105,71 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         host: H,
         clock: impl Fn() -> Time,
     ) -> Result<Self, Halt> {
-        if Mutant::FounderShortensTimeout.is_on() && config.members.voters.len() == 1 {
-            let two_heartbeats = format!("{}us", 2 * settings.heartbeat.as_micros() + 2);
-            protocol.set_option(&mut config.options, "election_timeout", &two_heartbeats);
-            protocol.set_option(&mut config.options, "election_jitter", "0s");
-        }
+        mutant!(FounderShortensTimeout => shorten_timeout(protocol, &mut config, &settings));
         let mut replica =
             Replica::open(protocol, &config, settings.limits, found, machine, &clock)?;
         // Under proof of work, competing histories and lost disks are part of the protocol.
-        let run = settings.run.take().filter(|_| replica.protocol().settled().is_none());
-        let history =
-            run.map(|run| Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
-        if history.is_some() {
+        let has_one_history = replica.protocol().settled().is_none();
+        let run = settings.run.take();
+        let mut history = None;
+        if has_one_history && let Some(run) = run {
+            history = Some(Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
             replica.pause();
         }
         // The seed differs between runs, so a late response to an earlier run matches no request.
         let waiters = Waiters::new(&settings, config.seed >> 1);
+        let protocol = &protocol.properties;
         let mut node = Node {
             replica,
             outside: Outside::new(host, waiters, CommandNumbers::after(settings.first_number)),
+            protocol,
             roster: Roster::new(
                 config.id,
                 config.members,
                 peers,
                 &settings,
-                protocol.properties.changes_members,
+                protocol.changes_members,
             ),
-            seen: StatusTracker::default(),
-            history,
-            liveness: Liveness::default(),
-            placement: Placement::default(),
-            pace: PaceWatch::default(),
-            space: SpaceWatch::default(),
-            leasing: LeaseState::default(),
-            changes: Changes::default(),
-            succession: Succession::default(),
+            observation: Observation::default(),
+            disk: DiskWatch::default(),
+            parts: Parts { history, ..Parts::default() },
+            effects: Effects::new(),
+            changes: ChangeQueue::default(),
             handover: None,
-            publishing: Publishing::new(&settings),
-            has_proposed_attributes: false,
-            reaching: Vec::new(),
-            readers: Vec::new(),
             gated: GatedCommands::default(),
+            session_reads: SessionReads::new(),
+            publication: Publication::new(&settings),
+            space: SpaceWatch::default(),
+            readers: Vec::new(),
             retry_at: Time::ZERO,
-
-            bury_at: Time::ZERO,
+            tombstones_at: Time::ZERO,
             leave_at: None,
             is_flush_due: true,
             has_background_work: false,
             settings,
         };
-
         node.observe(clock());
         Ok(node)
     }
 
     /// Proposes a client's command.
     pub fn propose(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
-        let room = self.space.status.room;
+        let room = self.space.room();
         if room > Room::Ample && !M::State::fits(&payload, room) {
-            return self.outside.host.written(writer, payload.len(), Err(Failure::NoSpace));
+            self.outside.host.written(writer, payload.len(), Err(Failure::NoSpace));
+            return;
         }
         let needed = M::State::level_needed(&payload);
-        if needed > Level::UNANNOUNCED && self.with_state(|state| state.level_in_use()) < needed {
-            return self.propose_when_known(payload, writer);
+        let is_first_of_its_level =
+            needed > Level::UNANNOUNCED && self.with_state(|state| state.level_in_use()) < needed;
+        if is_first_of_its_level {
+            self.propose_when_known(payload, writer);
+        } else {
+            self.propose_now(now, payload, writer);
         }
-        self.propose_now(now, payload, writer);
     }
 
-    pub(crate) fn propose_now(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
+    fn propose_now(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
         let id = self.next_id();
         self.outside.waiters.add_command(now, id.number, payload.clone(), Writer::Client(writer));
         self.submit(Command { id, payload });
@@ -167,17 +188,22 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             return;
         }
         // A member in repair cannot lead or vote, so its requests and claims are no sign of life.
-        if !matches!(
-            envelope,
-            Envelope::Packet(synod_replica::Packet::Repair(_)) | Envelope::Claim(_)
-        ) {
-            self.on_heard(now, from);
+        if !matches!(envelope, Envelope::Packet(Packet::Repair(_)) | Envelope::Claim(_)) {
+            self.drive(now, |parts, view, out| parts.liveness.on_heard(view, from, out));
         }
         match envelope {
             Envelope::Service(_) => {}
-            Envelope::Claim(claim) => self.on_claim(now, from, *claim),
-            Envelope::Lease(message) => self.on_lease_message(now, from, *message),
-            Envelope::Beat(beat) => self.on_beat(now, from, beat),
+            Envelope::Claim(claim) => {
+                self.drive_history(now, |guard, view, out| guard.on_claim(view, from, *claim, out));
+            }
+            Envelope::Lease(message) => {
+                self.drive(now, |parts, view, out| {
+                    parts.leases.on_message(view, from, *message, out)
+                });
+            }
+            Envelope::Beat(beat) => {
+                self.drive(now, |parts, view, out| parts.liveness.on_beat(view, from, beat, out));
+            }
             Envelope::Packet(packet) => self.replica.receive(now, from, packet),
             Envelope::Request(number, request) => self.on_request(now, from, number, request),
             Envelope::Reply(number, reply) => self.on_reply(number, reply),
@@ -189,13 +215,13 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         match event {
             DiskEvent::Durable(upto) => self.replica.durable(now, upto),
             DiskEvent::Checkpointed(at, upto) => self.replica.checkpointed(now, at, upto),
-            DiskEvent::LogFull => self.seen.is_log_full = true,
-            DiskEvent::LogHasRoom => self.seen.is_log_full = false,
+            DiskEvent::LogFull => self.disk.set_full(true),
+            DiskEvent::LogHasRoom => self.disk.set_full(false),
             DiskEvent::Saved(snapshot) => self.replica.saved(now, snapshot),
             DiskEvent::SaveFailed => self.replica.save_failed(),
             DiskEvent::Staged(from, transfer, upto) => self.replica.staged(from, transfer, upto),
             DiskEvent::Installed(from, transfer, snapshot) => {
-                self.outside.has_new_members = true;
+                self.outside.needs_status = true;
                 self.replica.installed(now, from, transfer, snapshot);
             }
             DiskEvent::StageFailed(from, transfer) => self.replica.stage_failed(from, transfer),
@@ -216,7 +242,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     pub fn rewrite_files(&mut self) {
         self.replica.want_snapshot();
         // A snapshot is named after its position, so the state must move on.
-        self.submit_anywhere(M::State::encode(synod_core::NodeCommand::Noop));
+        self.submit_anywhere(M::State::encode(NodeCommand::Noop));
     }
 
     /// Gives the protocol any number of changes at once, without a check: for tests of the protocol
@@ -238,64 +264,97 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// # Errors
     /// If the member must stop; only [`Node::stop`] may follow.
     pub fn flush(&mut self, now: Time) -> Result<(), Stop> {
-        self.history_stop()?;
+        // A member that must stop sends nothing more.
+        self.check_history_stop()?;
+
+        // First come the steps that give the replica input, so that this flush covers it.
         self.note_time(now);
         self.check_peers(now);
         self.flush_renewals(now);
         if self.replica.take_snapshot_damage() {
             self.rewrite_files();
         }
+        self.flush_replica(now)?;
+
+        // Then the node looks at what the replica has done.
+        let budget = self.settings.background_budget;
+        self.has_background_work = self.with_state(|state| state.background_work(now, budget));
+        self.watch_space(now);
+        self.observe_if_due(now);
+        for completion in self.outside.waiters.take_completions() {
+            self.on_completion(now, completion);
+        }
+
+        // Last, each task takes its next step. Its input for the replica needs another flush.
+        self.settle_history(now);
+        self.settle_handover(now);
+        self.settle_changes(now);
+        self.drive(now, |parts, view, out| parts.succession.settle(view, &parts.liveness, out));
+        self.settle_session_reads(now);
+        self.publish_if_due(now);
+        self.retry(now);
+        let cause = |since| self.observation.cause(since, self.settings.election_timeout);
+        self.outside.waiters.expire(now, &mut self.outside.host, cause);
+        self.is_flush_due |= !self.readers.is_empty() || self.outside.waiters.has_completions();
+        self.check_may_continue(now)
+    }
+
+    /// Starts one barrier for all new reads, and lets the replica send, write and apply.
+    fn flush_replica(&mut self, now: Time) -> Result<(), Stop> {
         self.is_flush_due = false;
         if !self.readers.is_empty() {
             let barrier = self.outside.waiters.add_barrier(now, std::mem::take(&mut self.readers));
             self.replica.read(barrier);
         }
         self.replica.flush(now, &mut self.outside)?;
-        if std::mem::take(&mut self.outside.has_forgotten_command) {
-            self.on_forgotten_command();
-            self.history_stop()?;
+        if self.outside.has_forgotten_command {
+            self.outside.has_forgotten_command = false;
+            self.drive(now, |parts, view, out| {
+                HistoryGuard::on_forgotten_command(parts.history.as_deref_mut(), view, out);
+            });
+            self.check_history_stop()?;
         }
-        let budget = self.settings.background_budget;
-        self.has_background_work = self.with_state(|state| state.background_work(now, budget));
-        self.watch_space(now);
-        self.observe_if_due(now);
-        for done in self.outside.waiters.take_done() {
-            match done {
-                Done::ChangeStep(number, outcome) => self.changes.on_step(number, outcome),
-                Done::ChangeForwarded(outcome) => self.on_forwarded_change(outcome),
-                Done::PublishBarrier(outcome) => self.on_publish_barrier(now, outcome),
-                Done::Publish(outcome) => self.on_published(now, outcome),
-                Done::GateBarrier(number, outcome) => self.on_gate_barrier(now, number, outcome),
-                Done::FirstMarkBarrier(number, outcome) => {
-                    self.on_first_mark_barrier(number, outcome)
-                }
-                Done::RequestBarrier(number) => self.route(now, number),
-                Done::NoticeBarrier(number, outcome) => {
-                    self.on_notice_barrier(now, number, outcome)
-                }
-                Done::Renewals(number, outcome) => self.on_renewals(now, number, outcome),
-                Done::InheritanceBarrier(end) => {
-                    _ = self.seen.inherited.take_if(|known| *known == end)
-                }
+        Ok(())
+    }
+
+    /// Passes the outcome of one of the node's own waits to the task that began it.
+    fn on_completion(&mut self, now: Time, completion: Completion) {
+        match completion {
+            Completion::ChangeStep(number, outcome) => self.changes.on_step(number, outcome),
+            Completion::ChangeForwarded(outcome) => self.on_forwarded_change(outcome),
+            Completion::Publish(outcome) => self.on_published(now, outcome),
+            Completion::Renewals(number, outcome) => self.drive(now, |parts, view, out| {
+                parts.leases.on_command_ended(view, number, outcome.is_ok(), out);
+            }),
+            Completion::Barrier(purpose, outcome) => self.on_barrier(now, purpose, outcome),
+        }
+    }
+
+    fn on_barrier(&mut self, now: Time, purpose: BarrierPurpose, outcome: Result<(), Failure>) {
+        let has_passed = outcome.is_ok();
+        match purpose {
+            BarrierPurpose::Publish => self.on_publish_barrier(now, outcome),
+            BarrierPurpose::Gate(number) => self.on_gate_barrier(now, number, outcome),
+            BarrierPurpose::Notice(number) => self.drive(now, |parts, view, out| {
+                parts.leases.on_notice_barrier(view, number, has_passed, out);
+            }),
+            // The remaining tasks have nothing to do after a failure.
+            _ if !has_passed => {}
+            BarrierPurpose::Request(number) => self.route(now, number),
+            BarrierPurpose::Inheritance(end) => self.parts.leases.on_inheritance_barrier(end),
+            BarrierPurpose::FirstMark(number) => {
+                self.drive_history(now, |guard, view, out| {
+                    guard.on_first_mark_barrier(view, number, out)
+                });
             }
         }
-        self.settle_history(now);
-        self.settle_handover(now);
-        self.settle_changes(now);
-        self.settle_succession(now);
-        self.settle_reaching(now);
-        self.publish_if_due(now);
-        self.retry(now);
-        let seen = &self.seen;
-        let timeout = self.settings.election_timeout;
-        self.outside
-            .waiters
-            .expire(now, &mut self.outside.host, |since| seen.cause(since, timeout));
-        self.is_flush_due |= !self.readers.is_empty() || self.outside.waiters.has_done();
-        if self.settings.replaces_itself
-            && !Mutant::RepairWaitsForEver.is_on()
-            && let Some(obstacle) = self.replica.avoidable_obstacle()
-        {
+    }
+
+    /// Stops a member that was removed, or whose blocked repair a replacement can end.
+    fn check_may_continue(&mut self, now: Time) -> Result<(), Stop> {
+        let can_be_replaced = self.settings.replaces_itself;
+        mutant!(RepairWaitsForEver => let can_be_replaced = false);
+        if can_be_replaced && let Some(obstacle) = self.replica.avoidable_obstacle() {
             return Err(Stop::RepairBlocked(obstacle));
         }
         if self.leave_at.is_some_and(|at| at <= now) { Err(Stop::Removed) } else { Ok(()) }
@@ -308,20 +367,16 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
         let deadlines = [
             self.replica.deadline(),
-            self.space.check_at,
-            self.lease_deadline(),
-            self.notice_deadline(),
-            self.liveness_deadline(),
+            self.parts_deadline(),
+            self.space.deadline(),
             self.observation_deadline(),
             self.retry_deadline(),
-            self.changes_deadline(),
-            self.succession_deadline(),
-            self.reaching_deadline(),
+            self.changes.deadline(&self.settings),
+            self.session_reads.deadline(),
             self.outside.waiters.deadline(),
-            self.handover.as_ref().map(|handover| handover.deadline),
+            self.handover.as_ref().map(Handover::deadline),
             self.publishing_deadline(),
             self.leave_at,
-            self.history.as_ref().map(|guard| guard.deadline()),
         ];
         deadlines.into_iter().flatten().min()
     }
@@ -335,8 +390,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Whether [`DiskEvent::Durable`] is urgent; otherwise it may wait until the next input.
     pub fn awaits_disk(&self) -> bool {
         self.replica.awaits_disk()
-            || self.seen.status.is_disk_stalled
-            || self.history.as_ref().is_some_and(|guard| guard.awaits_disk())
+            || self.status().is_disk_stalled
+            || self.parts.history.as_ref().is_some_and(|guard| guard.awaits_disk())
     }
 
     /// Whether clients may be served: the state is no older than before the restart.
@@ -376,23 +431,28 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
     /// Fails all waiting clients, and returns the host.
     pub fn stop(mut self) -> H {
-        self.sync_witnessed();
         let Outside { mut host, mut waiters, .. } = self.outside;
+        if let Some(guard) = &mut self.parts.history {
+            let write = guard.sync_records();
+            if let Some(write) = write {
+                host.record(write);
+            }
+        }
         waiters.add_barrier(Time::ZERO, self.readers);
         waiters.stop(&mut host);
         self.gated.stop(&mut host);
-        let reaching = self.reaching.into_iter().map(|one| one.waiter);
-        for waiter in reaching.chain(self.handover.and_then(|handover| handover.waiter)) {
-            host.released(waiter, Err(Failure::Stopped));
+        self.session_reads.stop(&mut host);
+        if let Some(handover) = self.handover {
+            handover.fail(Failure::Stopped, &mut host);
         }
         host
     }
 
-    pub(crate) fn id(&self) -> NodeId {
+    fn id(&self) -> NodeId {
         self.replica.id()
     }
 
-    pub(crate) fn with_state<R>(&mut self, work: impl FnOnce(&mut M::State) -> R) -> R {
+    fn with_state<R>(&mut self, work: impl FnOnce(&mut M::State) -> R) -> R {
         self.replica.machine_mut().with_state(work)
     }
 
@@ -401,7 +461,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         CommandId { origin: self.id(), number: self.outside.numbers.take_next() }
     }
 
-    pub(crate) fn submit(&mut self, command: Command) {
+    /// Gives a command to the replica, or refuses it for now if no leader could get it.
+    fn submit(&mut self, command: Command) {
         let id = command.id;
         assert!(
             id.origin == self.id() && self.outside.numbers.is_taken(id.number),
@@ -411,11 +472,11 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         // A command that is held back can be retried anywhere; one that was sent to a lost leader
         // cannot. Under PBFT it goes to all members, and only that makes them follow this one into
         // the next view.
-        if self.liveness.is_isolated
-            || self.replica.properties().peers_are_honest
-                && self.liveness.suspects_leader
-                && self.seen.status.coordinator.is_none()
-        {
+        let liveness = &self.parts.liveness;
+        let awaits_new_leader = self.protocol.peers_are_honest
+            && liveness.suspects_leader()
+            && self.status().coordinator.is_none();
+        if liveness.is_isolated() || awaits_new_leader {
             World::<M>::refuse(&mut self.outside, id, Refusal::NoLeader);
         } else if let Err(reason) = self.replica.submit(command) {
             self.outside.refuse_at_once(id, reason);
@@ -423,14 +484,14 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     }
 
     /// Proposes a command of the node itself that is valid under any leader. Nobody waits for it.
-    pub(crate) fn submit_anywhere(&mut self, payload: Bytes) {
+    fn submit_anywhere(&mut self, payload: Bytes) {
         let id = self.next_id();
         self.submit(Command { id, payload });
     }
 
     /// Proposes a command of the node itself. If it leads, the command is ordered only while it
     /// still does, because the command rests on what the leader knows.
-    pub(crate) fn submit_own(
+    fn submit_own(
         &mut self,
         now: Time,
         payload: Bytes,
@@ -442,9 +503,10 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.outside.waiters.add_command(now, id.number, command.payload.clone(), writer);
         }
         self.outside.host.report(Report::Proposed(&command));
-        let submitted = match self.leads() {
-            true => self.replica.submit_as_leader(command),
-            false => self.replica.submit(command),
+        let submitted = if self.leads() {
+            self.replica.submit_as_leader(command)
+        } else {
+            self.replica.submit(command)
         };
         if let Err(reason) = submitted {
             self.outside.refuse_at_once(id, reason);

@@ -1,0 +1,205 @@
+//! Accidents of data directories, as examples. Real guards exchange their claims.
+
+use std::collections::BTreeMap;
+
+use synod_core::{Index, Level, Lineage, NodeId};
+
+use super::HistoryGuard;
+use crate::effects::{Effect, Effects};
+use crate::fixture::{A, B, C, ELECTION, Fixture, HEARTBEAT, urls};
+use crate::runs::Runs;
+use crate::{Beat, Envelope, Exclusion, Greeting, LinkEvent, Rejection, Run, Stop};
+
+/// A process of a member.
+struct Process {
+    node: Fixture,
+    guard: HistoryGuard,
+}
+
+impl Process {
+    /// Starts the process `process` on a directory whose log has `entries` applied entries.
+    fn start(me: NodeId, process: u64, mut runs: Runs, entries: u64) -> Process {
+        let mut node = Fixture::member(me);
+        node.last_index = entries;
+        node.status.applied = entries;
+        runs.begin(process);
+        let guard = HistoryGuard::new(Run { runs, witnessed: BTreeMap::new() }, node.now);
+        let started = Process { node, guard };
+        if entries == 0 { started } else { started.on_history(7) }
+    }
+
+    /// A member with ten entries of the cluster's history.
+    fn healthy(me: NodeId) -> Process {
+        Process::start(me, me.0, directory(me.0), 10)
+    }
+
+    fn on_history(mut self, identity: u64) -> Process {
+        self.node.lineage = Lineage::default();
+        self.node.lineage.add_mark(Index(1), identity, 0);
+        self
+    }
+
+    /// Starts another process on this directory, or on a copy that has only `entries` entries.
+    fn start_again(&self, entries: u64) -> Process {
+        let runs = self.guard.runs.clone();
+        Process::start(self.node.me, runs.current().process + 100, runs, entries)
+    }
+
+    fn admit(&mut self, peer: &Process) -> Result<(), Rejection> {
+        let from = peer.node.me;
+        let (theirs, _) = peer.node.ask(|view, _| peer.guard.credentials(view, self.node.me));
+        let credentials = Some(theirs);
+        let greeting = Greeting { from, addresses: urls(from), level: Level::CURRENT, credentials };
+        self.node.ask(|view, out| self.guard.check_greeting(view, &greeting, out)).0?;
+        self.node.drive(|view, out| self.guard.on_admitted(view, from, credentials, out));
+        Ok(())
+    }
+
+    fn lose_connection(&mut self, peer: NodeId) {
+        self.node.drive(|view, out| self.guard.on_link(view, peer, LinkEvent::Down, out));
+    }
+
+    /// Flushes after a heartbeat interval.
+    fn flush(&mut self) -> Effects {
+        self.node.wait(HEARTBEAT);
+        self.node.drive(|view, out| {
+            self.guard.advance_phase(view, out);
+            self.guard.settle(view, out);
+        })
+    }
+
+    fn listens_to(&self, peer: NodeId) -> bool {
+        self.guard.accepts(peer, &Envelope::Beat(Beat::default()), false)
+    }
+
+    fn exclusion(&mut self) -> Option<Exclusion> {
+        match self.guard.take_stop()? {
+            Stop::Excluded(why) => Some(why),
+            other => panic!("stopped because {other}"),
+        }
+    }
+}
+
+fn directory(id: u64) -> Runs {
+    let mut runs = Runs::default();
+    runs.directory = id;
+    runs
+}
+
+/// Connects two processes, and lets them exchange claims for a second.
+fn meet(one: &mut Process, other: &mut Process) {
+    one.admit(other).expect("admitted");
+    other.admit(one).expect("admitted");
+    for _ in 0..10 {
+        deliver(one.flush(), one, other);
+        deliver(other.flush(), other, one);
+    }
+}
+
+/// Delivers the claims among the sender's effects, and all answers to them.
+fn deliver(effects: Effects, sender: &mut Process, receiver: &mut Process) {
+    let from = sender.node.me;
+    for effect in effects {
+        if let Effect::SendClaim(to, claim) = effect
+            && to == receiver.node.me
+        {
+            let answers =
+                receiver.node.drive(|view, out| receiver.guard.on_claim(view, from, *claim, out));
+            deliver(answers, receiver, sender);
+        }
+    }
+}
+
+/// A and B, after they have accepted each other.
+fn pair() -> [Process; 2] {
+    let [mut a, mut b] = [A, B].map(Process::healthy);
+    meet(&mut a, &mut b);
+    [a, b]
+}
+
+#[test]
+fn messages_count_only_after_a_comparison() {
+    let [mut a, _] = pair();
+    assert!(a.listens_to(B));
+    a.admit(&Process::healthy(C)).expect("admitted");
+    assert!(!a.listens_to(C), "a handshake is not enough");
+}
+
+#[test]
+fn a_second_process_is_refused_until_the_first_is_gone() {
+    let [mut a, b] = pair();
+    let mut second = b.start_again(10);
+    assert_eq!(a.admit(&second), Err(Rejection::Duplicate(B)));
+
+    a.lose_connection(B);
+    meet(&mut a, &mut second);
+    assert!(a.listens_to(B) && !second.guard.needs_repair(), "this is an ordinary restart");
+}
+
+#[test]
+fn a_member_with_a_wiped_directory_stops() {
+    let [mut a, _] = pair();
+    a.lose_connection(B);
+    let mut wiped = Process::start(B, 99, directory(99), 0);
+    meet(&mut a, &mut wiped);
+    assert_eq!(wiped.exclusion(), Some(Exclusion::LostData(A)));
+    assert!(!a.listens_to(B) && a.guard.has_reported_conflict(B));
+}
+
+#[test]
+fn an_older_copy_takes_part_only_after_its_repair() {
+    let [mut a, b] = pair();
+    a.lose_connection(B);
+    let mut older = b.start_again(9);
+    meet(&mut a, &mut older);
+    assert!(older.guard.needs_repair());
+
+    older.node.is_repairing = true;
+    older.guard.on_repair_begun(&mut Effects::new());
+    meet(&mut a, &mut older);
+    assert!(!a.listens_to(B) && !older.listens_to(A));
+
+    older.node.is_repairing = false;
+    older.node.last_index = 10;
+    meet(&mut a, &mut older);
+    assert!(a.listens_to(B) && older.listens_to(A));
+}
+
+#[test]
+fn a_process_that_forgets_its_own_promise_was_reverted() {
+    let [mut a, mut b] = pair();
+    b.node.last_index = 9;
+    b.node.status.applied = 9;
+    meet(&mut a, &mut b);
+    assert!(matches!(b.guard.take_stop(), Some(Stop::Reverted)));
+}
+
+#[test]
+fn only_a_majority_stops_a_member_on_another_history() {
+    let [mut a, mut b] = pair();
+    let mut c = Process::healthy(C).on_history(8);
+    meet(&mut a, &mut c);
+    assert!(!a.listens_to(C) && !c.listens_to(A));
+    assert_eq!(c.exclusion(), None);
+
+    meet(&mut b, &mut c);
+    assert_eq!(c.exclusion(), Some(Exclusion::OtherHistory(A)));
+    assert_eq!([a.exclusion(), b.exclusion()], [None, None]);
+}
+
+#[test]
+fn a_stopped_member_continues_only_if_the_peer_accepts_it_again() {
+    let [mut a, mut b] = pair();
+    b.guard.exclude(Exclusion::OtherHistory(A), &mut Effects::new());
+    a.lose_connection(B);
+
+    let mut alone = b.start_again(10);
+    alone.flush();
+    alone.node.wait(ELECTION * 4);
+    alone.flush();
+    assert_eq!(alone.exclusion(), Some(Exclusion::OtherHistory(A)));
+
+    let mut accepted = b.start_again(10);
+    meet(&mut a, &mut accepted);
+    assert!(accepted.listens_to(A));
+}

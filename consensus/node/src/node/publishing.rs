@@ -1,0 +1,106 @@
+//! Publishes this member's name and URLs in the store, once the cluster works.
+
+use synod_core::{Managed as _, MemberAttributes, NodeCommand, Time};
+
+use super::Node;
+use crate::waiters::{BarrierPurpose, Reader, Writer};
+use crate::{Application, Failure, Host, Report, Settings};
+
+/// The publication of this member's attributes in the present run.
+pub(super) struct Publication {
+    stage: Stage,
+    has_proposed: bool,
+}
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Stage {
+    /// The member has no attributes.
+    Unnecessary,
+    /// The next attempt begins at this time.
+    Due(Time),
+    /// An attempt waits for its barrier or its command.
+    Waiting,
+    Published,
+}
+
+impl Publication {
+    pub(super) fn new(settings: &Settings) -> Publication {
+        let stage =
+            if settings.attributes.is_some() { Stage::Due(Time::ZERO) } else { Stage::Unnecessary };
+        Publication { stage, has_proposed: false }
+    }
+
+    /// Whether this run has proposed the attributes, so that a peer may have applied them.
+    pub(super) fn has_proposed(&self) -> bool {
+        self.has_proposed
+    }
+
+    pub(super) fn is_published(&self) -> bool {
+        self.stage == Stage::Published
+    }
+}
+
+impl<M: Application, H: Host<M>> Node<M, H> {
+    /// When the next attempt begins. A member publishes only once it belongs to the configuration,
+    /// because published attributes outside the configuration mark a member that was removed.
+    pub(super) fn publishing_deadline(&self) -> Option<Time> {
+        match self.publication.stage {
+            Stage::Due(at) if self.roster.in_force().contains(self.id()) => Some(at),
+            _ => None,
+        }
+    }
+
+    /// Begins an attempt with a barrier: only an up-to-date state shows whether a command is
+    /// needed.
+    pub(super) fn publish_if_due(&mut self, now: Time) {
+        if self.publishing_deadline().is_some_and(|due| due <= now) {
+            self.publication.stage = Stage::Waiting;
+            self.readers.push(Reader::Own(BarrierPurpose::Publish));
+        }
+    }
+
+    /// Proposes the attributes, unless the state has them already.
+    pub(super) fn on_publish_barrier(&mut self, now: Time, outcome: Result<(), Failure>) {
+        let me = self.id();
+        // A member that was removed meanwhile must not overwrite its tombstone.
+        let outcome =
+            if self.roster.in_force().contains(me) { outcome } else { Err(Failure::NoMember) };
+        if outcome.is_err() {
+            self.on_published(now, outcome);
+            return;
+        }
+        let Some(mut attributes) = self.settings.attributes.clone() else { return };
+        let stored = self.with_state(|state| state.member_table().get(&me.0).cloned());
+        if let Some(moved_to) = self.settings.moved.get(&me) {
+            attributes.peer_urls = moved_to.clone();
+        } else if let Some(MemberAttributes { peer_urls, .. }) = &stored
+            && !peer_urls.is_empty()
+        {
+            // Stored peer URLs take precedence over the flags: an operator may have updated them.
+            attributes.peer_urls = peer_urls.clone();
+        }
+        if stored.as_ref() == Some(&attributes) {
+            self.on_published(now, Ok(()));
+            return;
+        }
+        self.publication.has_proposed = true;
+        let payload = M::State::encode(NodeCommand::Publish(me, attributes));
+        self.submit_own(now, payload, Some(Writer::Publish));
+    }
+
+    /// Ends an attempt, and schedules another if it has failed.
+    pub(super) fn on_published(&mut self, now: Time, outcome: Result<(), Failure>) {
+        match outcome {
+            Ok(()) => {
+                self.outside.host.report(Report::Published);
+                self.publication.stage = Stage::Published;
+            }
+            Err(failure) => {
+                if matches!(failure, Failure::TimedOut(_)) {
+                    tracing::warn!(?failure, "cannot publish this member yet; retrying");
+                }
+                self.publication.stage = Stage::Due(now + self.settings.heartbeat);
+            }
+        }
+    }
+}
