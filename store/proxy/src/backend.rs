@@ -87,7 +87,7 @@ impl Backend for ProxyBackend {
     }
 
     fn status(&self) -> MemberStatus {
-        let coordinator = self.proxy.has_enough().then_some(NodeId(0));
+        let coordinator = self.proxy.has_weak_quorum().then_some(NodeId(0));
         MemberStatus {
             role: Role::Follower,
             leader: coordinator,
@@ -101,7 +101,7 @@ impl Backend for ProxyBackend {
 
     fn submit(&self, op: Op, waiter: Waiter) {
         let proxy = self.proxy.clone();
-        tokio::spawn(async move { waiter.complete(proxy.carry_out(&ClientRequest::Op(op)).await) });
+        tokio::spawn(async move { waiter.complete(proxy.execute(&ClientRequest::Op(op)).await) });
     }
 
     fn read_barrier(&self) -> BoxFuture<'_, Result<(), Failure>> {
@@ -113,7 +113,7 @@ impl Backend for ProxyBackend {
     }
 
     fn renew_lease(&self, id: i64) -> BoxFuture<'_, Result<Option<i64>, Failure>> {
-        Box::pin(self.proxy.seconds(id, true))
+        Box::pin(self.proxy.lease_seconds(id, true))
     }
 
     fn lease_time(&self, _: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>> {
@@ -178,7 +178,8 @@ impl Backend for ProxyBackend {
         if matches!(method, Method::HealthWatch | Method::Reflection) {
             return Err(inbox);
         }
-        let (proxy, store) = (self.proxy.clone(), self.store.clone());
+        let proxy = self.proxy.clone();
+        let store = self.store.clone();
         Ok(Box::pin(proxy.stream(store, options.clone(), method, inbox, outbox.clone())))
     }
 

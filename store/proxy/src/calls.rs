@@ -25,7 +25,7 @@ use synod_kv::op::{Op, OpReply, RangeRequest, Txn, TxnOp, TxnOpReply};
 use synod_kv::range::RangeSummary;
 use synod_kv::watch::{WatchOutput, WatchRequest};
 
-use crate::event_queue::event_queue;
+use crate::event_queue::{EventReceiver, EventSender, WatchEvent, event_queue};
 use crate::state::{Proxy, ProxyWatch};
 use crate::vote::News;
 
@@ -48,6 +48,18 @@ struct ClientWatch {
     notify: bool,
 }
 
+/// A progress notification that waits until all watches of the stream have reached its revision.
+#[derive(Clone, Copy)]
+struct PendingProgress {
+    revision: i64,
+    /// A periodic notification goes to each watch that subscribed to it. A requested one goes to
+    /// the stream as a whole.
+    is_periodic: bool,
+}
+
+/// The watch id of a response that concerns no particular watch.
+const NO_WATCH_ID: i64 = -1;
+
 /// Whether the proxy answers this call itself; the services answer the others.
 pub(crate) fn answers(method: Method, body: &Bytes, options: &Options) -> bool {
     match method {
@@ -67,13 +79,14 @@ pub(crate) fn answers(method: Method, body: &Bytes, options: &Options) -> bool {
 }
 
 impl Proxy {
+    /// The header of a response. It names no member or term, because no single member has answered.
     fn header(&self, revision: i64) -> Header {
         Header { cluster: self.cluster(), member: 0, revision, term: 0 }
     }
 
     /// Sends a read to be ordered; returns its result with the store's revision.
     async fn ordered(&self, txn: Txn) -> Result<OpReply, Status> {
-        let reply = self.carry_out(&ClientRequest::Op(Op::Txn(txn))).await?;
+        let reply = self.execute(&ClientRequest::Op(Op::Txn(txn))).await?;
         Ok(reply.result?)
     }
 
@@ -96,7 +109,7 @@ impl Proxy {
             Method::LeaseTimeToLive => self.lease_time(body).await,
             Method::LeaseLeases => {
                 let _: pb::LeaseLeasesRequest = decode(body)?;
-                let reply = self.carry_out(&ClientRequest::Leases).await?;
+                let reply = self.execute(&ClientRequest::Leases).await?;
                 let OpReply::Leases(ids) = reply.result? else { return Err(status::timed_out()) };
                 let leases = ids.into_iter().map(|id| pb::LeaseStatus { id }).collect();
                 let header = Some(self.header(reply.revision).message());
@@ -128,6 +141,7 @@ impl Proxy {
         }
     }
 
+    /// Answers `Range` with a transaction of one read, which the members order.
     async fn range(&self, body: Bytes) -> Result<Payload, Status> {
         let range: RangeRequest = request::range(body)?;
         range.validate()?;
@@ -148,17 +162,20 @@ impl Proxy {
         Ok(writer.finish(&summary))
     }
 
+    /// Answers `LeaseTimeToLive` with two requests: the granted TTL and the keys are replicated
+    /// state, but the remaining time comes from a clock.
     async fn lease_time(&self, body: Bytes) -> Result<Payload, Status> {
         let request: pb::LeaseTimeToLiveRequest = decode(body)?;
-        let reply = self.carry_out(&ClientRequest::Lease(request.id)).await?;
+        let reply = self.execute(&ClientRequest::Lease(request.id)).await?;
         let OpReply::Lease(lease) = reply.result? else { return Err(status::timed_out()) };
         let header = Some(self.header(reply.revision).message());
         let mut response =
             pb::LeaseTimeToLiveResponse { header, id: request.id, ttl: -1, ..Default::default() };
         if let Some((granted, keys)) = lease
-            && let Some(left) = self.seconds(request.id, false).await?
+            && let Some(left) = self.lease_seconds(request.id, false).await?
         {
-            (response.ttl, response.granted_ttl) = (left, granted);
+            response.ttl = left;
+            response.granted_ttl = granted;
             if request.keys {
                 response.keys = keys;
             }
@@ -181,7 +198,7 @@ impl Proxy {
                 while let Some(body) = inbox.next().await? {
                     let request: pb::LeaseKeepAliveRequest = decode(body)?;
                     let header = Some(self.header(self.revision()).message());
-                    let ttl = self.seconds(request.id, true).await?.unwrap_or(0);
+                    let ttl = self.lease_seconds(request.id, true).await?.unwrap_or(0);
                     let response = pb::LeaseKeepAliveResponse { header, id: request.id, ttl };
                     outbox.send(Payload::encode(&response)).await;
                 }
@@ -199,101 +216,35 @@ impl Proxy {
         mut inbox: Inbox,
         outbox: Outbox,
     ) -> Result<(), Status> {
-        let names = HubStream::open(&store);
-        let mut mine: BTreeMap<i64, ClientWatch> = BTreeMap::new();
-        let (sender, mut news) = event_queue();
-        let mut asking = true;
-        // A requested progress notification: the revision to wait for, and whether it must list
-        // each watch.
-        let mut wanted: Option<(i64, bool)> = None;
+        let (sender, mut events) = event_queue();
+        let mut stream = WatchStream {
+            proxy: self,
+            outbox: &outbox,
+            sender,
+            watches: BTreeMap::new(),
+            ids: HubStream::open(&store),
+            progress: None,
+        };
+        let mut is_inbox_open = true;
         let mut ticks = tokio::time::interval(PROGRESS_EVERY);
         let mut notices = tokio::time::interval(options.progress_interval);
+        // An interval's first tick would be immediate.
         notices.reset();
-        let say = |revision: i64, watched: Watched, events: Vec<Bytes>| {
-            outbox.send(reply::watch(&self.header(revision), &watched, events))
-        };
         loop {
             tokio::select! {
                 biased;
-                Some(event) = news.next() => {
-                    let event = event?;
-                    let watched = Watched { watch_id: event.local, ..Watched::default() };
-                    match event.news {
-                        News::Events(revision, bytes) if mine.contains_key(&event.local) => {
-                            say(revision, watched, vec![bytes]).await;
-                        }
-                        News::Compacted(compact_revision) if mine.remove(&event.local).is_some() => {
-                            forget(&names, event.local);
-                            say(0, Watched { canceled: true, compact_revision, ..watched }, Vec::new()).await;
-                        }
-                        News::Events(..) | News::Compacted(_) => {}
-                    }
-                }
-                asked = inbox.next(), if asking => match asked? {
-                    None => asking = false,
-                    Some(body) => {
-                        let request: pb::WatchRequest = decode(body)?;
-                        match request.request_union {
-                            Some(RequestUnion::CreateRequest(create)) => {
-                                let create = watch_request(create);
-                                let revision = self.read_revision().await?;
-                                match name(&names, &create) {
-                                    Ok(local) => {
-                                        say(revision, Watched { watch_id: local, created: true, ..Watched::default() }, Vec::new()).await;
-                                        let start_revision = match create.start_revision {
-                                            0 => revision + 1,
-                                            given => given,
-                                        };
-                                        let notify = create.flags.progress_notify;
-                                        let request = WatchRequest { start_revision, ..create };
-                                        let watch = self.watch(local, request, sender.clone())?;
-                                        mine.insert(local, ClientWatch { watch, notify });
-                                    }
-                                    Err(reason) => {
-                                        let refused = Watched { watch_id: -1, created: true, canceled: true, reason, ..Watched::default() };
-                                        say(revision, refused, Vec::new()).await;
-                                    }
-                                }
-                            }
-                            Some(RequestUnion::CancelRequest(cancel)) if mine.remove(&cancel.watch_id).is_some() => {
-                                forget(&names, cancel.watch_id);
-                                let canceled = Watched { watch_id: cancel.watch_id, canceled: true, ..Watched::default() };
-                                say(self.revision(), canceled, Vec::new()).await;
-                            }
-                            Some(RequestUnion::ProgressRequest(_)) if !mine.is_empty() => {
-                                let revision = self.read_revision().await?;
-                                wanted = Some((revision, false));
-                                self.ask_progress();
-                            }
-                            _ => {}
-                        }
-                    }
+                Some(event) = events.next() => stream.on_event(event?).await,
+                request = inbox.next(), if is_inbox_open => match request? {
+                    Some(body) => stream.on_request(body).await?,
+                    // The client sends no more requests, but its watches continue.
+                    None => is_inbox_open = false,
                 },
-                _ = ticks.tick(), if wanted.is_some() => {
-                    let Some((revision, each)) = wanted else { continue };
-                    if mine.values().any(|it| it.watch.agreed() < revision) {
-                        self.ask_progress();
-                        continue;
-                    }
-                    wanted = None;
-                    // Agreed events are in the channel and are sent first.
-                    while let Some(event) = news.try_next() {
-                        let event = event?;
-                        if let News::Events(revision, bytes) = event.news && mine.contains_key(&event.local) {
-                            say(revision, Watched { watch_id: event.local, ..Watched::default() }, vec![bytes]).await;
-                        }
-                    }
-                    let named: Vec<i64> = match each {
-                        true => mine.iter().filter(|(_, it)| it.notify).map(|(local, _)| *local).collect(),
-                        false => vec![-1],
-                    };
-                    for watch_id in named {
-                        say(revision, Watched { watch_id, ..Watched::default() }, Vec::new()).await;
-                    }
+                _ = ticks.tick(), if stream.progress.is_some() => {
+                    stream.send_progress_if_reached(&mut events).await?;
                 }
-                _ = notices.tick(), if wanted.is_none() && mine.values().any(|it| it.notify) => {
+                _ = notices.tick(), if stream.wants_periodic_progress() => {
                     let revision = self.read_revision().await?;
-                    wanted = Some((revision, true));
+                    stream.progress = Some(PendingProgress { revision, is_periodic: true });
                     self.ask_progress();
                 }
             }
@@ -301,14 +252,146 @@ impl Proxy {
     }
 }
 
+/// One client's stream of watches.
+struct WatchStream<'a> {
+    proxy: &'a Arc<Proxy>,
+    outbox: &'a Outbox,
+    /// The queue into which all watches of this stream put their agreed events.
+    sender: EventSender,
+    /// The open watches, by the client's id. Queued events for other ids are dropped.
+    watches: BTreeMap<i64, ClientWatch>,
+    /// A stream of the empty local store, which assigns ids and refuses requests as a member would.
+    ids: HubStream,
+    progress: Option<PendingProgress>,
+}
+
+impl WatchStream<'_> {
+    async fn respond(&self, revision: i64, watched: Watched, events: Vec<Bytes>) {
+        let response = reply::watch(&self.proxy.header(revision), &watched, events);
+        self.outbox.send(response).await;
+    }
+
+    /// Forwards agreed events, or an agreed compaction, to the client.
+    async fn on_event(&mut self, event: WatchEvent) {
+        let watch_id = event.local;
+        if !self.watches.contains_key(&watch_id) {
+            return;
+        }
+        let watched = Watched { watch_id, ..Watched::default() };
+        match event.news {
+            News::Events(revision, bytes) => self.respond(revision, watched, vec![bytes]).await,
+            News::Compacted(compact_revision) => {
+                self.close(watch_id);
+                let canceled = Watched { canceled: true, compact_revision, ..watched };
+                self.respond(0, canceled, Vec::new()).await;
+            }
+        }
+    }
+
+    async fn on_request(&mut self, body: Bytes) -> Result<(), Status> {
+        let request: pb::WatchRequest = decode(body)?;
+        match request.request_union {
+            Some(RequestUnion::CreateRequest(create)) => self.create(watch_request(create)).await?,
+            Some(RequestUnion::CancelRequest(cancel))
+                if self.watches.contains_key(&cancel.watch_id) =>
+            {
+                self.close(cancel.watch_id);
+                let canceled =
+                    Watched { watch_id: cancel.watch_id, canceled: true, ..Watched::default() };
+                self.respond(self.proxy.revision(), canceled, Vec::new()).await;
+            }
+            Some(RequestUnion::ProgressRequest(_)) if !self.watches.is_empty() => {
+                let revision = self.proxy.read_revision().await?;
+                self.progress = Some(PendingProgress { revision, is_periodic: false });
+                self.proxy.ask_progress();
+            }
+            _ => {}
+        }
+        Ok(())
+    }
+
+    /// Opens a watch at all members, or sends the client the reason why the request is invalid.
+    async fn create(&mut self, request: WatchRequest) -> Result<(), Status> {
+        let revision = self.proxy.read_revision().await?;
+        let watch_id = match assign_id(&self.ids, &request) {
+            Ok(watch_id) => watch_id,
+            Err(reason) => {
+                let refused = Watched {
+                    watch_id: NO_WATCH_ID,
+                    created: true,
+                    canceled: true,
+                    reason,
+                    ..Watched::default()
+                };
+                self.respond(revision, refused, Vec::new()).await;
+                return Ok(());
+            }
+        };
+        let created = Watched { watch_id, created: true, ..Watched::default() };
+        self.respond(revision, created, Vec::new()).await;
+        // "From now on" can be another revision at each member. Their events are comparable only if
+        // all start at the same revision.
+        let start_revision = match request.start_revision {
+            0 => revision + 1,
+            given => given,
+        };
+        let notify = request.flags.progress_notify;
+        let request = WatchRequest { start_revision, ..request };
+        let watch = self.proxy.watch(watch_id, request, self.sender.clone())?;
+        self.watches.insert(watch_id, ClientWatch { watch, notify });
+        Ok(())
+    }
+
+    /// Cancels a watch at all members, and frees its id.
+    fn close(&mut self, watch_id: i64) {
+        self.watches.remove(&watch_id);
+        release_id(&self.ids, watch_id);
+    }
+
+    fn wants_periodic_progress(&self) -> bool {
+        self.progress.is_none() && self.watches.values().any(|open| open.notify)
+    }
+
+    /// Sends the pending progress notification if all watches have reached its revision. Otherwise
+    /// asks the members again.
+    async fn send_progress_if_reached(&mut self, events: &mut EventReceiver) -> Result<(), Status> {
+        let Some(PendingProgress { revision, is_periodic }) = self.progress else { return Ok(()) };
+        if self.watches.values().any(|open| open.watch.agreed() < revision) {
+            self.proxy.ask_progress();
+            return Ok(());
+        }
+        self.progress = None;
+        // The notification promises that the client has all events up to its revision, so the
+        // queued events go first.
+        while let Some(event) = events.try_next() {
+            let event = event?;
+            if let News::Events(revision, bytes) = event.news
+                && self.watches.contains_key(&event.local)
+            {
+                let watched = Watched { watch_id: event.local, ..Watched::default() };
+                self.respond(revision, watched, vec![bytes]).await;
+            }
+        }
+        let watch_ids: Vec<i64> = if is_periodic {
+            self.watches.iter().filter(|(_, open)| open.notify).map(|(id, _)| *id).collect()
+        } else {
+            vec![NO_WATCH_ID]
+        };
+        for watch_id in watch_ids {
+            self.respond(revision, Watched { watch_id, ..Watched::default() }, Vec::new()).await;
+        }
+        Ok(())
+    }
+}
+
 /// The id for a new watch on this stream, or the reason for its refusal.
-fn name(names: &HubStream, request: &WatchRequest) -> Result<i64, String> {
+fn assign_id(ids: &HubStream, request: &WatchRequest) -> Result<i64, String> {
     // The hub's own watch starts at a revision that is never reached, so it stays silent.
     let start_revision = if request.start_revision < 0 { -1 } else { i64::MAX };
-    let mut store = names.store().write();
-    store.hub().create(names.id, &WatchRequest { start_revision, ..request.clone() });
+    let mut store = ids.store().write();
+    store.hub().create(ids.id, &WatchRequest { start_revision, ..request.clone() });
     loop {
-        match store.hub().poll(names.id) {
+        match store.hub().poll(ids.id) {
             Some(WatchOutput::Created { watch_id, .. }) => return Ok(watch_id),
             Some(WatchOutput::Refused { reason, .. }) => return Err(reason.to_string()),
             Some(_) => {}
@@ -317,8 +400,9 @@ fn name(names: &HubStream, request: &WatchRequest) -> Result<i64, String> {
     }
 }
 
-fn forget(names: &HubStream, watch: i64) {
-    let mut store = names.store().write();
-    store.hub().cancel(names.id, watch);
-    while store.hub().poll(names.id).is_some() {}
+/// Frees a watch's id, and discards the hub's confirmation.
+fn release_id(ids: &HubStream, watch: i64) {
+    let mut store = ids.store().write();
+    store.hub().cancel(ids.id, watch);
+    while store.hub().poll(ids.id).is_some() {}
 }

@@ -83,6 +83,7 @@ pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigErro
         let Some((name, key)) = key else {
             return Err(wrong("a member's name and 64 hex digits were expected"));
         };
+        // Whoever has that key could vote twice.
         if keys.values().any(|known| *known == key) {
             return Err(wrong("two members have the same key; each needs its own"));
         }
@@ -93,6 +94,7 @@ pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigErro
     Ok(keys)
 }
 
+/// Reads a key file. `what` names its content in the error message.
 fn read(path: &Path, what: &str) -> Result<String, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(

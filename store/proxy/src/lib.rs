@@ -80,19 +80,8 @@ fn keys(file: &Path, endpoints: usize) -> Result<BTreeMap<String, [u8; 32]>, Con
     Ok(keys)
 }
 
-/// Runs a proxy until it is stopped; `contract` has the guarantees of PBFT, and `ready` is called
-/// when it serves.
-///
-/// # Errors
-/// One sentence: what is wrong with the settings, or why it cannot start.
-pub async fn run(
-    settings: &Settings,
-    contract: Contract,
-    mut stop: watch::Receiver<bool>,
-    ready: impl FnOnce(),
-) -> Result<(), ConfigError> {
-    check_system_clock().map_err(|error| ConfigError::new(error.to_string()))?;
-    let keys = keys(&settings.keys, settings.endpoints.len())?;
+/// Opens the ports on which the proxy serves clients.
+fn open_ports(settings: &Settings) -> Result<Vec<Port>, ConfigError> {
     let tls = settings.clients_tls.clone().map(ServerFiles::open).transpose();
     let tls = tls.map_err(|wrong| ConfigError::new(wrong.to_string()))?;
     let tls = tls.map(|side| Arc::new(TlsPort::new(side, "client")));
@@ -116,12 +105,36 @@ pub async fn run(
         };
         listeners.push(Port { listener, tls, plain: PlainText::Refused });
     }
-    let mut name = [0; 16];
+    Ok(listeners)
+}
+
+/// Draws this process's id. Request numbers restart with the process, so with an earlier id,
+/// members would mistake new requests for retries.
+fn random_client_id() -> Result<ClientId, ConfigError> {
+    let mut bytes = [0; 16];
     std::fs::File::open("/dev/urandom")
-        .and_then(|mut file| file.read_exact(&mut name))
+        .and_then(|mut file| file.read_exact(&mut bytes))
         .map_err(|error| ConfigError::new(format!("cannot get random bytes: {error}")))?;
-    let proxy = Proxy::new(ClientId(u128::from_le_bytes(name)), &keys, settings)?;
-    let _lines = proxy.clone().connect();
+    Ok(ClientId(u128::from_le_bytes(bytes)))
+}
+
+/// Runs a proxy until it is stopped; `contract` has the guarantees of PBFT, and `ready` is called
+/// when it serves.
+///
+/// # Errors
+/// One sentence: what is wrong with the settings, or why it cannot start.
+pub async fn run(
+    settings: &Settings,
+    contract: Contract,
+    mut stop: watch::Receiver<bool>,
+    ready: impl FnOnce(),
+) -> Result<(), ConfigError> {
+    check_system_clock().map_err(|error| ConfigError::new(error.to_string()))?;
+    let keys = keys(&settings.keys, settings.endpoints.len())?;
+    let listeners = open_ports(settings)?;
+    let proxy = Proxy::new(random_client_id()?, &keys, settings)?;
+    let _connections = proxy.clone().connect();
+    // Response headers carry the cluster's id, so clients are served only once it is known.
     tokio::select! {
         known = proxy.clone().cluster_known() => known?,
         _ = stop.wait_for(|stop| *stop) => return Ok(()),

@@ -32,53 +32,90 @@ const POLLS_MAX: usize = 2048;
 /// Watches, at most.
 const WATCHES_MAX: usize = 4096;
 /// The pause between connection attempts.
-const AGAIN: Duration = Duration::from_millis(200);
+const RECONNECT_DELAY: Duration = Duration::from_millis(200);
 
-/// A proxy.
+/// A client of all members that accepts only what f + 1 of them have signed.
 pub struct Proxy {
+    /// This process's random id. With a request's number, it lets members recognize a retry.
     client: ClientId,
+    /// The members' names, indexed by [`Voter`].
     names: Vec<String>,
+    /// The members' public keys. The ids are indexes into `names`.
     public: BTreeMap<NodeId, [u8; 32]>,
+    /// The members' addresses, in any order: only a signature shows which member is behind one.
     endpoints: Vec<Endpoint>,
     tls: Option<Arc<ClientSide>>,
+    /// The size of a weak quorum, f + 1: the fewest members that must include an honest one.
     weak: usize,
+    /// How long a request, or the startup, waits for agreement before it fails.
     patience: Duration,
+    /// How long a request waits for agreement before it is sent again.
     retry: Duration,
+    /// The cluster's id, once f + 1 members have named the same one.
     cluster: OnceLock<u64>,
+    /// Notified when `cluster` is set.
     known: Notify,
+    /// The highest revision of any agreed reply.
     revision: AtomicI64,
     state: Mutex<State>,
 }
 
+/// The state that the clients' calls share with the connections to members.
 struct State {
-    next_number: u64,
-    polls: HashMap<u64, Open>,
+    /// The number of the latest request. Numbers are never reused.
+    last_number: u64,
+    /// The undecided requests, by number.
+    polls: HashMap<u64, OpenRequest>,
+    /// Recently decided requests with their numbers, oldest first. They expose liars that answer
+    /// late.
     past: VecDeque<(u64, Poll)>,
-    next_watch: i64,
+    /// The id of the latest watch. Clients' ids are unique only within a stream, so the proxy
+    /// assigns its own.
+    last_watch: i64,
     watches: HashMap<i64, WatchState>,
+    /// One link for each endpoint, in the same order. No two links have the same voter.
     links: Vec<MemberLink>,
 }
 
-struct Open {
+/// A request that waits for f + 1 equal answers.
+struct OpenRequest {
     poll: Poll,
-    done: Option<oneshot::Sender<Bytes>>,
+    /// Passes the agreed answer to the caller.
+    done: oneshot::Sender<Bytes>,
+    /// Notified when a member refuses, so that the caller can try the next member at once.
     refused: Arc<Notify>,
 }
 
+/// The members to which each attempt of a request is sent.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Recipients {
+    /// One member, which has the request ordered. All members then execute it and answer.
+    One,
+    /// All members, because the request is not ordered, and only a member that receives it answers.
+    All,
+}
+
+/// A watch that is open at all connected members.
 struct WatchState {
     tally: Tally,
     request: WatchRequest,
-    /// The client's watch id, and the channel for its events.
+    /// The id of the watch on the client's stream.
     local: i64,
+    /// The queue of the client's stream.
     news: EventSender,
 }
 
+/// What the proxy knows about one endpoint.
 #[derive(Default)]
 struct MemberLink {
+    /// The outgoing queue of the current connection.
     asks: Option<mpsc::UnboundedSender<Ask>>,
+    /// The member at this endpoint, once a signature has authenticated it.
     voter: Option<Voter>,
+    /// The cluster id that the member has named.
     cluster: u64,
-    trouble: String,
+    /// Why the last connection ended; empty while a member is authenticated.
+    last_error: String,
 }
 
 /// A client's watch; dropping it cancels it at all members.
@@ -90,24 +127,52 @@ pub(crate) struct ProxyWatch {
 impl ProxyWatch {
     /// The revision up to which all events were delivered, by agreement of f + 1 members.
     pub(crate) fn agreed(&self) -> i64 {
-        self.proxy
-            .state
-            .lock()
-            .watches
-            .get(&self.watch)
-            .map_or(i64::MAX, |held| held.tally.agreed())
+        let state = self.proxy.state.lock();
+        // A watch that has ended must not hold back the progress of the stream's other watches.
+        state.watches.get(&self.watch).map_or(i64::MAX, |open| open.tally.agreed())
     }
 }
 
 impl Drop for ProxyWatch {
     fn drop(&mut self) {
-        let mut state = self.proxy.state.lock();
-        state.watches.remove(&self.watch);
-        state.send_to_all(&Ask::Unwatch(self.watch));
+        self.proxy.state.lock().close_watch(self.watch);
     }
 }
 
 impl State {
+    /// Forgets a watch, and cancels it at all members.
+    fn close_watch(&mut self, watch: i64) {
+        self.watches.remove(&watch);
+        self.send_to_all(&Ask::Unwatch(watch));
+    }
+
+    /// Counts a member's answer to request `number`, and completes the request if `weak` members
+    /// now agree.
+    fn count_answer(
+        &mut self,
+        number: u64,
+        voter: Voter,
+        answer: Bytes,
+        weak: usize,
+        lies: &mut Vec<Lie>,
+    ) {
+        let Some(open) = self.polls.get_mut(&number) else {
+            // The answer is late, but it can still expose a liar.
+            if let Some((_, poll)) = self.past.iter_mut().rev().find(|(past, _)| *past == number) {
+                poll.vote(voter, answer, weak, lies);
+            }
+            return;
+        };
+        let Some(decided) = open.poll.vote(voter, answer, weak, lies) else { return };
+        let open = self.polls.remove(&number).expect("it was just there");
+        // The caller may be gone.
+        let _ = open.done.send(decided);
+        self.past.push_back((number, open.poll));
+        if self.past.len() > PAST_MAX {
+            self.past.pop_front();
+        }
+    }
+
     /// Sends a request to every authenticated member.
     fn send_to_all(&self, ask: &Ask) {
         for link in &self.links {
@@ -117,7 +182,7 @@ impl State {
 }
 
 impl MemberLink {
-    /// Whether there was a member to send to.
+    /// Queues a request. Returns false if no authenticated member is connected at this endpoint.
     fn send(&self, ask: Ask) -> bool {
         match (&self.asks, self.voter) {
             (Some(asks), Some(_)) => asks.send(ask).is_ok(),
@@ -128,14 +193,21 @@ impl MemberLink {
 
 /// The state of one connection.
 struct Connection {
+    /// The index of the endpoint and of its link.
     link: usize,
+    /// Distinguishes this connection from earlier ones to the same endpoint.
     nonce: u64,
+    /// The sequence number that the member's next message must have.
     place: u64,
+    /// The cluster id that the member named last, and the keys that verify signatures for that
+    /// cluster.
     keys: Option<(u64, Keys)>,
+    /// The member that signed the first message.
     voter: Option<Voter>,
 }
 
 impl Proxy {
+    /// Creates a proxy without connections. `keys` has the public keys of all members, by name.
     pub(super) fn new(
         client: ClientId,
         keys: &BTreeMap<String, [u8; 32]>,
@@ -151,10 +223,10 @@ impl Proxy {
             )));
         }
         let state = State {
-            next_number: 0,
+            last_number: 0,
             polls: HashMap::new(),
             past: VecDeque::new(),
-            next_watch: 0,
+            last_watch: 0,
             watches: HashMap::new(),
             links: settings.endpoints.iter().map(|_| MemberLink::default()).collect(),
         };
@@ -181,8 +253,8 @@ impl Proxy {
             let proxy = self.clone();
             links.spawn(async move {
                 for nonce in 1.. {
-                    proxy.hold(link, nonce).await;
-                    tokio::time::sleep(AGAIN).await;
+                    proxy.run_connection(link, nonce).await;
+                    tokio::time::sleep(RECONNECT_DELAY).await;
                 }
             });
         }
@@ -190,29 +262,31 @@ impl Proxy {
     }
 
     /// Runs one connection until it breaks.
-    async fn hold(&self, link: usize, nonce: u64) {
+    async fn run_connection(&self, link: usize, nonce: u64) {
         let (sender, mut asks) = mpsc::unbounded_channel();
         self.state.lock().links[link].asks = Some(sender);
         let mut connection = Connection { link, nonce, place: 0, keys: None, voter: None };
         let hello = Ask::Hello { client: self.client, nonce };
         let endpoint = &self.endpoints[link];
         let tls = self.tls.as_ref();
-        let why =
-            talk(endpoint, tls, hello, &mut asks, |said| self.on_answer(&mut connection, said))
-                .await;
+        let why = talk(endpoint, tls, hello, &mut asks, |message| {
+            self.on_answer(&mut connection, message)
+        })
+        .await;
         let mut state = self.state.lock();
         if let Some(voter) = connection.voter {
-            state.watches.values_mut().for_each(|held| held.tally.lost(voter));
+            state.watches.values_mut().for_each(|open| open.tally.lost(voter));
         }
         let before = std::mem::take(&mut state.links[link]);
-        if before.trouble != why {
+        // A member that stays down is logged once, not at each attempt.
+        if before.last_error != why {
             tracing::warn!(
                 endpoint = endpoint.address.to_string(),
                 why,
                 "no response from this member; retrying"
             );
         }
-        state.links[link].trouble = why;
+        state.links[link].last_error = why;
     }
 
     /// Resolves once f + 1 authenticated members have named the same cluster.
@@ -232,7 +306,7 @@ impl Proxy {
                     Some(voter) => {
                         format!("{address}: {} of cluster {:x}", self.names[voter], link.cluster)
                     }
-                    None => format!("{address}: {}", link.trouble),
+                    None => format!("{address}: {}", link.last_error),
                 }
             });
         Err(ConfigError::new(format!(
@@ -254,53 +328,66 @@ impl Proxy {
     }
 
     /// Whether enough members for an agreement are connected.
-    pub(super) fn has_enough(&self) -> bool {
+    pub(super) fn has_weak_quorum(&self) -> bool {
         self.state.lock().links.iter().filter(|link| link.voter.is_some()).count() >= self.weak
     }
 
-    /// The number of members that may lie, and that of all members.
+    /// The number of members that may lie, and the number of all members.
     pub(crate) fn sizes(&self) -> (usize, usize) {
         (self.weak - 1, self.names.len())
     }
 
-    /// Handles a member's signed answer.
-    fn on_answer(&self, connection: &mut Connection, said: Testimony) -> Result<(), String> {
-        let place = self.names.iter().position(|name| *name == said.name);
-        let Some(voter) = place else {
+    /// Checks that a message is the next one on its connection and is signed by the member that it
+    /// names. Returns that member.
+    fn authenticate(
+        &self,
+        connection: &mut Connection,
+        message: &Testimony,
+    ) -> Result<Voter, String> {
+        let Some(voter) = self.names.iter().position(|name| *name == message.name) else {
             return Err(format!(
                 "it identifies as {:?}, but there is no key for that name",
-                said.name
+                message.name
             ));
         };
-        if connection.keys.as_ref().is_none_or(|(cluster, _)| *cluster != said.cluster) {
-            let keys =
-                Keys::public_only(said.cluster, &self.public).map_err(|error| error.to_string())?;
-            connection.keys = Some((said.cluster, keys));
+        if connection.keys.as_ref().is_none_or(|(cluster, _)| *cluster != message.cluster) {
+            let keys = Keys::public_only(message.cluster, &self.public)
+                .map_err(|error| error.to_string())?;
+            connection.keys = Some((message.cluster, keys));
         }
         let (_, keys) = connection.keys.as_ref().expect("it was just made");
-        let what = Digest(statement(self.client, connection.nonce, connection.place, &said.items));
-        let signature = Signature(said.signature);
-        let is_next = said.place == connection.place;
-        if !is_next || !keys.verify(NodeId(voter as u64), Subject::Reply, what, &signature) {
+        // The signature covers the proxy's id, the nonce and the sequence number, so that messages
+        // cannot be replayed, reordered or left out unnoticed.
+        let digest =
+            Digest(statement(self.client, connection.nonce, connection.place, &message.items));
+        let signature = Signature(message.signature);
+        let is_next = message.place == connection.place;
+        if !is_next || !keys.verify(NodeId(voter as u64), Subject::Reply, digest, &signature) {
             return Err(format!(
                 "its message is not signed by {}, the member it claims to be",
-                said.name
+                message.name
             ));
         }
         connection.place += 1;
-        if self.cluster.get().is_some_and(|cluster| *cluster != said.cluster) {
+        Ok(voter)
+    }
+
+    /// Handles a member's signed message. An error closes the connection.
+    fn on_answer(&self, connection: &mut Connection, message: Testimony) -> Result<(), String> {
+        let voter = self.authenticate(connection, &message)?;
+        if self.cluster.get().is_some_and(|cluster| *cluster != message.cluster) {
             return Err(format!(
                 "it belongs to cluster {:x}, the others to {:x}",
-                said.cluster,
+                message.cluster,
                 self.cluster()
             ));
         }
-        let items = decode_items(said.items)
+        let items = decode_items(message.items)
             .map_err(|error| format!("its message cannot be decoded: {error}"))?;
         let mut lies = Vec::new();
         let mut state = self.state.lock();
         match connection.voter {
-            None => self.welcome(&mut state, connection, voter, said.cluster)?,
+            None => self.welcome(&mut state, connection, voter, message.cluster)?,
             Some(known) if known != voter => {
                 return Err("it changed its identity".to_owned());
             }
@@ -337,8 +424,9 @@ impl Proxy {
         }
         connection.voter = Some(voter);
         let link = &mut state.links[connection.link];
-        (link.voter, link.cluster) = (Some(voter), cluster);
-        link.trouble.clear();
+        link.voter = Some(voter);
+        link.cluster = cluster;
+        link.last_error.clear();
         tracing::info!(
             endpoint = self.endpoints[connection.link].address.to_string(),
             member = self.names[voter],
@@ -349,19 +437,25 @@ impl Proxy {
             .iter()
             .filter(|link| link.voter.is_some() && link.cluster == cluster)
             .count();
-        if same >= self.weak && self.cluster.set(cluster).is_ok() {
-            self.known.notify_one();
+        // A single member could lie about the cluster's id, as about anything else.
+        if same >= self.weak {
+            let is_first_agreement = self.cluster.set(cluster).is_ok();
+            if is_first_agreement {
+                self.known.notify_one();
+            }
         }
+        // The member may have executed open requests while it was not connected.
         let link = &state.links[connection.link];
         if !state.polls.is_empty() {
             link.send(Ask::Lacking(state.polls.keys().copied().collect()));
         }
-        for held in state.watches.values() {
-            link.send(Ask::Watch(held.begun_here()));
+        for open in state.watches.values() {
+            link.send(Ask::Watch(open.resume_request()));
         }
         Ok(())
     }
 
+    /// Passes one item of an authenticated message to the request or watch that it concerns.
     fn on_item(
         &self,
         state: &mut State,
@@ -372,21 +466,7 @@ impl Proxy {
     ) {
         match item {
             Item::Answer { number, bytes } => {
-                if let Some(open) = state.polls.get_mut(&number) {
-                    if let Some(decided) = open.poll.vote(voter, bytes, self.weak, lies) {
-                        let open = state.polls.remove(&number).expect("it was just there");
-                        // The caller may be gone.
-                        open.done.map(|done| done.send(decided));
-                        state.past.push_back((number, open.poll));
-                        if state.past.len() > PAST_MAX {
-                            state.past.pop_front();
-                        }
-                    }
-                } else if let Some((_, poll)) =
-                    state.past.iter_mut().rev().find(|(past, _)| *past == number)
-                {
-                    poll.vote(voter, bytes, self.weak, lies);
-                }
+                state.count_answer(number, voter, bytes, self.weak, lies)
             }
             Item::Refused { number, why } => {
                 if let Some(open) = state.polls.get_mut(&number) {
@@ -395,45 +475,47 @@ impl Proxy {
                 }
             }
             Item::Watching(watch) => {
-                if let Some(held) = state.watches.get_mut(&watch) {
-                    held.tally.begin(voter);
+                if let Some(open) = state.watches.get_mut(&watch) {
+                    open.tally.begin(voter);
                 }
             }
             Item::Progress(revision) => {
-                state.watches.values_mut().for_each(|held| held.tally.progress(voter, revision));
+                state.watches.values_mut().for_each(|open| open.tally.progress(voter, revision));
             }
             Item::Event { watch, revision, bytes } => {
-                let Some(held) = state.watches.get_mut(&watch) else { return };
+                let Some(open) = state.watches.get_mut(&watch) else { return };
                 let mut news = Vec::new();
-                if !held.tally.event(voter, revision, bytes, &mut news, lies) {
+                let is_within_limit = open.tally.event(voter, revision, bytes, &mut news, lies);
+                if !is_within_limit {
+                    // The tally has dropped this member's events, so the member must send them
+                    // again.
                     state.links[link].send(Ask::Unwatch(watch));
-                    state.links[link].send(Ask::Watch(held.begun_here()));
+                    state.links[link].send(Ask::Watch(open.resume_request()));
                 }
-                let is_closed = news.into_iter().any(|news| held.deliver(news).is_err());
-                if is_closed {
+                let delivery = news.into_iter().try_for_each(|news| open.deliver(news));
+                if delivery.is_err() {
                     // The client is gone, or does not read. Its stream ends once it has read the
                     // queued events.
-                    state.watches.remove(&watch);
-                    state.send_to_all(&Ask::Unwatch(watch));
+                    state.close_watch(watch);
                 }
             }
             Item::Compacted { watch, revision } => {
-                let Some(held) = state.watches.get_mut(&watch) else { return };
-                if let Some(news) = held.tally.compacted(voter, revision) {
+                let Some(open) = state.watches.get_mut(&watch) else { return };
+                if let Some(news) = open.tally.compacted(voter, revision) {
                     // The client may be gone.
-                    let _ = held.deliver(news);
-                    state.watches.remove(&watch);
-                    state.send_to_all(&Ask::Unwatch(watch));
+                    let _ = open.deliver(news);
+                    state.close_watch(watch);
                 }
             }
         }
     }
 
     /// Has a request executed; returns the result on which f + 1 members agree.
-    pub(crate) async fn carry_out(&self, request: &ClientRequest) -> Result<Reply, Failure> {
+    pub(crate) async fn execute(&self, request: &ClientRequest) -> Result<Reply, Failure> {
         let request = request.to_bytes();
-        let bytes =
-            self.ask(false, |number| Ask::Request { number, request: request.clone() }).await?;
+        let bytes = self
+            .ask(Recipients::One, |number| Ask::Request { number, request: request.clone() })
+            .await?;
         let reply = Reply::decode_all(bytes).map_err(|error| {
             Failure::NoAgreement(format!(
                 "synod: this version cannot decode the members' answer: {error}"
@@ -445,24 +527,33 @@ impl Proxy {
 
     /// A linearizable read of the revision only.
     pub(crate) async fn read_revision(&self) -> Result<i64, Failure> {
-        Ok(self.carry_out(&ClientRequest::Op(Op::Txn(Txn::default()))).await?.revision)
+        Ok(self.execute(&ClientRequest::Op(Op::Txn(Txn::default()))).await?.revision)
     }
 
     /// The remaining seconds of a lease, by agreement of f + 1 members; `None` if there is no such
-    /// lease.
-    pub(crate) async fn seconds(&self, lease: i64, renew: bool) -> Result<Option<i64>, Failure> {
-        let ask = |number| match renew {
-            true => Ask::Renew { number, lease },
-            false => Ask::TimeLeft { number, lease },
+    /// lease. With `renew`, the lease is renewed first.
+    pub(crate) async fn lease_seconds(
+        &self,
+        lease: i64,
+        renew: bool,
+    ) -> Result<Option<i64>, Failure> {
+        let ask = |number| {
+            if renew { Ask::Renew { number, lease } } else { Ask::TimeLeft { number, lease } }
         };
-        let bytes = self.ask(true, ask).await?;
+        let bytes = self.ask(Recipients::All, ask).await?;
+        // Members send the seconds plus one, and 0 if there is no such lease.
         let seconds = bytes[..].try_into().map(i64::from_le_bytes).unwrap_or(0);
         Ok((seconds > 0).then_some(seconds - 1))
     }
 
     /// Sends a request to one member after the other, or to all at once, until f + 1 have given the
-    /// same answer.
-    async fn ask(&self, all: bool, ask: impl Fn(u64) -> Ask) -> Result<Bytes, Failure> {
+    /// same answer. `ask` builds the request from its number. All attempts have the same number, so
+    /// that a command is executed only once.
+    async fn ask(
+        &self,
+        recipients: Recipients,
+        ask: impl Fn(u64) -> Ask,
+    ) -> Result<Bytes, Failure> {
         let (sender, mut done) = oneshot::channel();
         let refused = Arc::new(Notify::new());
         let (number, _open) = {
@@ -470,23 +561,26 @@ impl Proxy {
             if state.polls.len() >= POLLS_MAX {
                 return Err(Failure::Busy);
             }
-            state.next_number += 1;
-            let number = state.next_number;
+            state.last_number += 1;
+            let number = state.last_number;
             let is_timed = matches!(ask(number), Ask::Renew { .. } | Ask::TimeLeft { .. });
             let poll = if is_timed { Poll::timed() } else { Poll::default() };
-            let open = Open { poll, done: Some(sender), refused: refused.clone() };
+            let open = OpenRequest { poll, done: sender, refused: refused.clone() };
             state.polls.insert(number, open);
             (number, RequestGuard { proxy: self, number })
         };
         let deadline = Instant::now() + self.patience;
-        let count = self.endpoints.len();
         for turn in 0.. {
-            self.put(all, number as usize + turn, &ask(number));
+            // Starting at the request's number spreads the requests over the members.
+            self.send_attempt(recipients, number as usize + turn, &ask(number));
+            // A refusal skips the wait only in the first round, or a request that all members
+            // refuse would be repeated without a pause.
+            let skips_wait = recipients == Recipients::One && turn < self.endpoints.len();
             let wait = tokio::time::sleep_until(deadline.min(Instant::now() + self.retry));
             tokio::select! {
                 biased;
                 Ok(bytes) = &mut done => return Ok(bytes),
-                () = refused.notified(), if !all && turn < count => {}
+                () = refused.notified(), if skips_wait => {}
                 () = wait => {}
             }
             if Instant::now() >= deadline {
@@ -497,14 +591,16 @@ impl Proxy {
     }
 
     /// Sends a request to all members, or to the first connected one from position `turn`.
-    fn put(&self, all: bool, turn: usize, ask: &Ask) {
+    fn send_attempt(&self, recipients: Recipients, turn: usize, ask: &Ask) {
         let state = self.state.lock();
-        if all {
-            return state.send_to_all(ask);
+        if recipients == Recipients::All {
+            state.send_to_all(ask);
+            return;
         }
         let count = state.links.len();
-        for place in 0..count {
-            if state.links[(turn + place) % count].send(ask.clone()) {
+        for offset in 0..count {
+            let is_sent = state.links[(turn + offset) % count].send(ask.clone());
+            if is_sent {
                 return;
             }
         }
@@ -519,11 +615,13 @@ impl Proxy {
         let (voted, same) = open.poll.turnout();
         let mut parts = Vec::new();
         for (voter, name) in self.names.iter().enumerate() {
-            let link = state.links.iter().find(|link| link.voter == Some(voter));
+            if voted.contains(&voter) {
+                continue;
+            }
+            let is_connected = state.links.iter().any(|link| link.voter == Some(voter));
             match open.poll.refused.get(&voter) {
-                _ if voted.contains(&voter) => {}
                 Some(why) => parts.push(format!("{name} refused ({why})")),
-                None if link.is_some() => parts.push(format!("{name} is silent")),
+                None if is_connected => parts.push(format!("{name} is silent")),
                 None => parts.push(format!("{name} is unreachable")),
             }
         }
@@ -551,13 +649,13 @@ impl Proxy {
         if state.watches.len() >= WATCHES_MAX {
             return Err(Failure::Busy);
         }
-        state.next_watch += 1;
-        let watch = state.next_watch;
+        state.last_watch += 1;
+        let watch = state.last_watch;
         request.watch_id = watch;
         let tally = Tally::new(self.weak, request.start_revision);
-        let held = WatchState { tally, request, local, news };
-        state.send_to_all(&Ask::Watch(held.begun_here()));
-        state.watches.insert(watch, held);
+        let open = WatchState { tally, request, local, news };
+        state.send_to_all(&Ask::Watch(open.resume_request()));
+        state.watches.insert(watch, open);
         Ok(ProxyWatch { proxy: self.clone(), watch })
     }
 
@@ -568,8 +666,8 @@ impl Proxy {
 }
 
 impl WatchState {
-    /// The watch request for a member whose events start now.
-    fn begun_here(&self) -> WatchRequest {
+    /// The request that starts this watch at a member, from the first undelivered revision.
+    fn resume_request(&self) -> WatchRequest {
         WatchRequest { start_revision: self.tally.next, ..self.request.clone() }
     }
 

@@ -20,16 +20,18 @@ pub type Voter = usize;
 pub struct Lie {
     /// The member.
     pub voter: Voter,
-    /// The subject.
+    /// What the member lied about, in words for the log.
     pub about: String,
 }
 
 /// A request with one answer.
 #[derive(Debug, Default)]
 pub struct Poll {
+    /// The first answer of each member.
     votes: BTreeMap<Voter, Bytes>,
     /// Members that refused the request, with their reasons.
     pub refused: BTreeMap<Voter, String>,
+    /// The answer that f + 1 members gave. Once it is set, it never changes.
     decided: Option<Bytes>,
     /// Whether the answers are read from a clock. Honest members ask at different moments, and may
     /// differ.
@@ -43,7 +45,10 @@ impl Poll {
         Poll { is_timed: true, ..Poll::default() }
     }
 
-    /// Counts a member's answer; returns the answer if this decides the poll.
+    /// Counts a member's answer, and returns the answer if this vote decides the poll.
+    ///
+    /// `weak` is f + 1, the number of equal answers that decide. Members that contradict the
+    /// decision or themselves are added to `lies`.
     pub fn vote(
         &mut self,
         voter: Voter,
@@ -53,12 +58,15 @@ impl Poll {
     ) -> Option<Bytes> {
         let about = || "an answer".to_owned();
         let lies = if self.is_timed { &mut Vec::new() } else { lies };
+        // Only a member's first answer counts, or one liar could decide the poll by repeating
+        // itself.
         if let Some(before) = self.votes.get(&voter) {
             if *before != answer {
                 lies.push(Lie { voter, about: "two different answers to one request".to_owned() });
             }
             return None;
         }
+        // A late answer changes nothing, but it can still expose a liar.
         if let Some(decided) = &self.decided {
             if *decided != answer {
                 lies.push(Lie { voter, about: about() });
@@ -67,7 +75,8 @@ impl Poll {
             return None;
         }
         self.votes.insert(voter, answer.clone());
-        if self.votes.values().filter(|vote| **vote == answer).count() < weak {
+        let equal_answers = self.votes.values().filter(|vote| **vote == answer).count();
+        if equal_answers < weak {
             return None;
         }
         let others = self.votes.iter().filter(|(_, vote)| **vote != answer);
@@ -84,7 +93,7 @@ impl Poll {
     }
 }
 
-/// The outcome of a watch.
+/// The next output of a watch, on which f + 1 members agree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
     /// All events of one revision.
@@ -101,47 +110,62 @@ pub const AHEAD_BYTES_MAX: usize = 32 << 20;
 #[derive(Debug, Default)]
 struct MemberEvents {
     /// Whether the current connection has started to send events.
-    begun: bool,
+    is_streaming: bool,
+    /// The revisions that wait for agreement, in ascending order, each with its encoded events.
     ahead: VecDeque<(i64, Bytes)>,
+    /// The total size of the events in `ahead`.
     bytes: usize,
-    upto: i64,
+    /// The revision up to which the member claims to have sent all events.
+    complete_up_to: i64,
+    /// The member's first available revision, if it has reported a compaction.
     compacted: Option<i64>,
 }
 
-/// A watch.
+/// Merges the members' event streams for one watch into the stream on which f + 1 members agree.
+///
+/// Each revision is delivered at most once, in ascending order. No member's queue holds a revision
+/// below `next`.
 #[derive(Debug)]
 pub struct Tally {
+    /// The number of members that must agree: f + 1.
     weak: usize,
     /// The next revision to deliver.
     pub next: i64,
-    said: BTreeMap<Voter, MemberEvents>,
+    members: BTreeMap<Voter, MemberEvents>,
 }
 
 impl Tally {
     /// A watch that starts at revision `next`; `weak` equal answers are needed.
     #[must_use]
     pub fn new(weak: usize, next: i64) -> Tally {
-        Tally { weak, next, said: BTreeMap::new() }
+        Tally { weak, next, members: BTreeMap::new() }
     }
 
     /// A member starts to send events, or starts again, at [`Tally::next`].
     pub fn begin(&mut self, voter: Voter) {
-        self.said.insert(
+        self.members.insert(
             voter,
-            MemberEvents { begun: true, upto: self.next - 1, ..MemberEvents::default() },
+            MemberEvents {
+                is_streaming: true,
+                complete_up_to: self.next - 1,
+                ..MemberEvents::default()
+            },
         );
     }
 
     /// A member's connection was lost: its events stay valid, but none follow until it starts
     /// again.
     pub fn lost(&mut self, voter: Voter) {
-        if let Some(said) = self.said.get_mut(&voter) {
-            said.begun = false;
+        if let Some(member) = self.members.get_mut(&voter) {
+            member.is_streaming = false;
         }
     }
 
-    /// Counts a member's events of one revision. False if the member is too far ahead and must
-    /// start again.
+    /// Counts a member's events of one revision, and adds the revisions that are now agreed to
+    /// `news`.
+    ///
+    /// Returns false if the member is too far ahead. Its events are dropped then, and the caller
+    /// must restart the watch at that member.
     pub fn event(
         &mut self,
         voter: Voter,
@@ -151,10 +175,12 @@ impl Tally {
         lies: &mut Vec<Lie>,
     ) -> bool {
         let next = self.next;
-        let Some(said) = self.said.get_mut(&voter).filter(|said| said.begun) else { return true };
-        let last = said.ahead.back().map_or(next - 1, |(last, _)| *last);
-        if revision < next && said.ahead.is_empty() {
-            // It started before the others agreed on this revision, which has been delivered.
+        let Some(member) = self.members.get_mut(&voter).filter(|member| member.is_streaming) else {
+            return true;
+        };
+        let last = member.ahead.back().map_or(next - 1, |(last, _)| *last);
+        if revision < next && member.ahead.is_empty() {
+            // The member lags: the others have agreed on this revision, and it has been delivered.
             return true;
         }
         if revision <= last {
@@ -164,10 +190,12 @@ impl Tally {
             });
             return true;
         }
-        said.bytes += bytes.len();
-        said.ahead.push_back((revision, bytes));
-        if said.bytes > AHEAD_BYTES_MAX && said.ahead.len() > 1 {
-            *said = MemberEvents::default();
+        member.bytes += bytes.len();
+        member.ahead.push_back((revision, bytes));
+        // Events that nobody confirms must not fill the proxy's memory. A single revision may have
+        // any size, or the watch could never get past it.
+        if member.bytes > AHEAD_BYTES_MAX && member.ahead.len() > 1 {
+            *member = MemberEvents::default();
             return false;
         }
         self.settle(news, lies);
@@ -176,27 +204,35 @@ impl Tally {
 
     /// A member has sent all events up to a revision.
     pub fn progress(&mut self, voter: Voter, revision: i64) {
-        if let Some(said) = self.said.get_mut(&voter).filter(|said| said.begun) {
-            said.upto = said.upto.max(revision);
+        if let Some(member) = self.members.get_mut(&voter).filter(|member| member.is_streaming) {
+            member.complete_up_to = member.complete_up_to.max(revision);
         }
     }
 
-    /// A member reports that the start revision is compacted.
+    /// Counts a member's report that the start revision is compacted. Returns the end of the watch
+    /// once f + 1 members report that, so that a liar alone cannot end it.
     pub fn compacted(&mut self, voter: Voter, revision: i64) -> Option<News> {
-        self.said.entry(voter).or_default().compacted = Some(revision);
-        self.nth_highest(self.said.values().filter_map(|said| said.compacted))
-            .filter(|revision| *revision > self.next)
-            .map(News::Compacted)
+        self.members.entry(voter).or_default().compacted = Some(revision);
+        let reports = self.members.values().filter_map(|member| member.compacted);
+        let first_available = self.nth_highest(reports)?;
+        if first_available <= self.next {
+            // The watch does not need any of the compacted revisions.
+            return None;
+        }
+        Some(News::Compacted(first_available))
     }
 
     /// The revision up to which f + 1 members have sent all events, and all of them were delivered.
     #[must_use]
     pub fn agreed(&self) -> i64 {
-        let complete = |said: &MemberEvents| match said.ahead.front() {
-            Some((first, _)) => said.upto.min(first - 1),
-            None => said.upto.max(self.next - 1),
+        // Progress must not overtake an undelivered event: a client that resumes from the reported
+        // revision would miss that event.
+        let complete = |member: &MemberEvents| match member.ahead.front() {
+            Some((first, _)) => member.complete_up_to.min(first - 1),
+            None => member.complete_up_to.max(self.next - 1),
         };
-        let known = self.said.values().filter(|said| said.begun || !said.ahead.is_empty());
+        let known =
+            self.members.values().filter(|member| member.is_streaming || !member.ahead.is_empty());
         self.nth_highest(known.map(complete)).unwrap_or(0).max(self.next - 1)
     }
 
@@ -207,21 +243,28 @@ impl Tally {
         values.get(self.weak - 1).copied()
     }
 
+    /// The revision, with its events, that f + 1 members have first in their queues.
+    fn next_agreed(&self) -> Option<(i64, Bytes)> {
+        let heads = || self.members.values().filter_map(|member| member.ahead.front());
+        let agreed =
+            heads().find(|head| heads().filter(|other| other == head).count() >= self.weak);
+        agreed.cloned()
+    }
+
+    /// Moves all agreed revisions to `news`, and reports the members that omitted, invented or
+    /// changed events.
     fn settle(&mut self, news: &mut Vec<News>, lies: &mut Vec<Lie>) {
-        loop {
-            let heads = || self.said.values().filter_map(|said| said.ahead.front());
-            let agreed =
-                heads().find(|head| heads().filter(|other| other == head).count() >= self.weak);
-            let Some((revision, bytes)) = agreed.cloned() else { return };
-            for (voter, said) in &mut self.said {
+        while let Some((revision, bytes)) = self.next_agreed() {
+            for (voter, member) in &mut self.members {
                 // Events may be missing only because the connection was lost.
-                let mut lied =
-                    said.begun && said.ahead.front().is_some_and(|(first, _)| *first > revision);
+                let mut lied = member.is_streaming
+                    && member.ahead.front().is_some_and(|(first, _)| *first > revision);
                 while let Some((first, own)) =
-                    said.ahead.pop_front_if(|(first, _)| *first <= revision)
+                    member.ahead.pop_front_if(|(first, _)| *first <= revision)
                 {
-                    said.bytes -= own.len();
-                    lied |= first != revision || own != bytes;
+                    member.bytes -= own.len();
+                    let is_invented = first != revision;
+                    lied |= is_invented || own != bytes;
                 }
                 if lied {
                     lies.push(Lie {

@@ -191,9 +191,10 @@ impl Wire for Ask {
             3 => Ask::Renew { number: from.u64("number")?, lease: signed(from, "lease")? },
             4 => Ask::TimeLeft { number: from.u64("number")?, lease: signed(from, "lease")? },
             5 => {
-                let (key, range_end) = (from.bytes("key")?, from.bytes("range end")?);
-                let (start_revision, watch_id) =
-                    (signed(from, "revision")?, signed(from, "watch")?);
+                let key = from.bytes("key")?;
+                let range_end = from.bytes("range end")?;
+                let start_revision = signed(from, "revision")?;
+                let watch_id = signed(from, "watch")?;
                 let bits = from.u8("flags")?;
                 let flags = WatchFlags {
                     prev_kv: bits & 1 != 0,
@@ -251,7 +252,8 @@ impl Wire for Item {
             1 => Item::Refused { number: from.u64("number")?, why: text(from, "reason")? },
             2 => Item::Watching(signed(from, "watch")?),
             3 => {
-                let (watch, revision) = (signed(from, "watch")?, signed(from, "revision")?);
+                let watch = signed(from, "watch")?;
+                let revision = signed(from, "revision")?;
                 Item::Event { watch, revision, bytes: from.bytes("events")? }
             }
             4 => Item::Compacted {
@@ -274,8 +276,10 @@ impl Wire for Testimony {
     }
 
     fn decode(from: &mut Reader) -> Result<Self, WireError> {
-        let (name, cluster) = (text(from, "name")?, from.u64("cluster")?);
-        let (place, items) = (from.u64("place")?, from.bytes("items")?);
+        let name = text(from, "name")?;
+        let cluster = from.u64("cluster")?;
+        let place = from.u64("place")?;
+        let items = from.bytes("items")?;
         let mut signature = [0; 64];
         for byte in &mut signature {
             *byte = from.u8("signature")?;

@@ -41,22 +41,32 @@ pub struct WitnessSigner {
 
 #[derive(Default)]
 struct AnswerCache {
-    /// The results with a sequence number, by which a listener knows the last one that it has read.
+    /// The results, oldest first, each with a sequence number by which a listener finds the new
+    /// ones.
     answers: VecDeque<(u64, Item)>,
+    /// The total size of the results in `answers`.
     bytes: usize,
+    /// The sequence number of the next result.
     next: u64,
-    heard: u64,
+    /// The logical time of the latest result. The cache with the lowest time is evicted first.
+    last_used: u64,
     changed: Arc<Notify>,
 }
 
 impl AnswerCache {
+    /// Whether the oldest result must be dropped. A single result may have any size, or it could
+    /// never be sent.
+    fn is_over_limit(&self) -> bool {
+        let is_too_large = self.bytes > ANSWER_BYTES_MAX && self.answers.len() > 1;
+        self.answers.len() > ANSWERS_MAX || is_too_large
+    }
+
+    /// Adds the result of request `number`, and drops the oldest results to make room.
     fn keep(&mut self, number: u64, bytes: Bytes) {
         self.bytes += bytes.len();
         self.answers.push_back((self.next, Item::Answer { number, bytes }));
         self.next += 1;
-        while self.answers.len() > ANSWERS_MAX
-            || self.bytes > ANSWER_BYTES_MAX && self.answers.len() > 1
-        {
+        while self.is_over_limit() {
             if let Some((_, Item::Answer { bytes, .. })) = self.answers.pop_front() {
                 self.bytes -= bytes.len();
             }
@@ -67,7 +77,8 @@ impl AnswerCache {
 /// A connection's position in the results for its proxy.
 pub struct AnswerStream {
     client: ClientId,
-    heard: u64,
+    /// The sequence number of the first result that this connection has not read.
+    next_unread: u64,
     /// Notified when there are new results.
     pub changed: Arc<Notify>,
 }
@@ -88,22 +99,29 @@ impl WitnessSigner {
     /// Stores the results of commands, and wakes the streams that send them.
     pub fn keep(self: &Arc<Self>, answers: Vec<Answered>) {
         for answered in answers {
-            match answered.reply.result.as_ref().is_ok_and(OpReply::is_unread) {
-                true => self.read_and_store(answered),
-                false => self.store(&answered),
+            let needs_disk = answered.reply.result.as_ref().is_ok_and(OpReply::is_unread);
+            if needs_disk {
+                self.read_and_store(answered);
+            } else {
+                self.store(&answered);
             }
         }
     }
 
+    /// Reads a result's values from disk on another thread, so that the caller does not wait, and
+    /// then stores the result.
     fn read_and_store(self: &Arc<Self>, mut answered: Answered) {
-        let (signer, command) = (self.clone(), (answered.client, answered.number));
+        let signer = self.clone();
+        let command = (answered.client, answered.number);
         if self.reading.lock().len() >= READING_MAX {
             return;
         }
         self.reading.lock().insert(command);
         drop(run_reading(move || {
             // A failed read is not the command's result, so it is not signed. It is in the log.
-            if answered.reply.result.as_mut().is_ok_and(|reply| reply.read().is_ok()) {
+            let is_complete =
+                answered.reply.result.as_mut().is_ok_and(|reply| reply.read().is_ok());
+            if is_complete {
                 signer.store(&answered);
             }
             signer.reading.lock().remove(&command);
@@ -115,41 +133,50 @@ impl WitnessSigner {
         self.reading.lock().contains(&(client, number))
     }
 
+    /// Adds a complete result to its proxy's cache, and wakes that proxy's streams.
     fn store(&self, answered: &Answered) {
         let bytes = answered.reply.to_bytes();
         let mut proxies = self.proxies.lock();
-        let newest = proxies.values().map(|kept| kept.heard).max().unwrap_or_default();
+        let newest = proxies.values().map(|cache| cache.last_used).max().unwrap_or_default();
         if !proxies.contains_key(&answered.client) && proxies.len() >= PROXIES_MAX {
-            let silent =
-                proxies.iter().min_by_key(|(_, kept)| kept.heard).map(|(client, _)| *client);
-            silent.map(|client| proxies.remove(&client));
+            let least_recent =
+                proxies.iter().min_by_key(|(_, cache)| cache.last_used).map(|(client, _)| *client);
+            if let Some(client) = least_recent {
+                proxies.remove(&client);
+            }
         }
-        let kept = proxies.entry(answered.client).or_default();
-        kept.heard = newest + 1;
-        kept.keep(answered.number, bytes);
-        kept.changed.notify_waiters();
-        kept.changed.notify_one();
+        let cache = proxies.entry(answered.client).or_default();
+        cache.last_used = newest + 1;
+        cache.keep(answered.number, bytes);
+        // The first call wakes the streams that wait now. The second leaves a permit for a stream
+        // that is about to wait.
+        cache.changed.notify_waiters();
+        cache.changed.notify_one();
     }
 
     /// Subscribes to further results for this proxy.
     pub fn listen(&self, client: ClientId) -> AnswerStream {
         let mut proxies = self.proxies.lock();
-        let kept = proxies.entry(client).or_default();
-        AnswerStream { client, heard: kept.next, changed: kept.changed.clone() }
+        let cache = proxies.entry(client).or_default();
+        AnswerStream { client, next_unread: cache.next, changed: cache.changed.clone() }
     }
 
     /// Adds the results since the last call to `items`.
     pub fn hear(&self, answers: &mut AnswerStream, items: &mut Vec<Item>) {
         let proxies = self.proxies.lock();
-        let Some(kept) = proxies.get(&answers.client) else { return };
-        let fresh =
-            kept.answers.iter().rev().take_while(|(place, _)| *place >= answers.heard).count();
+        let Some(cache) = proxies.get(&answers.client) else { return };
+        let fresh = cache
+            .answers
+            .iter()
+            .rev()
+            .take_while(|(place, _)| *place >= answers.next_unread)
+            .count();
         items.extend(
-            kept.answers.iter().skip(kept.answers.len() - fresh).map(|(_, item)| item.clone()),
+            cache.answers.iter().skip(cache.answers.len() - fresh).map(|(_, item)| item.clone()),
         );
-        answers.heard = kept.next;
+        answers.next_unread = cache.next;
         // A proxy that was dropped and has returned has another notifier.
-        answers.changed = kept.changed.clone();
+        answers.changed = cache.changed.clone();
     }
 
     /// The result of a command, if it is still stored.

@@ -32,12 +32,13 @@ const SAID_BYTES_MAX: usize = 1 << 20;
 const WITNESS_REQUESTS_MAX: usize = 4096;
 
 /// A proxy's stream at a member.
-struct Witness<B> {
+struct ProxySession<B> {
     backend: Arc<B>,
     request_bytes_max: usize,
     signer: Arc<WitnessSigner>,
     client: ClientId,
-    tell: mpsc::UnboundedSender<Item>,
+    /// Carries the outcomes of spawned tasks back to the stream's loop.
+    outcomes: mpsc::UnboundedSender<Item>,
 }
 
 /// The error of a member whose protocol has no keys.
@@ -61,40 +62,45 @@ pub async fn testify<B: Backend>(
     outbox: Outbox,
 ) -> Result<(), Status> {
     let Some(first) = inbox.next().await? else { return Err(no_request()) };
-    let Ask::Hello { client, nonce } = understood(first)? else { return Err(malformed()) };
+    let Ask::Hello { client, nonce } = decode_request(first)? else { return Err(malformed()) };
     let mut answers = signer.listen(client);
     let opened = HubStream::open(backend.store());
     let stream = opened.id;
     let waker = backend.wakers().register(stream);
-    let (tell, mut told) = mpsc::unbounded_channel();
-    let witness =
-        Witness { backend, request_bytes_max: options.request_bytes_max, signer, client, tell };
+    let (outcomes, mut finished) = mpsc::unbounded_channel();
+    let session = ProxySession {
+        backend,
+        request_bytes_max: options.request_bytes_max,
+        signer,
+        client,
+        outcomes,
+    };
     let in_flight = Arc::new(Semaphore::new(WITNESS_REQUESTS_MAX));
-    // The first message identifies the proxy.
+    // The first message has no items: its signature authenticates this member to the proxy.
     let mut items = Vec::new();
     for place in 0.. {
         if let Some(interceptor) = &options.interceptor {
             intercept(&**interceptor, &mut items);
         }
-        let said = witness.signer.say(client, nonce, place, &items);
-        outbox.send(Payload::encode(&witness::Words { words: said.to_bytes() })).await;
+        let testimony = session.signer.say(client, nonce, place, &items);
+        outbox.send(Payload::encode(&witness::Words { words: testimony.to_bytes() })).await;
         items.clear();
         loop {
-            witness.gather(&mut answers, stream, &mut items);
+            session.gather(&mut answers, stream, &mut items);
             if !items.is_empty() {
                 break;
             }
             tokio::select! {
                 biased;
-                Some(item) = told.recv() => items.push(item),
+                Some(item) = finished.recv() => items.push(item),
                 asked = next_request(&mut inbox, &in_flight) => match asked? {
-                    Some((ask, permit)) => witness.heed(stream, ask, permit, &mut items),
+                    Some((ask, permit)) => session.on_request(stream, ask, permit, &mut items),
                     None => return Ok(()),
                 },
                 () = waker.woken() => {}
                 () = answers.changed.notified() => {}
             }
-            while let Ok(item) = told.try_recv() {
+            while let Ok(item) = finished.try_recv() {
                 items.push(item);
             }
         }
@@ -119,10 +125,10 @@ async fn next_request(
 ) -> Result<Option<(Ask, OwnedSemaphorePermit)>, Status> {
     let permit = in_flight.clone().acquire_owned().await.expect("the semaphore is never closed");
     let Some(body) = inbox.next().await? else { return Ok(None) };
-    Ok(Some((understood(body)?, permit)))
+    Ok(Some((decode_request(body)?, permit)))
 }
 
-impl<B: Backend> Witness<B> {
+impl<B: Backend> ProxySession<B> {
     /// Collects new results and events.
     fn gather(&self, answers: &mut AnswerStream, stream: StreamId, items: &mut Vec<Item>) {
         self.signer.hear(answers, items);
@@ -140,6 +146,7 @@ impl<B: Backend> Witness<B> {
                 }
                 outputs.push(output);
             }
+            // The size limit has left events in the hub, so the stream needs another turn.
             if hub.has_more(stream) && !awaits_values(hub, stream, self.backend.wakers()) {
                 self.backend.wakers().wake([stream]);
             }
@@ -156,9 +163,9 @@ impl<B: Backend> Witness<B> {
                 }
                 WatchOutput::Progress { revision, .. } => items.push(Item::Progress(revision)),
                 WatchOutput::Events { watch_id, batches, .. } => {
-                    batches
-                        .iter()
-                        .for_each(|batch| by_revision(watch_id, &batch.bytes, &batch.ends, items));
+                    for batch in &batches {
+                        split_by_revision(watch_id, &batch.bytes, &batch.ends, items);
+                    }
                 }
                 // The proxy has validated the request, and PBFT never reverts a commit.
                 WatchOutput::Refused { .. }
@@ -170,7 +177,7 @@ impl<B: Backend> Witness<B> {
     }
 
     /// Handles a proxy's request. A request that takes time keeps `permit` until it is done.
-    fn heed(
+    fn on_request(
         &self,
         stream: StreamId,
         ask: Ask,
@@ -179,7 +186,7 @@ impl<B: Backend> Witness<B> {
     ) {
         match ask {
             Ask::Hello { .. } => {}
-            Ask::Request { number, request } => self.have_ordered(number, request, permit, items),
+            Ask::Request { number, request } => self.propose(number, request, permit, items),
             Ask::Lacking(numbers) => {
                 // A number that is repeated must not multiply its answer, which may be large.
                 for number in BTreeSet::from_iter(numbers) {
@@ -187,21 +194,23 @@ impl<B: Backend> Witness<B> {
                 }
             }
             Ask::Renew { number, lease } => {
-                let (backend, tell) = (self.backend.clone(), self.tell.clone());
+                let backend = self.backend.clone();
+                let outcomes = self.outcomes.clone();
                 tokio::spawn(async move {
                     let _permit = permit;
                     let outcome = backend.renew_lease(lease).await;
                     // The proxy may have disconnected.
-                    let _ = tell.send(seconds(number, outcome.map_err(Status::from)));
+                    let _ = outcomes.send(seconds(number, outcome.map_err(Status::from)));
                 });
             }
             Ask::TimeLeft { number, lease } => {
-                let (backend, tell) = (self.backend.clone(), self.tell.clone());
+                let backend = self.backend.clone();
+                let outcomes = self.outcomes.clone();
                 tokio::spawn(async move {
                     let _permit = permit;
                     let outcome = backend.lease_time(lease).await.map_err(Status::from);
                     let left = outcome.map(|time| time.map(|time| time.remaining.as_secs() as i64));
-                    let _ = tell.send(seconds(number, left));
+                    let _ = outcomes.send(seconds(number, left));
                 });
             }
             Ask::Watch(request) => self.backend.store().write().hub().create(stream, &request),
@@ -210,7 +219,9 @@ impl<B: Backend> Witness<B> {
         }
     }
 
-    fn have_ordered(
+    /// Proposes a proxy's command, unless its result is already known or the command is not
+    /// allowed.
+    fn propose(
         &self,
         number: u64,
         request: Bytes,
@@ -218,35 +229,43 @@ impl<B: Backend> Witness<B> {
         items: &mut Vec<Item>,
     ) {
         if let Some(known) = self.signer.recall(self.client, number) {
-            return items.push(known);
+            items.push(known);
+            return;
         }
         let bytes = request.len();
         let request = match ClientRequest::decode_all(request) {
             Ok(request) if request.is_a_clients() => request,
-            _ => return items.push(refused(number, "clients may not request this operation")),
+            _ => {
+                items.push(refused(number, "clients may not request this operation"));
+                return;
+            }
         };
         if bytes > self.request_bytes_max + synod_front::grpc::OVERHEAD {
-            return items.push(refused(number, "it is larger than --max-request-bytes"));
+            items.push(refused(number, "it is larger than --max-request-bytes"));
+            return;
         }
-        let (backend, tell) = (self.backend.clone(), self.tell.clone());
-        let (signer, client) = (self.signer.clone(), self.client);
+        let backend = self.backend.clone();
+        let outcomes = self.outcomes.clone();
+        let signer = self.signer.clone();
+        let client = self.client;
         tokio::spawn(async move {
             let _permit = permit;
-            let why =
-                match backend.propose(Op::Once(Box::new(Once { client, number, request }))).await {
-                    Err(failure) => Status::from(failure).message.into_owned(),
-                    // The result is sent once it is complete.
-                    Ok(_) if signer.is_reading(client, number) => return,
-                    Ok(reply) => match signer.recall(client, number) {
-                        // The stored result is sent with the other results.
-                        Some(known) => return drop(tell.send(known)),
-                        None if reply.result == Err(OpError::AlreadyDone) => {
-                            OpError::AlreadyDone.to_string()
-                        }
-                        None => return,
-                    },
-                };
-            let _ = tell.send(refused(number, &why));
+            let command = Op::Once(Box::new(Once { client, number, request }));
+            let item = match backend.propose(command).await {
+                Err(failure) => refused(number, &Status::from(failure).message),
+                // The result is sent once it is complete.
+                Ok(_) if signer.is_reading(client, number) => return,
+                Ok(reply) => match signer.recall(client, number) {
+                    Some(known) => known,
+                    // An earlier attempt was executed, and this member does not have its result.
+                    None if reply.result == Err(OpError::AlreadyDone) => {
+                        refused(number, &OpError::AlreadyDone.to_string())
+                    }
+                    None => return,
+                },
+            };
+            // The proxy may have disconnected.
+            let _ = outcomes.send(item);
         });
     }
 }
@@ -271,22 +290,24 @@ fn malformed() -> Status {
     Status::new(Code::InvalidArgument, "synod: not a valid message from a proxy of this version")
 }
 
-fn understood(body: Bytes) -> Result<Ask, Status> {
+fn decode_request(body: Bytes) -> Result<Ask, Status> {
     let words = witness::Words::decode(body).map_err(|_| malformed())?;
     Ask::decode_all(words.words).map_err(|_| malformed())
 }
 
 /// Splits a batch of events by revision: batches differ between members, revisions do not.
-fn by_revision(watch: i64, bytes: &Bytes, ends: &[u32], items: &mut Vec<Item>) {
+/// `ends` has the offset in `bytes` at which each event ends.
+fn split_by_revision(watch: i64, bytes: &Bytes, ends: &[u32], items: &mut Vec<Item>) {
     let Ok(response) = pb::WatchResponse::decode(bytes.clone()) else { return };
     let mut start = 0;
     for (place, event) in response.events.iter().enumerate() {
         let revision =
             |event: &synod_api::mvccpb::Event| event.kv.as_ref().map_or(0, |kv| kv.mod_revision);
-        let now = revision(event);
-        if response.events.get(place + 1).map(revision) != Some(now) {
+        let current = revision(event);
+        let is_last_of_revision = response.events.get(place + 1).map(revision) != Some(current);
+        if is_last_of_revision {
             let end = ends[place] as usize;
-            items.push(Item::Event { watch, revision: now, bytes: bytes.slice(start..end) });
+            items.push(Item::Event { watch, revision: current, bytes: bytes.slice(start..end) });
             start = end;
         }
     }
