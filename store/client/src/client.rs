@@ -40,6 +40,7 @@ pub struct Client {
     requests: SendRequest<Bytes>,
     pings: PingPong,
     metadata: Vec<(String, String)>,
+    /// The authentication token of all requests, if a user is logged in.
     token: Option<String>,
     session_token: Option<String>,
     message_bytes_max: usize,
@@ -210,7 +211,8 @@ impl Client {
         }
     }
 
-    /// Runs a call until it ends or `on` breaks. `more` appends further requests to a buffer.
+    /// Runs a call until it ends or `on` breaks. `more` appends further requests to a buffer. With
+    /// `is_only_request`, the sending side is closed after `request`.
     async fn exchange(
         &mut self,
         method: Method,
@@ -221,7 +223,8 @@ impl Client {
     ) -> Result<(), CallError> {
         let running = async {
             let (mut response, mut upload) = self.start(method)?;
-            let (mut out, mut pinger) = (BytesMut::new(), Pinger::new());
+            let mut out = BytesMut::new();
+            let mut pinger = Pinger::new();
             encode(request, &mut out);
             // Fails if the server has ended the call; the response has the reason.
             let _ = upload.send_data(out.split().freeze(), is_only_request);
@@ -240,9 +243,15 @@ impl Client {
                         self.session_token = Some(token.to_owned());
                     }
                     match next {
-                        Ok(Some(message)) if on(message.clone())?.is_continue() => {}
-                        Ok(_) => return Poll::Ready(Ok(())),
+                        Ok(Some(message)) => {
+                            let flow = on(message)?;
+                            if flow.is_break() {
+                                return Poll::Ready(Ok(()));
+                            }
+                        }
+                        Ok(None) => return Poll::Ready(Ok(())),
                         Err(error @ CallError::Refused(_)) => return Poll::Ready(Err(error)),
+                        // If the connection failed, its error names the cause.
                         Err(error) => return Poll::Ready(Err(failure.unwrap_or(error))),
                     }
                 }
@@ -254,11 +263,8 @@ impl Client {
                     let _ = self.requests.poll_ready(context)?;
                 }
                 if let Some(pinger) = &mut pinger {
-                    pinger.poll(
-                        context,
-                        &mut self.pings,
-                        std::mem::take(&mut response.has_received),
-                    )?;
+                    let has_received = std::mem::take(&mut response.has_received);
+                    pinger.poll(context, &mut self.pings, has_received)?;
                 }
                 Poll::Pending
             })
@@ -325,7 +331,7 @@ fn send_within_window(
     }
 }
 
-/// Appends a message with its prefix.
+/// Appends a message with gRPC's prefix: a zero byte for "not compressed", and the length.
 fn encode(message: &impl Message, out: &mut BytesMut) {
     let length = message.encoded_len();
     out.reserve(PREFIX + length);

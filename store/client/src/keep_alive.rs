@@ -42,15 +42,21 @@ pub(crate) fn configure(socket: &TcpStream) {
 pub(crate) struct Pinger {
     idle: Duration,
     timeout: Duration,
+    /// Expires when the next PING is due or, while `is_waiting`, when its answer is overdue.
     timer: Pin<Box<Sleep>>,
+    /// Whether a PING was sent, and nothing was received since.
     is_waiting: bool,
 }
 
 impl Pinger {
     /// `None` unless [`set_keep_alive`] has asked for probes.
     pub(crate) fn new() -> Option<Pinger> {
-        let (idle, timeout) = *KEEP_ALIVE.get().filter(|(idle, _)| !idle.is_zero())?;
-        let (idle, timeout) = (idle.max(PING_INTERVAL), timeout.max(Duration::from_secs(1)));
+        let (idle, timeout) = *KEEP_ALIVE.get()?;
+        if idle.is_zero() {
+            return None;
+        }
+        let idle = idle.max(PING_INTERVAL);
+        let timeout = timeout.max(Duration::from_secs(1));
         Some(Pinger { idle, timeout, timer: Box::pin(sleep(idle)), is_waiting: false })
     }
 
@@ -69,9 +75,10 @@ impl Pinger {
             self.timer.as_mut().reset(Instant::now() + self.idle);
         }
         while self.timer.as_mut().poll(context).is_ready() {
-            if std::mem::replace(&mut self.is_waiting, true) {
+            if self.is_waiting {
                 return Err(CallError::Lost(anyhow!("the server did not answer a keepalive ping")));
             }
+            self.is_waiting = true;
             // Fails only if an earlier PING is still in flight, whose answer serves as well.
             let _ = pings.send_ping(Ping::opaque());
             self.timer.as_mut().reset(Instant::now() + self.timeout);

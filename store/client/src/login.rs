@@ -18,6 +18,7 @@ struct User {
     at: Option<Vec<ServerAddress>>,
     name: String,
     password: String,
+    /// The cached token, and when it was received.
     token: Option<(String, Instant)>,
     /// Whether the token was given, and there is no password to get another.
     is_token_given: bool,
@@ -29,6 +30,8 @@ fn users() -> MutexGuard<'static, Vec<User>> {
     USERS.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
+/// Calls `act` with the user that is registered for this endpoint, or else with the default user.
+/// Returns `None` if there is neither.
 fn with_user<T>(endpoint: ServerAddress, act: impl FnOnce(&mut User) -> T) -> Option<T> {
     let mut users = users();
     let is_here = |user: &User| user.at.as_ref().is_some_and(|at| at.contains(&endpoint));
@@ -39,6 +42,7 @@ fn with_user<T>(endpoint: ServerAddress, act: impl FnOnce(&mut User) -> T) -> Op
     Some(act(&mut users[place]))
 }
 
+/// Registers a user, in place of an earlier user for the same endpoints.
 fn add(user: User) {
     let mut users = users();
     users.retain(|known| known.at != user.at);
@@ -47,13 +51,16 @@ fn add(user: User) {
 
 /// Logs all further connections of this process in as this user.
 pub fn register(name: &str, password: &str) {
-    let (name, password) = (name.to_owned(), password.to_owned());
+    let name = name.to_owned();
+    let password = password.to_owned();
     add(User { at: None, name, password, token: None, is_token_given: false });
 }
 
-/// The same for connections to these endpoints only.
+/// Logs further connections to these endpoints in as this user, instead of the user of
+/// [`register`].
 pub fn register_at(endpoints: Vec<ServerAddress>, name: &str, password: &str) {
-    let (name, password) = (name.to_owned(), password.to_owned());
+    let name = name.to_owned();
+    let password = password.to_owned();
     add(User { at: Some(endpoints), name, password, token: None, is_token_given: false });
 }
 
@@ -71,7 +78,11 @@ pub fn register_token(token: String) {
 
 /// Forgets the tokens after a server has refused one.
 pub fn forget_tokens() {
-    users().iter_mut().filter(|user| !user.is_token_given).for_each(|user| user.token = None);
+    for user in users().iter_mut() {
+        if !user.is_token_given {
+            user.token = None;
+        }
+    }
 }
 
 /// Whether there is a password to get a new token with.
@@ -91,7 +102,9 @@ pub async fn token(endpoint: impl Into<ServerAddress>) -> anyhow::Result<Option<
         None => Ok(None),
         Some(Credentials::Token(token)) => Ok(Some(token)),
         Some(Credentials::Password(_)) => {
-            Ok(log_in(&mut Client::new(endpoint, transport::open(endpoint).await?).await?).await?)
+            let socket = transport::open(endpoint).await?;
+            let mut client = Client::new(endpoint, socket).await?;
+            Ok(log_in(&mut client).await?)
         }
     }
 }

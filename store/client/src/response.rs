@@ -55,7 +55,8 @@ impl Response {
                         head.status.as_u16()
                     ))));
                 }
-                (self.body, self.has_received) = (Some((head.headers, body)), true);
+                self.body = Some((head.headers, body));
+                self.has_received = true;
                 continue;
             };
             let trailers = match ready!(body.poll_data(context)) {
@@ -78,12 +79,11 @@ impl Response {
                 }
                 _ => status(headers)?,
             }
-            return Poll::Ready(match self.buffer.is_empty() {
-                true => Ok(None),
-                false => {
-                    Err(CallError::Lost(anyhow!("the response ends in the middle of a message")))
-                }
-            });
+            if self.buffer.is_empty() {
+                return Poll::Ready(Ok(None));
+            }
+            let truncated = anyhow!("the response ends in the middle of a message");
+            return Poll::Ready(Err(CallError::Lost(truncated)));
         }
     }
 
@@ -97,7 +97,8 @@ impl Response {
         let Some(&[compression, ref length @ ..]) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);
         };
-        let (length, max) = (u32::from_be_bytes(*length) as usize, self.message_bytes_max);
+        let length = u32::from_be_bytes(*length) as usize;
+        let max = self.message_bytes_max;
         if compression != 0 {
             return Err(CallError::Lost(anyhow!(
                 "the response is compressed, which was not requested"

@@ -26,7 +26,7 @@ pub struct Options {
 
 /// Runs the command.
 pub fn run(options: &Options) -> ExitCode {
-    match make(&options.names, &options.into) {
+    match create_keys(&options.names, &options.into) {
         Ok(()) => {
             println!(
                 "Created {} secret key(s) and {}. Give each member its own NAME.key, as --pbft-key, and all of them pbft.keys, as \
@@ -46,7 +46,9 @@ pub fn run(options: &Options) -> ExitCode {
 /// The name of the file with the public keys.
 const PUBLIC: &str = "pbft.keys";
 
-fn make(names: &[String], directory: &Path) -> Result<()> {
+/// Writes a secret key for each name, and adds the public keys to those that the directory already
+/// has.
+fn create_keys(names: &[String], directory: &Path) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot create the directory {}", directory.display()))?;
     let public = directory.join(PUBLIC);
@@ -72,7 +74,7 @@ pub(crate) fn flags_for(
     directory: &Path,
 ) -> Result<[(&'static str, String); 2]> {
     if !directory.join(PUBLIC).exists() {
-        make(names, directory)?;
+        create_keys(names, directory)?;
     }
     let text = |path: PathBuf| path.to_string_lossy().into_owned();
     Ok([

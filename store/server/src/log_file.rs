@@ -1,4 +1,4 @@
-//! A log file that is restarted when it is large.
+//! A log file that is rotated when it is large.
 //!
 //! The old file is renamed to `NAME-TIME.EXTENSION`, as etcd names them.
 
@@ -10,6 +10,9 @@ use std::time::SystemTime;
 use synod_member::config::Rotation;
 use tracing_subscriber::fmt::format::Writer;
 use tracing_subscriber::fmt::time::{FormatTime, SystemTime as Now};
+
+/// The length of the timestamp in a rotated file's name.
+const TIMESTAMP_LENGTH: usize = "2006-01-02T15-04-05.000".len();
 
 /// An open log file.
 pub(crate) struct LogFile {
@@ -23,7 +26,7 @@ impl LogFile {
     /// Opens a log file for appending.
     ///
     /// # Errors
-    /// The system's.
+    /// If the file cannot be opened or created.
     pub(crate) fn open(path: &Path, rotation: Option<Rotation>) -> io::Result<LogFile> {
         let file = OpenOptions::new().append(true).create(true).open(path)?;
         let length = file.metadata()?.len();
@@ -47,31 +50,38 @@ impl LogFile {
         let mut now = String::new();
         let _ = Now.format_time(&mut Writer::new(&mut now));
         let (stem, extension) = self.parts();
-        // Milliseconds suffice, and colons are no good in names.
-        let now =
-            now.replace(':', "-").chars().take("2006-01-02T15-04-05.000".len()).collect::<String>();
+        // Milliseconds suffice, and some file systems do not allow colons in names.
+        let now: String = now.replace(':', "-").chars().take(TIMESTAMP_LENGTH).collect();
         fs::rename(&self.path, self.path.with_file_name(format!("{stem}{now}{extension}")))?;
         *self = LogFile::open(&self.path, self.rotation)?;
+        self.delete_old_files(rotation)
+    }
+
+    /// Deletes the rotated files that exceed the limit on their number or age.
+    fn delete_old_files(&self, rotation: &Rotation) -> io::Result<()> {
+        let (stem, extension) = self.parts();
+        // Other files can have the same stem, such as `synod-audit.log` beside `synod.log`.
+        let is_timestamp = |text: &str| {
+            text.len() == TIMESTAMP_LENGTH && text.starts_with(|c: char| c.is_ascii_digit())
+        };
         let directory = self.path.parent().filter(|directory| !directory.as_os_str().is_empty());
         let mut old = Vec::new();
         for entry in fs::read_dir(directory.unwrap_or(Path::new(".")))?.flatten() {
             let name = entry.file_name().to_string_lossy().into_owned();
             let time = name.strip_prefix(&stem).and_then(|rest| rest.strip_suffix(&extension));
-            if time.is_some_and(|time| {
-                time.len() == now.len() && time.starts_with(|c: char| c.is_ascii_digit())
-            }) {
+            if time.is_some_and(is_timestamp) {
                 old.push((name, entry));
             }
         }
-        // Names sort as their times do.
+        // Names sort as their times do, so this puts the newest file first.
         old.sort_by(|(a, _), (b, _)| b.cmp(a));
         for (place, (_, entry)) in old.into_iter().enumerate() {
             let written =
                 entry.metadata().and_then(|found| found.modified()).unwrap_or(SystemTime::now());
             let age = written.elapsed().unwrap_or_default();
-            if rotation.files_max.is_some_and(|max| place >= max)
-                || rotation.age_max.is_some_and(|max| age > max)
-            {
+            let is_surplus = rotation.files_max.is_some_and(|max| place >= max);
+            let is_expired = rotation.age_max.is_some_and(|max| age > max);
+            if is_surplus || is_expired {
                 fs::remove_file(entry.path())?;
             }
         }

@@ -115,7 +115,8 @@ where
         let level = event.metadata().level().as_str().to_lowercase();
         let mut fields = Fields { message: String::new(), rest: serde_json::Map::new() };
         event.record(&mut fields);
-        let (level, now) = (serde_json::Value::from(level), serde_json::Value::from(now));
+        let level = serde_json::Value::from(level);
+        let now = serde_json::Value::from(now);
         write!(
             writer,
             "{{\"level\":{level},\"ts\":{now},\"caller\":{},\"msg\":{}",
@@ -136,6 +137,7 @@ fn caller(metadata: &tracing::Metadata<'_>) -> String {
     format!("{}:{}", &file[from..], metadata.line().unwrap_or_default())
 }
 
+/// Collects an event's message and its other fields for a JSON line.
 struct Fields {
     message: String,
     rest: serde_json::Map<String, serde_json::Value>,

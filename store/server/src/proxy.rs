@@ -61,7 +61,9 @@ const EXIT_USAGE: u8 = 2;
 /// Runs the proxy until a signal ends it.
 pub fn run(target: &Target, options: &Options) -> ExitCode {
     match settings(target, options) {
-        Ok(settings) => crate::exit_status("proxy", stand(&settings, &options.log_level)),
+        Ok(settings) => {
+            crate::exit_status("proxy", serve_until_signal(&settings, &options.log_level))
+        }
         Err(wrong) => {
             eprintln!("synod proxy: {wrong:#}");
             ExitCode::from(EXIT_USAGE)
@@ -69,8 +71,9 @@ pub fn run(target: &Target, options: &Options) -> ExitCode {
     }
 }
 
+/// Checks the flags, and converts them to the proxy's settings.
 fn settings(target: &Target, options: &Options) -> Result<Settings> {
-    let span = |flag: &str, seconds: f64| match seconds {
+    let duration = |flag: &str, seconds: f64| match seconds {
         0.001..=3600.0 => Ok(Duration::from_secs_f64(seconds)),
         _ => bail!("--{flag}={seconds}: expected 0.001 to 3600 seconds"),
     };
@@ -109,24 +112,25 @@ fn settings(target: &Target, options: &Options) -> Result<Settings> {
             "--trusted-ca-file needs TLS, and would restrict nothing: listen at https://, or remove it"
         );
     }
+    let members_tls = if has_tls { Some(target.security.open()?) } else { None };
     Ok(Settings {
         endpoints,
-        members_tls: has_tls.then(|| target.security.open()).transpose()?,
+        members_tls,
         clients_tls,
         keys: options.pbft_peers_keys.clone(),
         listen,
-        patience: span("command-timeout", target.command_timeout)?,
-        retry: span("retry-after", options.retry_after)?,
+        patience: duration("command-timeout", target.command_timeout)?,
+        retry: duration("retry-after", options.retry_after)?,
         interceptor: None,
     })
 }
 
-fn stand(settings: &Settings, level: &str) -> Result<()> {
+fn serve_until_signal(settings: &Settings, level: &str) -> Result<()> {
     logging::start(level, LogFormat::Console, LogOutput::Stderr);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     let outcome = runtime.block_on(async {
-        let (mut terminate, mut interrupt) =
-            (signal(SignalKind::terminate())?, signal(SignalKind::interrupt())?);
+        let mut terminate = signal(SignalKind::terminate())?;
+        let mut interrupt = signal(SignalKind::interrupt())?;
         let (stop, stopped) = watch::channel(false);
         tokio::spawn(async move {
             tokio::select! {

@@ -49,7 +49,8 @@ fn recover(options: &Options) -> Result<()> {
         "--save: a new cluster cannot be created from the state of a {} member; start the member as it is, because it needs no quorum",
         found.protocol
     );
-    plain(if options.json { as_json(&found) } else { in_words(options, &found) }.as_bytes());
+    let report = if options.json { as_json(&found) } else { as_text(options, &found) };
+    plain(report.as_bytes());
     if let Some(file) = &options.save {
         let state = if options.decided { found.decided } else { found.everything };
         let revision = state.revision;
@@ -68,7 +69,7 @@ fn as_json(found: &Holding) -> String {
         });
         json!({ "revision": state.revision, "keys": state.keys, "lost_values": lost.collect::<Vec<_>>() })
     };
-    let told = json!({
+    let report = json!({
         "member": format!("{:x}", found.member.0),
         "cluster": format!("{:x}", found.cluster),
         "protocol": found.protocol,
@@ -78,12 +79,14 @@ fn as_json(found: &Holding) -> String {
         "damage": found.damage,
         "lost": found.losses,
     });
-    told.to_string() + "\n"
+    report.to_string() + "\n"
 }
 
-fn in_words(options: &Options, found: &Holding) -> String {
+/// The report for the operator: what the directory holds, what may be missing, and how to continue.
+fn as_text(options: &Options, found: &Holding) -> String {
     let directory = options.directory.display();
-    let (decided, everything) = (&found.decided, &found.everything);
+    let decided = &found.decided;
+    let everything = &found.everything;
     let mut text = format!(
         "{directory}: member {:x} of cluster {:x} ({}, {} voters)\n  committed           up to revision {}, {} keys\n",
         found.member.0, found.cluster, found.protocol, found.voters, decided.revision, decided.keys
@@ -109,10 +112,8 @@ fn in_words(options: &Options, found: &Holding) -> String {
             format!("synod recover {directory} --save FILE, then synod snapshot restore FILE ...");
         text += "\nTo continue with this member, once the other members are permanently stopped:\n";
         // `serve` would take a `member/` or `member.lost/` directory for an empty data directory.
-        if found.protocol == "raft"
-            && found.damage.is_none()
-            && !options.directory.join("identity").exists()
-        {
+        let is_member_directory = || options.directory.join("identity").exists();
+        if found.protocol == "raft" && found.damage.is_none() && !is_member_directory() {
             text += &format!("  {force}\n");
         }
         text += &format!("  {save}\n");

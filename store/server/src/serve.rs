@@ -53,6 +53,7 @@ pub fn run(name: Name, arguments: &[String]) -> ExitCode {
     }
 }
 
+/// Prints why the member cannot start, and returns the exit status for invalid flags.
 fn refuse(program: &str, wrong: &str) -> ExitCode {
     eprintln!("{program}: {wrong}");
     ExitCode::from(EXIT_USAGE)
@@ -70,6 +71,8 @@ fn print_version(name: Name) {
     }
 }
 
+/// Runs the member until it stops. `warnings` come from parsing the flags, when there was no logger
+/// yet.
 fn serve(settings: Settings, warnings: &[String]) -> ExitCode {
     let log = &settings.logging;
     logging::start(log.level, log.format, log.outputs.clone());

@@ -30,7 +30,8 @@ pub(super) async fn find(values: &mut Values) -> Result<String> {
 
 async fn find_with(resolver: &TokioResolver, values: &mut Values) -> Result<String> {
     let advertised = values::list(ADVERTISE, values.get(ADVERTISE))?;
-    let (domain, suffix) = (values.get("discovery-srv"), values.get("discovery-srv-name"));
+    let domain = values.get("discovery-srv");
+    let suffix = values.get("discovery-srv-name");
     let deadline = Instant::now() + LOOKUP_WAIT_MAX;
     let (own, others) = loop {
         let is_late = || Instant::now() >= deadline;
@@ -66,7 +67,8 @@ async fn split(
     advertised: &[Address],
 ) -> Result<(Vec<Address>, Vec<Address>)> {
     let all = records.iter().map(Address::to_string).collect::<Vec<_>>().join(", ");
-    let (mut own, mut others) = (Vec::new(), records);
+    let mut own = Vec::new();
+    let mut others = records;
     for url in advertised {
         let has_name = |record: &&Address| {
             record.port == url.port && record.host.eq_ignore_ascii_case(&url.host)
@@ -80,6 +82,8 @@ async fn split(
                 }
             }
         }
+        // A record of this member with another scheme is dropped: it must not count as another
+        // member.
         others.retain(|record| !same.contains(record));
         same.retain(|record| record.scheme == url.scheme);
         if same.is_empty() {

@@ -25,16 +25,33 @@ const RETRY_PAUSE_MAX: Duration = Duration::from_secs(8);
 
 /// A client of the discovery service.
 struct Registry {
-    /// In the order of the next attempt.
+    /// The service's endpoints, never empty. The first is in use, and moves to the end when it
+    /// fails.
     endpoints: Vec<String>,
     security: Security,
     client: Option<Client>,
     dial_timeout: Duration,
     request_timeout: Duration,
+    /// The prefix of all keys of this discovery token.
     prefix: String,
 }
 
+/// A member's entry at the discovery service.
+struct Registration {
+    key: Vec<u8>,
+    /// The member's part of `--initial-cluster`: `NAME=URL` for each peer URL.
+    peer_urls: String,
+}
+
+/// Whether the service has refused a request because of its user.
+fn is_access_denied(error: &anyhow::Error) -> bool {
+    let Some(CallError::Refused(why)) = error.downcast_ref::<CallError>() else { return false };
+    let denials = ["authentication failed", "permission denied", "user name is empty"];
+    denials.iter().any(|denial| why.contains(denial))
+}
+
 impl Registry {
+    /// Checks the `--discovery-*` flags, without connecting yet.
     fn new(values: &Values) -> Result<Registry> {
         let is_on = |flag| synod_front::values::boolean(flag, values.get(flag));
         let security = Security::new(
@@ -60,10 +77,10 @@ impl Registry {
         if endpoints.is_empty() {
             bail!("--discovery-endpoints must name the discovery service");
         }
-        endpoints
-            .iter()
-            .try_for_each(|endpoint| Endpoint::parse(endpoint).map(drop))
-            .context("--discovery-endpoints")?;
+        for endpoint in &endpoints {
+            Endpoint::parse(endpoint).context("--discovery-endpoints")?;
+        }
+        // Without --discovery-password, the user may be given as NAME:PASSWORD.
         let (user, password) =
             match (values.get("discovery-user"), values.get("discovery-password")) {
                 (user, "") => user.split_once(':').unwrap_or((user, "")),
@@ -94,20 +111,13 @@ impl Registry {
     ) -> Result<M> {
         let mut pause = PAUSE;
         loop {
-            let is_new = self.client.is_none();
+            let is_new_connection = self.client.is_none();
             let error = match self.attempt(method, request).await {
                 Ok(response) => return Ok(response),
                 Err(error) => error,
             };
             // On an older connection, the token may only have expired.
-            let is_denied = |why: &str| {
-                ["authentication failed", "permission denied", "user name is empty"]
-                    .iter()
-                    .any(|it| why.contains(it))
-            };
-            if is_new
-                && matches!(error.downcast_ref(), Some(CallError::Refused(why)) if is_denied(why))
-            {
+            if is_new_connection && is_access_denied(&error) {
                 bail!(
                     "the discovery service refuses access ({error}); check --discovery-user and --discovery-password"
                 );
@@ -119,6 +129,8 @@ impl Registry {
         }
     }
 
+    /// Sends a request once. The connection is kept only after a success, so that a retry connects
+    /// and logs in again.
     async fn attempt<M: Message + Default>(
         &mut self,
         method: Method,
@@ -143,6 +155,7 @@ impl Registry {
         Ok(response)
     }
 
+    /// Reads the number of members that the operator has configured for the token.
     async fn size(&mut self) -> Result<usize> {
         let key = format!("{}/_config/size", self.prefix);
         let request = pb::RangeRequest { key: key.clone().into(), ..Default::default() };
@@ -161,8 +174,9 @@ impl Registry {
 
     /// The keys and values of the registered members, in the order of registration. As in etcd,
     /// values that are not `NAME=URL` are skipped.
-    async fn members(&mut self) -> Result<Vec<(Vec<u8>, String)>> {
+    async fn members(&mut self) -> Result<Vec<Registration>> {
         let key = format!("{}/members/", self.prefix);
+        // '0' follows '/' in ASCII, so the range covers exactly the keys with this prefix.
         let end = format!("{}/members0", self.prefix);
         let request =
             pb::RangeRequest { key: key.into(), range_end: end.into(), ..Default::default() };
@@ -170,7 +184,10 @@ impl Registry {
         found.retain(|pair| pair.value.contains(&b'='));
         found.sort_by_key(|pair| pair.create_revision);
         let text = |value: &[u8]| String::from_utf8_lossy(value).trim().to_owned();
-        Ok(found.into_iter().map(|pair| (pair.key.to_vec(), text(&pair.value))).collect())
+        let registrations = found
+            .into_iter()
+            .map(|pair| Registration { key: pair.key.to_vec(), peer_urls: text(&pair.value) });
+        Ok(registrations.collect())
     }
 }
 
@@ -190,30 +207,31 @@ pub(super) async fn join(values: &Values) -> Result<String> {
     let mut reported = 0;
     loop {
         let mut members = registry.members().await?;
+        // If too many register, all of them choose the same founders: the earliest.
         members.truncate(size);
-        match (members.iter().any(|(known, _)| *known == key), members.len() == size) {
-            (true, true) => {
-                return Ok(members.into_iter().map(|(_, list)| list).collect::<Vec<_>>().join(","));
-            }
-            (false, true) => {
+        let is_registered = members.iter().any(|member| member.key == key);
+        if members.len() == size {
+            if !is_registered {
                 bail!(
                     "the cluster already has its {size} members, and this member is not one of them"
-                )
+                );
             }
-            (false, false) => {
-                let put = pb::PutRequest {
-                    key: key.clone().into(),
-                    value: own.clone().into(),
-                    ..Default::default()
-                };
-                registry.call::<pb::PutResponse>(Method::Put, &put).await?;
-            }
-            (true, false) => {
-                if std::mem::replace(&mut reported, members.len()) != members.len() {
-                    eprintln!("discovery: {reported} of {size} members have registered");
-                }
-                sleep(PAUSE).await;
-            }
+            let urls: Vec<String> = members.into_iter().map(|member| member.peer_urls).collect();
+            return Ok(urls.join(","));
         }
+        if !is_registered {
+            let put = pb::PutRequest {
+                key: key.clone().into(),
+                value: own.clone().into(),
+                ..Default::default()
+            };
+            registry.call::<pb::PutResponse>(Method::Put, &put).await?;
+            continue;
+        }
+        if members.len() != reported {
+            reported = members.len();
+            eprintln!("discovery: {reported} of {size} members have registered");
+        }
+        sleep(PAUSE).await;
     }
 }
