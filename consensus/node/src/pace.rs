@@ -107,7 +107,7 @@ fn fastest_quorum(view: &View, liveness: &Liveness, without: Option<NodeId>) -> 
             Some(liveness.beat_of(view, id).map_or(Duration::ZERO, |beat| beat.sync_time))
         }
     };
-    let delay = view.quorum().ignoring_outgoing().shortest_delay(delay_of)?;
+    let delay = view.quorum().shortest_delay(delay_of)?;
     Some(unless_healthy(view, delay))
 }
 

@@ -91,8 +91,7 @@ fn advantage(view: &View, own: &Beat, theirs: &Beat) -> Option<&'static str> {
     let has_much_faster_disk = own.sync_time > slow.max(theirs.sync_time.saturating_mul(4));
     // These margins are half as wide, so that a small change does not move leadership back.
     let has_slower_disk = theirs.sync_time > (slow / 2).max(own.sync_time * 2);
-    let has_spare_voter =
-        view.quorum().ignoring_outgoing().is_exceeded_by(|id| !own.unreachable.contains(&id));
+    let has_spare_voter = view.quorum().is_exceeded_by(|id| !own.unreachable.contains(&id));
 
     if has_slower_disk || reach(view, theirs) < reach(view, own) {
         None

@@ -65,11 +65,6 @@ impl<'a> Quorum<'a> {
         }
     }
 
-    /// The quorum of the new voters alone.
-    pub(crate) fn ignoring_outgoing(self) -> Quorum<'a> {
-        Quorum { outgoing: None, ..self }
-    }
-
     /// Whether the members for which `counts` is true are a quorum.
     #[must_use]
     pub fn is_met_by(&self, counts: impl Fn(NodeId) -> bool) -> bool {

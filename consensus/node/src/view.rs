@@ -65,7 +65,7 @@ impl View<'_> {
 
     /// A majority of the newest configuration.
     pub(crate) fn majority(&self) -> Quorum<'_> {
-        Quorum::majority(self.roster.latest()).ignoring_outgoing()
+        Quorum::majority(self.roster.latest())
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use synod_core::{Index, Level, Lineage, NodeId};
+use synod_core::{Index, Level, Lineage, Members, NodeId};
 
 use super::HistoryGuard;
 use crate::effects::{Effect, Effects};
@@ -202,4 +202,14 @@ fn a_stopped_member_continues_only_if_the_peer_accepts_it_again() {
     let mut accepted = b.start_again(10);
     meet(&mut a, &mut accepted);
     assert!(accepted.listens_to(A));
+}
+
+#[test]
+fn a_member_in_a_joint_configuration_has_no_quorum_without_the_old_voters() {
+    let [mut a, _] = pair();
+    let has_quorum = |a: &Process| a.node.ask(|view, _| a.guard.has_quorum(view)).0;
+    assert!(has_quorum(&a));
+    let joint = Members { outgoing: [A, C].into(), ..Members::of([A, B, C]) };
+    a.node.roster.set_members(joint.clone(), joint);
+    assert!(!has_quorum(&a));
 }

@@ -147,7 +147,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
     /// Combines the protocol's status with the state of the connections and of the disk.
     fn summarize(&mut self, now: Time, protocol: &Status) -> NodeStatus {
-        let majority = Quorum::majority(&protocol.members).ignoring_outgoing();
+        let majority = Quorum::majority(&protocol.members);
         let has_majority = majority.is_met_by(|id| self.roster.is_connected(now, id));
         if has_majority {
             self.observation.disconnected_since = None;
