@@ -78,7 +78,7 @@ pub struct Source {
 }
 
 impl Source {
-    /// The chosen clusters' backups: at least one.
+    /// Opens the backup of each cluster that matches `--cluster`. The result is never empty.
     async fn buckets(&self) -> Result<Vec<Bucket>> {
         let location: Location =
             self.url.parse().map_err(|why| Usage(format!("the backup URL: {why}")))?;
@@ -125,6 +125,7 @@ async fn list(format: Format, source: &Source) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Verifies the chosen backups. The reports are printed even if the command then fails.
 async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> Result<ExitCode> {
     let mut reports = Vec::new();
     for bucket in source.buckets().await? {
@@ -132,19 +133,16 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
             verify_one(&bucket).await.with_context(|| format!("cluster {}", bucket.cluster))?,
         );
     }
-    let is_whole = |it: &Report| {
-        it.hash.is_some() && it.catalog.problems().is_empty() && it.catalog.stranded().is_none()
-    };
-    let (is_sound, is_shared) =
-        (reports.iter().all(is_whole), reports.iter().any(|it| !it.branches.is_empty()));
-    // The others are former clusters.
-    let age = reports.iter().filter_map(|it| it.age).min();
-    let is_damaged = |it: &Report| it.catalog.stranded().is_some() && it.catalog.has_damage();
-    let advice = match reports.iter().any(is_damaged) {
-        true => {
-            "; move the damaged objects out of the bucket, and a running leader uploads a new base at its next audit"
-        }
-        false => "",
+    let is_sound = reports.iter().all(Report::is_sound);
+    let is_shared = reports.iter().any(|report| !report.branches.is_empty());
+    // Only the newest backup must meet `--max-age`: the others belong to former clusters.
+    let age = reports.iter().filter_map(|report| report.age).min();
+    let is_damaged =
+        |report: &Report| report.catalog.stranded().is_some() && report.catalog.has_damage();
+    let advice = if reports.iter().any(is_damaged) {
+        "; move the damaged objects out of the bucket, and a running leader uploads a new base at its next audit"
+    } else {
+        ""
     };
     show(format, reports);
     ensure!(is_sound, "the backup is incomplete or damaged{advice}");
@@ -152,7 +150,10 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
         !is_shared,
         "copies of a cluster have written to one directory; choose the current one with --cluster"
     );
-    if let Some((age, max_age)) = age.zip(max_age).filter(|(age, max_age)| age > max_age) {
+    if let Some(age) = age
+        && let Some(max_age) = max_age
+        && age > max_age
+    {
         bail!(
             "the newest restorable state is {age:.0?} old, and --max-age is {max_age:?}; check `synod status`"
         );
@@ -160,13 +161,15 @@ async fn verify(format: Format, source: &Source, max_age: Option<Duration>) -> R
     Ok(ExitCode::SUCCESS)
 }
 
+/// Checks every object of one cluster's backup, and rehearses a restore of its newest revision.
 async fn verify_one(bucket: &Bucket) -> Result<Report> {
     let progress = &reporter();
     let mut catalog = Catalog::read(bucket, progress).await?;
-    // Before the long work.
+    // Take the age first, so that the duration of the check does not count against `--max-age`.
     let age = age_of(&catalog);
-    let (other_key, branches, mut hash) =
-        (catalog.check(progress).await?, catalog.branches().await?, None);
+    let other_key = catalog.check(progress).await?;
+    let branches = catalog.branches().await?;
+    let mut hash = None;
     if let Some(revision) = newest(&catalog) {
         let branch = branches.first().map(Branch::id);
         let restore = Restore {
@@ -175,7 +178,8 @@ async fn verify_one(bucket: &Bucket) -> Result<Report> {
             branch: branch.as_deref(),
             progress,
         };
-        hash = Some(restore.run(&std::env::temp_dir()).await?.store.view().hash_kv(0)?.hash);
+        let restored = restore.run(&std::env::temp_dir()).await?;
+        hash = Some(restored.store.view().hash_kv(0)?.hash);
     }
     Ok(Report { cluster: bucket.cluster.clone(), age, catalog, branches, hash, other_key })
 }
@@ -184,9 +188,11 @@ async fn verify_one(bucket: &Bucket) -> Result<Report> {
 /// ahead.
 fn age_of(catalog: &Catalog) -> Option<Duration> {
     let time = catalog.ranges().last()?.to.time;
-    Some(System.now().since(catalog.modified.map_or(time, |it| it.min(time))))
+    let earlier = catalog.modified.map_or(time, |modified| modified.min(time));
+    Some(System.now().since(earlier))
 }
 
+/// Returns the newest revision that can be restored.
 fn newest(catalog: &Catalog) -> Option<u64> {
     catalog.ranges().last().map(|range| range.to.revision)
 }
@@ -199,7 +205,8 @@ struct Report {
     branches: Vec<Branch>,
     /// The HashKV after a rehearsed restore.
     hash: Option<u32>,
-    /// Objects from before a change of the key.
+    /// The number of objects from before a change of the encryption key. Only their checksums were
+    /// verified.
     other_key: u64,
 }
 
@@ -212,6 +219,13 @@ fn show(format: Format, mut reports: Vec<Report>) {
 }
 
 impl Report {
+    /// Whether a restore was rehearsed, and the catalog has neither problems nor stranded objects.
+    fn is_sound(&self) -> bool {
+        self.hash.is_some()
+            && self.catalog.problems().is_empty()
+            && self.catalog.stranded().is_none()
+    }
+
     fn json(&self) -> Value {
         let range = |range: &Range| {
             json!({
@@ -222,7 +236,13 @@ impl Report {
                 "bases": range.bases,
             })
         };
-        let branch = |it: &Branch| json!({ "id": it.id(), "toRevision": it.to.revision, "toTime": it.to.time.to_string() });
+        let branch = |branch: &Branch| {
+            json!({
+                "id": branch.id(),
+                "toRevision": branch.to.revision,
+                "toTime": branch.to.time.to_string(),
+            })
+        };
         json!({
             "cluster": self.cluster,
             "bytes": self.catalog.bytes,
@@ -242,11 +262,12 @@ impl Report {
         let encrypted = if catalog.is_encrypted { "encrypted" } else { "not encrypted" };
         let mut lines =
             vec![format!("cluster {cluster}: {}, {encrypted}", print::size(catalog.bytes as i64))];
-        let mut last = None;
+        let mut last: Option<u64> = None;
         for Range { from, to, bases, .. } in catalog.ranges() {
-            if let Some(last) = last.replace(to.revision) {
+            if let Some(last) = last {
                 lines.push(format!("gap between revisions {last} and {}", from.revision));
             }
+            last = Some(to.revision);
             let revisions = format!("revisions {} to {}", from.revision, to.revision);
             lines.push(format!("{revisions}, from {} to {}, bases: {bases}", from.time, to.time));
         }
@@ -269,6 +290,7 @@ impl Report {
     }
 }
 
+/// Rebuilds the store at `target` from the backup, and saves it as the snapshot file `output`.
 async fn restore(
     format: Format,
     source: &Source,
@@ -276,10 +298,10 @@ async fn restore(
     branch: Option<&str>,
     output: &Path,
 ) -> Result<ExitCode> {
-    // Before the long work.
+    // Check the output path first, so that a mistake is reported before the long download.
     let unwritable = || format!("cannot write {}", output.display());
     let directory =
-        output.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
+        output.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
     rustix::fs::access(directory, Access::WRITE_OK).with_context(unwritable)?;
     if output.exists() && !output.is_file() {
         bail!(Usage(format!("--output={}: expected the name of a regular file", output.display())));
@@ -289,7 +311,8 @@ async fn restore(
     let progress = reporter();
     let Restored { store, time, warnings } =
         Restore { bucket, target, branch, progress: &progress }.run(directory).await?;
-    let (revision, hash) = (store.revision(), store.view().hash_kv(0)?.hash);
+    let revision = store.revision();
+    let hash = store.view().hash_kv(0)?.hash;
     // A restored cluster begins a new log, so any term will do.
     let image = Image::of(store.freeze(), 1);
     let saved =

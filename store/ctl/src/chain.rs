@@ -37,6 +37,8 @@ pub struct Chain {
     blocks: u32,
 }
 
+/// Reads the chain from its tip backwards until enough blocks are found, verifies it, and prints
+/// them.
 pub(super) async fn run(connection: &Connection, asked: &Chain) -> Result<ExitCode> {
     let key = asked.key.as_deref().map(OsStrExt::as_bytes);
     let mut client = connection.connect().await?;
@@ -51,10 +53,10 @@ pub(super) async fn run(connection: &Connection, asked: &Chain) -> Result<ExitCo
             chain.blocks[scanned..].iter().filter_map(|block| Row::of(block, chain.height, key));
         rows.extend(found.take(asked.blocks as usize - rows.len()));
         scanned = chain.blocks.len();
-        if rows
-            .get(asked.blocks as usize - 1)
-            .is_some_and(|last| oldest.height + context <= last.height)
-        {
+        let last_wanted = rows.get(asked.blocks as usize - 1);
+        let can_verify_all_rows =
+            last_wanted.is_some_and(|last| oldest.height + context <= last.height);
+        if can_verify_all_rows {
             break;
         }
         let older = fetch(connection, &mut client, oldest.height - 1).await?.blocks;
@@ -80,6 +82,7 @@ pub(super) async fn run(connection: &Connection, asked: &Chain) -> Result<ExitCo
     Ok(ExitCode::SUCCESS)
 }
 
+/// Requests one page of blocks, from `height` downwards.
 async fn fetch(connection: &Connection, client: &mut Client, height: u64) -> Result<ChainPage> {
     let endpoint = client.address();
     let path = format!("/chain?height={height}");
@@ -121,10 +124,12 @@ fn show(format: Format, chain: &ChainPage, lowest: u64, rows: &[Row]) {
         let all = json!({
             "height": height, "work": work, "confirmations_needed": confirmations, "verified": blocks.len(), "blocks": rows,
         });
-        return print::say(&all.to_string());
+        print::say(&all.to_string());
+        return;
     }
     if blocks.is_empty() {
-        return print::say(&format!("No block has been mined after block {height} yet."));
+        print::say(&format!("No block has been mined after block {height} yet."));
+        return;
     }
     let head = ["HEIGHT", "HASH", "NONCE", "WORK", "CONFIRMATIONS", "MINER", "WRITES"];
     print::table(&head, rows.iter().map(Row::cells).collect());
@@ -144,7 +149,7 @@ struct Row {
 }
 
 impl Row {
-    /// `None` if the block does not write `key`.
+    /// Summarizes a block. Returns `None` if a `key` is given and the block does not write it.
     fn of(block: &Block, tip: u64, key: Option<&[u8]>) -> Option<Row> {
         let mut writes = Writes { key, found: Vec::new() };
         for op in block.batch.iter().flat_map(|command| Op::decode_all(command.payload.clone())) {
@@ -155,7 +160,10 @@ impl Row {
                 _ => {}
             }
         }
-        (key.is_none() || !writes.found.is_empty()).then(|| Row {
+        if key.is_some() && writes.found.is_empty() {
+            return None;
+        }
+        Some(Row {
             height: block.height,
             header: block.header,
             confirmations: tip.saturating_sub(block.height) + 1,
@@ -209,6 +217,8 @@ impl Writes<'_> {
 
     fn delete(&mut self, prefix: &str, range: &DeleteRange) {
         let first = &range.key[..];
+        // In etcd's API, an empty end means one key, and a zero byte means all keys from the first
+        // on.
         let (covers, end) = match &range.range_end[..] {
             [] => (self.key.is_none_or(|key| key == first), String::new()),
             [0] => (self.key.is_none_or(|key| key >= first), "..".to_owned()),
@@ -222,7 +232,8 @@ impl Writes<'_> {
         }
     }
 
-    /// A block holds requests, not results, so it does not say which branch ran.
+    /// Lists the writes of both branches: a block holds requests, not results, so it does not say
+    /// which branch ran.
     fn txn(&mut self, txn: &Txn) {
         const PREFIX: &str = "conditional ";
         for op in txn.success.iter().chain(&txn.failure) {

@@ -46,14 +46,17 @@ struct Migration<'a> {
     is_requested: watch::Receiver<bool>,
     /// Since when the source refuses writes, as far as this process knows.
     stopped_at: Option<Instant>,
-    /// Whether this process has raised the alarm, or tried to.
+    /// Whether this process has raised the alarm, or tried to. If so, it disarms the alarm after a
+    /// failure.
     owns_alarm: bool,
+    /// The number of copies started so far, including the current one.
     copies: u32,
 }
 
 /// The copy, and the events that are still to be applied to it.
 struct Replica {
     follower: Follower,
+    /// The users and roles in the snapshot. A watch does not report their changes.
     auth: Auth,
     events: UnboundedReceiver<Vec<Event>>,
     /// Whether writes were stopped before its snapshot was taken.
@@ -97,6 +100,7 @@ pub(super) async fn follow(
         );
         return Ok(());
     }
+    // Roll back: leave no unverified copy that could be served, and let the source accept writes.
     migration.destination.abandon();
     if migration.owns_alarm {
         let resumed = tokio::select! {
@@ -120,15 +124,16 @@ fn request(now: bool) -> watch::Receiver<bool> {
     if !now && std::io::stdin().is_terminal() {
         // A thread of its own, because a read from a terminal cannot be cancelled.
         std::thread::spawn(move || {
-            sender.send_replace(
-                std::io::stdin().read_line(&mut String::new()).is_ok_and(|read| read > 0),
-            );
+            // The end of the input is not a request.
+            let read = std::io::stdin().read_line(&mut String::new());
+            sender.send_replace(read.is_ok_and(|bytes| bytes > 0));
         });
     }
     is_requested
 }
 
 impl Migration<'_> {
+    /// Attempts the migration, and starts again with a new copy whenever the copy is outdated.
     async fn run(&mut self) -> Result<()> {
         loop {
             self.copies += 1;
@@ -175,7 +180,9 @@ impl Migration<'_> {
     async fn follow(&mut self, replica: &mut Replica) -> Result<()> {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
-        let (mut count, mut seen, mut has_prompted) = (0u32, i64::MAX, false);
+        let mut poll_count = 0u32;
+        let mut source_revision = i64::MAX;
+        let mut has_prompted = false;
         loop {
             tokio::select! {
                 Some(events) = replica.events.recv() => {
@@ -185,30 +192,27 @@ impl Migration<'_> {
                 _ = polls.tick() => {}
             }
             let revision = replica.follower.store().revision();
-            let (is_current, is_requested) = (revision >= seen, *self.is_requested.borrow());
+            // A busy source is always a little ahead, so compare with its revision at the previous
+            // poll.
+            let is_current = revision >= source_revision;
+            let is_requested = *self.is_requested.borrow();
             let status = self.source.status().await?;
-            seen = status.revision;
-            if count.is_multiple_of(POLLS_PER_ROUND) {
+            source_revision = status.revision;
+            if poll_count.is_multiple_of(POLLS_PER_ROUND) {
                 say(&format!(
                     "at revision {revision}; the source is {} ahead",
-                    (seen - revision).max(0)
+                    (source_revision - revision).max(0)
                 ));
                 self.source.prune_leases(&mut replica.follower).await?;
                 self.source.compact(&mut replica.follower).await?;
             }
-            count += 1;
+            poll_count += 1;
             if status.is_stopped {
                 self.stopped_at = Some(Instant::now());
                 return Ok(());
             }
             if is_current && is_requested {
-                // A new copy costs no pause yet. If users change all the time, only one during the
-                // pause helps.
-                if self.copies <= COPIES_MAX / 2 {
-                    check_auth(self.source.compare_auth(&replica.auth).await?)?;
-                }
-                (self.stopped_at, self.owns_alarm) = (Some(Instant::now()), true);
-                return self.source.stop_writes(AlarmAction::Activate).await;
+                return self.stop_source_writes(&replica.auth).await;
             }
             if is_current && !has_prompted && std::io::stdin().is_terminal() {
                 has_prompted = true;
@@ -217,6 +221,19 @@ impl Migration<'_> {
                 );
             }
         }
+    }
+
+    /// Begins the change-over by raising the alarm. `auth` holds the users and roles of the copy.
+    async fn stop_source_writes(&mut self, auth: &Auth) -> Result<()> {
+        // Look for changed users first, while a new copy causes no downtime. Later attempts skip
+        // this: if users change all the time, only a copy taken with writes stopped can succeed.
+        if self.copies <= COPIES_MAX / 2 {
+            check_auth(self.source.compare_auth(auth).await?)?;
+        }
+        self.stopped_at = Some(Instant::now());
+        // Set before the request, which may raise the alarm even if it fails or is interrupted.
+        self.owns_alarm = true;
+        self.source.stop_writes(AlarmAction::Activate).await
     }
 
     /// Applies the last changes of a source whose writes are stopped.
@@ -229,7 +246,8 @@ impl Migration<'_> {
             }
             comparison => check_auth(comparison)?,
         }
-        let (last, follower) = (self.source.last_revision().await?, &mut replica.follower);
+        let last = self.source.last_revision().await?;
+        let follower = &mut replica.follower;
         while follower.store().revision() < last {
             let Ok(Some(events)) = timeout(EVENTS_WAIT, replica.events.recv()).await else {
                 bail!(Outdated("the last writes did not arrive in time".to_owned()))
@@ -237,10 +255,12 @@ impl Migration<'_> {
             self.source.apply(follower, events).await?;
         }
         if !replica.is_final {
-            // All of them: no event shows that a lease was granted again with another time to live.
+            // Read every lease again: no event shows that a lease was granted again with another
+            // time to live.
             let alive = self.source.prune_leases(follower).await?;
             self.source.read_leases(follower, alive).await?;
         }
+        // HashKV covers the history too, so the copy must be compacted exactly as the source is.
         self.source.compact(follower).await?;
         if self.source.status().await?.drops_compacted_deletions {
             follower.drop_compacted_deletions()?;
@@ -251,22 +271,25 @@ impl Migration<'_> {
     /// Writes the destination, while both sides compute their hashes.
     async fn write_and_verify(&mut self, follower: Follower) -> Result<()> {
         let mut store = follower.finish();
-        let (last, keys, leases) = (store.revision(), store.keys_held(), store.leases().len());
-        let (view, destination) = (store.freeze_view(), self.destination.clone());
+        let last = store.revision();
+        let keys = store.keys_held();
+        let leases = store.leases().len();
+        let view = store.freeze_view();
+        let destination = self.destination.clone();
         let ours = spawn_blocking(move || view.hash_kv(last));
         let filling = spawn_blocking(move || destination.fill(store));
         let theirs = self.source.hash_kv().await;
         filling.await??;
-        let (ours, theirs) = (ours.await??, theirs?);
+        let ours = ours.await??;
+        let theirs = theirs?;
         // The process that stopped the writes may have failed, and resumed them.
         ensure!(
             self.source.last_revision().await? == last && self.source.status().await?.is_stopped,
             "the source accepts writes again, because its alarm was disarmed during the change-over; start again"
         );
         // A compaction at revision 1 removes nothing, and no read shows it.
-        if (ours.hash, ours.compact_revision.max(1))
-            != (theirs.hash, theirs.compact_revision.max(1))
-        {
+        let is_equally_compacted = ours.compact_revision.max(1) == theirs.compact_revision.max(1);
+        if ours.hash != theirs.hash || !is_equally_compacted {
             bail!(Outdated(format!(
                 "HashKV differs at revision {last}: {} here, {} at the source (compacted at {} and {})",
                 ours.hash, theirs.hash, ours.compact_revision, theirs.compact_revision
@@ -280,6 +303,7 @@ impl Migration<'_> {
     }
 }
 
+/// Fails with [`Outdated`], which leads to a new copy, if users or roles are known to have changed.
 fn check_auth(comparison: AuthComparison) -> Result<()> {
     if comparison == AuthComparison::Changed {
         bail!(Outdated(

@@ -22,7 +22,7 @@ const PERF_TIME: Duration = Duration::from_secs(60);
 const VALUE_BYTES: usize = 1024;
 /// The slowest write may take this long.
 const SLOWEST_GOOD: Duration = Duration::from_millis(500);
-/// The standard deviation of the latency may be this large.
+/// The largest standard deviation of the latency that passes, in seconds.
 const DEVIATION_GOOD: f64 = 0.1;
 /// This part of the wanted throughput must be reached.
 const THROUGHPUT_GOOD: f64 = 0.9;
@@ -66,14 +66,11 @@ enum Size {
 }
 
 impl Size {
-    /// Clients, and writes per second of `perf`.
-    fn rate(self) -> (u64, u64) {
-        match self {
-            Size::S => (50, 150),
-            Size::M => (200, 1000),
-            Size::L => (500, 8000),
-            Size::Xl => (1000, 15_000),
-        }
+/// The number of concurrent clients.
+fn clients(self) -> u64 { match self { Size::S => 50, Size::M => 200, Size::L => 500, Size::Xl => 1000 } }
+
+/// The throughput that `perf` aims for, over all clients.
+fn writes_per_second(self) -> u64 { match self { Size::S => 150, Size::M => 1000, Size::L => 8000, Size::Xl => 15_000 } }
     }
 
     /// The keys of `datascale`.
@@ -101,13 +98,14 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
         Check::Perf(load) => perf(connection, load, &mut verdicts).await,
         Check::Datascale(load) => data_scale(connection, load, &mut verdicts).await,
     };
+// Delete the keys even if the check has failed.
     let cleaned = clean_up(connection, load).await;
     verdicts.iter().for_each(|line| print::say(line));
     cleaned?;
     Ok(if is_good? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Users of etcdctl rely on it not to delete keys that were there before.
+/// Fails as etcdctl does if keys with the prefix exist, because the clean-up would delete them.
 async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool) -> Result<()> {
     let range_end = kv::prefix_end(prefix.as_bytes()).into();
     let request = pb::RangeRequest {
@@ -128,45 +126,45 @@ async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool
     Err(with_status(etcdctl_status::INVALID_INPUT, error))
 }
 
-/// Writes with all clients, each after its own pause, until so many keys or so much time has gone;
-/// returns the latencies.
+/// Writes distinct keys with all clients, and returns the latency of each write. `pause` is the interval between two writes of one client.
 async fn write(
     connection: &Connection,
     load: &Load,
     pause: Option<Duration>,
     until: Until,
 ) -> Result<Vec<Duration>> {
-    let clients = load.load.rate().0;
+let clients = load.load.clients();
     let begun = Instant::now();
     let mut writers = JoinSet::new();
     for number in 0..clients {
         let mut client = connection.connect().await?;
         let prefix = load.prefix.clone();
         writers.spawn(async move {
-            let mut taken = Vec::new();
+            let mut latencies = Vec::new();
             let mut ticks = pause.map(interval);
             if let Some(ticks) = &mut ticks {
                 ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
             }
             for key in (number..).step_by(clients as usize) {
-                if !until.goes_on(key, begun) {
+                if !until.continues(key, begun) {
                     break;
                 }
                 if let Some(ticks) = &mut ticks {
                     ticks.tick().await;
                 }
-                taken.push(put(&mut client, format!("{prefix}{key:032}")).await?);
+                latencies.push(put(&mut client, format!("{prefix}{key:032}")).await?);
             }
-            Ok::<_, anyhow::Error>(taken)
+            Ok::<_, anyhow::Error>(latencies)
         });
     }
     let mut all = Vec::new();
-    while let Some(taken) = writers.join_next().await {
-        all.extend(taken??);
+    while let Some(latencies) = writers.join_next().await {
+        all.extend(latencies??);
     }
     Ok(all)
 }
 
+/// When a workload stops.
 #[derive(Clone, Copy)]
 enum Until {
     Keys(u64),
@@ -174,7 +172,7 @@ enum Until {
 }
 
 impl Until {
-    fn goes_on(self, key: u64, begun: Instant) -> bool {
+    fn continues(self, key: u64, begun: Instant) -> bool {
         match self {
             Until::Keys(keys) => key < keys,
             Until::Time(time) => begun.elapsed() < time,
@@ -193,15 +191,18 @@ async fn put(client: &mut Client, key: String) -> Result<Duration> {
     Ok(begun.elapsed())
 }
 
+/// Runs `check perf`, and returns whether it passed. The report goes to `lines`, in etcdctl's words.
 async fn perf(connection: &Connection, load: &Load, lines: &mut Vec<String>) -> Result<bool> {
-    let (clients, rate) = load.load.rate();
+let clients = load.load.clients();
+let rate = load.load.writes_per_second();
     let pause = Duration::from_secs_f64(clients as f64 / rate as f64);
-    let taken = write(connection, load, Some(pause), Until::Time(PERF_TIME)).await?;
-    let seconds: Vec<f64> = taken.iter().map(Duration::as_secs_f64).collect();
+    let latencies = write(connection, load, Some(pause), Until::Time(PERF_TIME)).await?;
+    let seconds: Vec<f64> = latencies.iter().map(Duration::as_secs_f64).collect();
     let count = seconds.len().max(1) as f64;
     let mean = seconds.iter().sum::<f64>() / count;
-    let deviation = (seconds.iter().map(|it| (it - mean).powi(2)).sum::<f64>() / count).sqrt();
-    let slowest = taken.iter().max().copied().unwrap_or_default();
+    let variance = seconds.iter().map(|latency| (latency - mean).powi(2)).sum::<f64>() / count;
+    let deviation = variance.sqrt();
+    let slowest = latencies.iter().max().copied().unwrap_or_default();
     let reached = (seconds.len() as f64 / PERF_TIME.as_secs_f64()).round();
     let mut judge = |is_good: bool, good: String, bad: String| {
         lines.push(if is_good { format!("PASS: {good}") } else { format!("FAIL: {bad}") });
@@ -229,12 +230,13 @@ async fn perf(connection: &Connection, load: &Load, lines: &mut Vec<String>) -> 
     Ok(is_good)
 }
 
+/// Runs `check datascale`, which reports the growth of a member's memory and has no threshold.
 async fn data_scale(connection: &Connection, load: &Load, lines: &mut Vec<String>) -> Result<bool> {
     let before = memory(connection).await?;
     let keys = load.load.keys();
     print::say(&format!(
         "Start data scale check for work load [{keys} key-value pairs, {VALUE_BYTES} bytes per key-value, {} concurrent clients].",
-        load.load.rate().0
+        load.load.clients()
     ));
     write(connection, load, None, Until::Keys(keys)).await?;
     let used = (memory(connection).await? - before).max(0.0) / f64::from(1 << 20);
@@ -242,7 +244,7 @@ async fn data_scale(connection: &Connection, load: &Load, lines: &mut Vec<String
     Ok(true)
 }
 
-/// The memory of the member that answers.
+/// Returns the resident memory of the first reachable member, in bytes.
 async fn memory(connection: &Connection) -> Result<f64> {
     let client = connection.connect().await?;
     let figures = poll::figures_of(connection, &client).await?;
@@ -252,6 +254,7 @@ async fn memory(connection: &Connection) -> Result<f64> {
         .context("the member's metrics do not include its memory usage")
 }
 
+/// Deletes all keys with the prefix, and then compacts and defragments if the flags ask for it.
 async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {
     let mut client = connection.connect().await?;
     let range_end = kv::prefix_end(load.prefix.as_bytes()).into();
@@ -268,13 +271,16 @@ async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {
         connection.change::<pb::CompactionResponse>(&mut client, Method::Compact, &compact).await?;
         print::say(&format!("Compacted with revision {revision}"));
     }
-    for endpoint in connection.endpoints.iter().filter(|_| load.auto_defrag) {
+    if !load.auto_defrag {
+        return Ok(());
+    }
+    for endpoint in &connection.endpoints {
         let name = if Style::get().is_etcdctl { format!(" \"{endpoint}\"") } else { String::new() };
         if Style::get().is_etcdctl {
             print::say(&format!("Defragmenting{name}"));
         }
-        let (mut client, request) =
-            (connection.connect_at(endpoint).await?, pb::DefragmentRequest {});
+        let mut client = connection.connect_at(endpoint).await?;
+        let request = pb::DefragmentRequest {};
         connection.ask::<pb::DefragmentResponse>(&mut client, Method::Defragment, &request).await?;
         print::say(&format!("Defragmented{name}"));
     }

@@ -43,6 +43,8 @@ pub struct HashKv {
     selection: EndpointSelection,
 }
 
+/// Prints each endpoint's hash of its key history, and fails if one differs from the first. Under
+/// the name etcdctl the hashes are only printed, as etcdctl does.
 pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<ExitCode> {
     let endpoints = hash.selection.endpoints(connection).await?;
     if Style::get().is_etcdctl {
@@ -58,24 +60,25 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
     }
     // Hashes of different revisions are not comparable, and writes continue: find a revision that
     // all members have.
-    let (stand, _) = ask_each::<pb::StatusResponse>(
+    let (statuses, _) = ask_each::<pb::StatusResponse>(
         connection,
         &endpoints,
         Method::Status,
         &pb::StatusRequest {},
     )
     .await;
-    let revisions = stand.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
+    let revisions =
+        statuses.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
     let Some(revision) = revisions.min() else { return Ok(ExitCode::FAILURE) };
     let revision = if hash.rev == 0 { revision } else { hash.rev };
     // Endpoints without a response were reported above.
-    let there: Vec<Endpoint> = endpoints
+    let responsive: Vec<Endpoint> = endpoints
         .iter()
-        .filter(|at| stand.iter().any(|(name, _)| *name == at.to_string()))
+        .filter(|at| statuses.iter().any(|(name, _)| *name == at.to_string()))
         .cloned()
         .collect();
     let request = pb::HashKvRequest { revision };
-    let (answers, _) = ask_each(connection, &there, Method::HashKv, &request).await;
+    let (answers, _) = ask_each(connection, &responsive, Method::HashKv, &request).await;
     print_hashes(connection, &answers, "up to revision", |_| revision)?;
     // Compacted revisions are not in the hash, so only hashes with the same compact revision are
     // comparable.
@@ -121,6 +124,7 @@ pub enum Alarm {
     Disarm,
 }
 
+/// Prints the active alarms; `disarm` clears each of them first.
 pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<ExitCode> {
     use pb::alarm_request::AlarmAction;
     let request = |action: AlarmAction, of: &pb::AlarmMember| pb::AlarmRequest {
@@ -132,11 +136,11 @@ pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<Exit
     let all = request(AlarmAction::Get, &pb::AlarmMember::default());
     let mut answer: pb::AlarmResponse = connection.ask(&mut client, Method::Alarm, &all).await?;
     if let Alarm::Disarm = alarm {
-        for up in &answer.alarms {
-            let down = request(AlarmAction::Deactivate, up);
-            connection.change::<pb::AlarmResponse>(&mut client, Method::Alarm, &down).await?;
+        for raised in &answer.alarms {
+            let disarm = request(AlarmAction::Deactivate, raised);
+            connection.change::<pb::AlarmResponse>(&mut client, Method::Alarm, &disarm).await?;
         }
-        // etcdctl puts this response together itself.
+        // etcdctl assembles this response itself, so it has no header.
         if Style::get().is_etcdctl {
             answer.header = None;
         }
@@ -146,14 +150,15 @@ pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<Exit
         return Ok(ExitCode::SUCCESS);
     }
     if Style::get().is_etcdctl {
-        let told = |up: &pb::AlarmMember| {
-            format!("memberID:{}  alarm:{}", up.member_id, up.alarm().as_str_name())
+        let describe = |raised: &pb::AlarmMember| {
+            format!("memberID:{}  alarm:{}", raised.member_id, raised.alarm().as_str_name())
         };
-        answer.alarms.iter().for_each(|up| print::say(&told(up)));
+        answer.alarms.iter().for_each(|raised| print::say(&describe(raised)));
         return Ok(ExitCode::SUCCESS);
     }
-    let row =
-        |up: &pb::AlarmMember| vec![print::hex(up.member_id), up.alarm().as_str_name().to_owned()];
+    let row = |raised: &pb::AlarmMember| {
+        vec![print::hex(raised.member_id), raised.alarm().as_str_name().to_owned()]
+    };
     print::rows(connection.format, &["member", "alarm"], answer.alarms.iter().map(row).collect());
     Ok(ExitCode::SUCCESS)
 }
@@ -211,24 +216,7 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
             if connection.format == Format::Json {
                 print::json(Method::MemberList, &answer)?;
             } else {
-                let row = |member: pb::Member| {
-                    let started =
-                        if member.client_urls.is_empty() { "unstarted" } else { "started" };
-                    vec![
-                        print::hex(member.id),
-                        started.to_owned(),
-                        member.name,
-                        member.peer_urls.join(","),
-                        member.client_urls.join(","),
-                        member.is_learner.to_string(),
-                    ]
-                };
-                let rows = answer.members.into_iter().map(row).collect();
-                let head = match Style::get().is_etcdctl {
-                    true => ["id", "status", "name", "peer addrs", "client addrs", "is learner"],
-                    false => ["id", "status", "name", "peers", "clients", "learner"],
-                };
-                print::rows(connection.format, &head, rows);
+                print_members(connection.format, answer.members);
             }
         }
         Member::Add { name, peer_urls, learner } => {
@@ -236,35 +224,10 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
                 pb::MemberAddRequest { peer_urls: peer_urls.clone(), is_learner: *learner };
             let answer: pb::MemberAddResponse =
                 connection.change(&mut client, Method::MemberAdd, &request).await?;
-            match (connection.format, &answer.member) {
-                (Format::Json, _) => print::json(Method::MemberAdd, &answer)?,
-                (_, Some(added)) if Style::get().is_etcdctl => {
-                    say(&format!(
-                        "Member {:16x} added{} to cluster {:16x}\n",
-                        added.id,
-                        if added.is_learner { " as learner" } else { "" },
-                        cluster_of(&answer.header)
-                    ));
-                    say(&format!("ETCD_NAME=\"{name}\""));
-                    say(&format!(
-                        "ETCD_INITIAL_CLUSTER=\"{}\"",
-                        initial_cluster(&answer.members, added.id, name)
-                    ));
-                    say(&format!("ETCD_INITIAL_ADVERTISE_PEER_URLS=\"{}\"", peer_urls.join(",")));
-                    say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
-                }
-                (_, Some(added)) => {
-                    say(&format!(
-                        "member {} added; start it with an empty data directory and these flags:",
-                        print::hex(added.id)
-                    ));
-                    say(&format!(
-                        "--name={name} --initial-advertise-peer-urls={} --initial-cluster-state=existing --initial-cluster={}",
-                        added.peer_urls.join(","),
-                        initial_cluster(&answer.members, added.id, name)
-                    ));
-                }
-                (_, None) => bail!("the response contains no member"),
+            if connection.format == Format::Json {
+                print::json(Method::MemberAdd, &answer)?;
+            } else {
+                print_added(&answer, name, peer_urls)?;
             }
         }
         Member::Remove { id } => {
@@ -292,15 +255,67 @@ pub(super) async fn member(connection: &Connection, member: &Member) -> Result<E
     Ok(ExitCode::SUCCESS)
 }
 
+fn print_members(format: Format, members: Vec<pb::Member>) {
+    let row = |member: pb::Member| {
+        // A member publishes its client URLs when it first starts.
+        let started = if member.client_urls.is_empty() { "unstarted" } else { "started" };
+        vec![
+            print::hex(member.id),
+            started.to_owned(),
+            member.name,
+            member.peer_urls.join(","),
+            member.client_urls.join(","),
+            member.is_learner.to_string(),
+        ]
+    };
+    let head = if Style::get().is_etcdctl {
+        ["id", "status", "name", "peer addrs", "client addrs", "is learner"]
+    } else {
+        ["id", "status", "name", "peers", "clients", "learner"]
+    };
+    print::rows(format, &head, members.into_iter().map(row).collect());
+}
+
+/// Prints the settings with which an added member must start: as flags, or under the name etcdctl
+/// as the environment variables that etcdctl prints.
+fn print_added(answer: &pb::MemberAddResponse, name: &str, peer_urls: &[String]) -> Result<()> {
+    let Some(added) = &answer.member else { bail!("the response contains no member") };
+    let cluster = initial_cluster(&answer.members, added.id, name);
+    if Style::get().is_etcdctl {
+        say(&format!(
+            "Member {:16x} added{} to cluster {:16x}\n",
+            added.id,
+            if added.is_learner { " as learner" } else { "" },
+            cluster_of(&answer.header)
+        ));
+        say(&format!("ETCD_NAME=\"{name}\""));
+        say(&format!("ETCD_INITIAL_CLUSTER=\"{cluster}\""));
+        say(&format!("ETCD_INITIAL_ADVERTISE_PEER_URLS=\"{}\"", peer_urls.join(",")));
+        say("ETCD_INITIAL_CLUSTER_STATE=\"existing\"");
+        return Ok(());
+    }
+    say(&format!(
+        "member {} added; start it with an empty data directory and these flags:",
+        print::hex(added.id)
+    ));
+    say(&format!(
+        "--name={name} --initial-advertise-peer-urls={} --initial-cluster-state=existing --initial-cluster={cluster}",
+        added.peer_urls.join(",")
+    ));
+    Ok(())
+}
+
 fn cluster_of(header: &Option<pb::ResponseHeader>) -> u64 {
     header.as_ref().map_or(0, |header| header.cluster_id)
 }
 
-/// What is said of a member that was changed: etcdctl's words, and those of `synod`.
+/// Formats the confirmation of a membership change. `theirs` is the verb in etcdctl's sentence, and
+/// `ours` is the verb in Synod's.
 fn changed(id: u64, theirs: &str, header: &Option<pb::ResponseHeader>, ours: &str) -> String {
-    match Style::get().is_etcdctl {
-        true => format!("Member {id:16x} {theirs} cluster {:16x}", cluster_of(header)),
-        false => format!("member {} {ours}", print::hex(id)),
+    if Style::get().is_etcdctl {
+        format!("Member {id:16x} {theirs} cluster {:16x}", cluster_of(header))
+    } else {
+        format!("member {} {ours}", print::hex(id))
     }
 }
 

@@ -41,7 +41,8 @@ impl DerefMut for Client {
     }
 }
 
-/// A validated target.
+/// The validated settings with which a command connects. It holds no socket, and `endpoints` is
+/// never empty.
 pub(super) struct Connection {
     pub(super) endpoints: Vec<Endpoint>,
     pub(super) format: Format,
@@ -50,11 +51,11 @@ pub(super) struct Connection {
     pub(super) waits_for_quorum: bool,
     dial_timeout: Option<Duration>,
     pub(super) limits: Limits,
-    /// For endpoints with TLS.
+    /// The TLS settings, if any endpoint needs them.
     side: Option<Arc<ClientSide>>,
     /// Whether endpoints without a scheme have TLS.
     prefers_tls: bool,
-    /// For pages such as `/metrics`.
+    /// The TLS settings for HTTP pages such as `/metrics`.
     pub(super) pages: PeerSecurity,
 }
 
@@ -101,7 +102,8 @@ impl Connection {
         self.connect_to(&self.endpoints, metadata).await
     }
 
-    /// Connects to the first reachable of these endpoints.
+    /// Connects to the first reachable of these endpoints. Two failures are retried for a limited
+    /// time: a login at a member without a quorum, and a server that is not listening yet.
     pub(super) async fn connect_to(
         &self,
         endpoints: &[Endpoint],
@@ -199,7 +201,7 @@ impl Connection {
 fn side(target: &Target, endpoints: &[Endpoint]) -> Result<Option<Arc<ClientSide>>> {
     let wanted =
         target.security.is_wanted() || endpoints.iter().any(|endpoint| endpoint.tls == Some(true));
-    wanted.then(|| target.security.open()).transpose()
+    if wanted { Ok(Some(target.security.open()?)) } else { Ok(None) }
 }
 
 /// Whether the server may just not have started yet. Its Unix socket does not exist before that.

@@ -18,10 +18,13 @@ use super::split::{self, FewerMembers};
 use super::usage::Usage;
 use crate::member_flags;
 
-/// Where the contents go.
+/// The outputs of a migration. At least one of `file` and `member` is set.
 pub(super) struct Destination {
+    /// The snapshot file to write (`--into`).
     file: Option<PathBuf>,
+    /// The settings of the new member whose data directory is prepared.
     member: Option<Settings>,
+    /// That member's flags as typed, for the `synod serve` command that is printed at the end.
     flags: Vec<String>,
     fewer_members: FewerMembers,
     /// The files and directories that [`Destination::fill`] has created; `None` after
@@ -37,16 +40,19 @@ impl Destination {
         flags: &[String],
         fewer_members: FewerMembers,
     ) -> Result<Option<Destination>> {
-        let member = match flags.is_empty() {
-            true => None,
-            false => match member_flags::read(flags)? {
+        let member = if flags.is_empty() {
+            None
+        } else {
+            match member_flags::read(flags)? {
                 Invocation::Run(values) => {
                     split::check_flags(&values)?;
                     Some(Settings::from_values(&values, member_flags::DIRECTORY_SUFFIX)?)
                 }
                 Invocation::Help | Invocation::Version => return Ok(None),
-            },
+            }
         };
+        // A temporary file proves that a directory is writable, before the source's writes are
+        // stopped.
         if let Some(settings) = &member {
             restore::check(settings)?;
             scratch_in(settings.data_dir.ancestors().find(|path| path.exists()))?;
@@ -63,9 +69,13 @@ impl Destination {
             let why = "no destination: give --into FILE for a snapshot, or the flags of the new member after --";
             return Err(Usage(why.to_owned()).into());
         }
-        let (file, flags, created) =
-            (file.map(Path::to_owned), flags.to_owned(), Mutex::new(Some(Vec::new())));
-        Ok(Some(Destination { file, member, flags, fewer_members, created }))
+        Ok(Some(Destination {
+            file: file.map(Path::to_owned),
+            member,
+            flags: flags.to_owned(),
+            fewer_members,
+            created: Mutex::new(Some(Vec::new())),
+        }))
     }
 
     /// Compares the members of the new cluster with the source's.
@@ -83,8 +93,10 @@ impl Destination {
         })
     }
 
-    /// Writes the contents.
+    /// Writes the store to each output, and records the new paths so that they can be removed
+    /// again.
     pub(super) fn fill(&self, store: Store) -> Result<()> {
+        // The lock is held throughout, so that `abandon` waits and then sees every new path.
         let mut created = self.created();
         let created = created.as_mut().context("the migration was interrupted")?;
         if let Some(file) = &self.file {
@@ -96,6 +108,8 @@ impl Destination {
         let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
         let before: Vec<_> = directories.map(|directory| (directory, entries(directory))).collect();
         let founded = restore::found(settings, store, 0);
+        // Record new entries after a failure too. Entries that existed before are not ours to
+        // remove.
         for (directory, before) in before {
             let after = entries(directory).unwrap_or_default();
             match before {
@@ -123,19 +137,19 @@ impl Destination {
         self.created.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// What to do next.
+    /// Returns the command that the user should run after the migration.
     pub(super) fn next_step(&self) -> String {
-        let file = self.file.as_ref().map(|file| {
-            let file = command_line::quote(&file.to_string_lossy());
-            format!("synod snapshot restore {file} FLAGS, for each member of the new cluster")
-        });
-        let member = self.member.as_ref().map(|_| command_line::serve(&self.flags));
-        member.or(file).unwrap_or_default()
+        if self.member.is_some() {
+            return command_line::serve(&self.flags);
+        }
+        let Some(file) = &self.file else { return String::new() };
+        let file = command_line::quote(&file.to_string_lossy());
+        format!("synod snapshot restore {file} FLAGS, for each member of the new cluster")
     }
 }
 
-/// Creates a private file without a name, which therefore never remains. The default is the working
-/// directory.
+/// Creates a private temporary file in `directory`, or else in the working directory. The file is
+/// unlinked at once, so a later crash cannot leave it behind.
 fn scratch_in(directory: Option<&Path>) -> Result<File> {
     let directory = directory.filter(|path| !path.as_os_str().is_empty()).unwrap_or(Path::new("."));
     let path = directory.join(format!(".synod-migrate-{}", std::process::id()));

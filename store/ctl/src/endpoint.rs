@@ -15,16 +15,16 @@ use super::connection::Connection;
 use super::etcdctl_json::{array, object, string};
 use super::print;
 use super::selection::EndpointSelection;
-use super::status::{self, Asked};
+use super::status::{self, StatusArgs};
 use super::style::{Format, Style};
 
 /// `synod endpoint`
 #[derive(Subcommand)]
 pub enum EndpointCommand {
     /// Print the status of each endpoint
-    Status(Asked),
+    Status(StatusArgs),
     /// Check whether each endpoint can commit
-    Health(Asked),
+    Health(StatusArgs),
     /// Print the hash of the history of each endpoint
     Hashkv(HashKv),
 }
@@ -126,7 +126,7 @@ async fn commits(connection: &Connection, endpoint: &Endpoint) -> Result<()> {
         .errors
         .iter()
         .filter_map(|error| error.split_once("alarm:"))
-        .map(|it| it.1.trim())
+        .map(|(_, alarm)| alarm.trim())
         .collect();
     let list = if Style::get().is_etcdctl { alarms.join(" ") + " " } else { alarms.join(", ") };
     anyhow::ensure!(alarms.is_empty(), "Active Alarm(s): {list}");

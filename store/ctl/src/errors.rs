@@ -43,68 +43,70 @@ pub(super) fn unless_supported(error: anyhow::Error, lack: &str) -> anyhow::Erro
     }
 }
 
-/// Explains an error and the next step.
+/// Turns the error of a call into a message with advice on the next step. `undecided` is added
+/// where the request may have been executed; it is empty for reads.
 pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
     match error {
         CallError::Lost(error) => anyhow!(
             "the connection was lost ({error:#}){undecided} (is a member still running there, and is that its client port?)"
         ),
         CallError::Refused(words) => {
-            let next = match () {
-                // Scripts may compare what etcdctl says.
-                () if Style::get().is_etcdctl => "",
-                () if is_no_quorum(&words) => {
-                    " (the member has no quorum: a majority of members must be running and reach each other)"
-                }
-                () if words.contains("does not give linearizable reads") => {
-                    " (choose a weaker level, such as `--consistency eventual`)"
-                }
-                () if words.contains("has been compacted") => {
-                    " (request a later revision, or omit --rev)"
-                }
-                () if words.contains("future revision") => {
-                    " (the store has not reached that revision; is it from another cluster?)"
-                }
-                () if words.contains("lease not found") => {
-                    " (it was revoked or has expired; `synod lease list` shows the leases)"
-                }
-                () if words.contains("member not found") => {
-                    " (`synod member list` shows the members)"
-                }
-                () if words.contains("user name is empty") => {
-                    " (authentication is enabled: set --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
-                }
-                () if words.contains("request timed out") => undecided,
-                () if words.contains("database space exceeded") => {
-                    " (if `synod usage` shows a quota for the key's prefix, raise it, or delete there and compact. If the store is full: delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes, unless their log says that the disk is full)"
-                }
-                () => "",
-            };
-            let (message, code) = words.split_once(" (gRPC code ").unwrap_or((&words, ""));
-            // Canceled, DeadlineExceeded and Unavailable; without a code, the stream was reset or a
-            // proxy answered.
-            let is_transient = matches!(code, "1)" | "4)" | "14)" | "")
-                || [
-                    "too many requests",
-                    "not supported for learner",
-                    "context deadline exceeded",
-                    "context canceled",
-                ]
-                .iter()
-                .any(|reason| message.contains(reason));
-            // The command prints its own name first.
-            let message = message
-                .strip_prefix("synod: ")
-                .filter(|_| !Style::get().is_etcdctl)
-                .unwrap_or(message);
+            let (mut message, code) = words.split_once(" (gRPC code ").unwrap_or((&words, ""));
+            let is_transient = is_transient(message, code);
+            let mut advice = "";
+            // Under the name etcdctl the message stays unchanged, because scripts may compare it.
+            if !Style::get().is_etcdctl {
+                // The command prints its own name first.
+                message = message.strip_prefix("synod: ").unwrap_or(message);
+                advice = advice_for(&words, undecided);
+            }
             Refusal {
                 message: message.to_owned(),
-                advice: next.to_owned(),
+                advice: advice.to_owned(),
                 is_transient,
                 is_of_login: false,
             }
             .into()
         }
+    }
+}
+
+/// Whether a refused request may succeed later. `code` is the text after "(gRPC code ", if any.
+fn is_transient(message: &str, code: &str) -> bool {
+    const REASONS: [&str; 4] = [
+        "too many requests",
+        "not supported for learner",
+        "context deadline exceeded",
+        "context canceled",
+    ];
+    // The codes are Canceled, DeadlineExceeded and Unavailable. Without a code, the stream was
+    // reset or a proxy answered.
+    matches!(code, "1)" | "4)" | "14)" | "")
+        || REASONS.iter().any(|reason| message.contains(reason))
+}
+
+/// Returns the advice to append to a server's error message, which may be empty.
+fn advice_for<'a>(message: &str, undecided: &'a str) -> &'a str {
+    if is_no_quorum(message) {
+        " (the member has no quorum: a majority of members must be running and reach each other)"
+    } else if message.contains("does not give linearizable reads") {
+        " (choose a weaker level, such as `--consistency eventual`)"
+    } else if message.contains("has been compacted") {
+        " (request a later revision, or omit --rev)"
+    } else if message.contains("future revision") {
+        " (the store has not reached that revision; is it from another cluster?)"
+    } else if message.contains("lease not found") {
+        " (it was revoked or has expired; `synod lease list` shows the leases)"
+    } else if message.contains("member not found") {
+        " (`synod member list` shows the members)"
+    } else if message.contains("user name is empty") {
+        " (authentication is enabled: set --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
+    } else if message.contains("request timed out") {
+        undecided
+    } else if message.contains("database space exceeded") {
+        " (if `synod usage` shows a quota for the key's prefix, raise it, or delete there and compact. If the store is full: delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes, unless their log says that the disk is full)"
+    } else {
+        ""
     }
 }
 

@@ -22,6 +22,7 @@ pub(super) fn array(items: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", items.into_iter().collect::<Vec<_>>().join(","))
 }
 
+/// Encodes a string as Go does, which also escapes HTML's special characters and Unicode's line and paragraph separators.
 pub(super) fn string(text: &str) -> String {
     let escape =
         |json: String, letter: char| json.replace(letter, &format!("\\u{:04x}", u32::from(letter)));
@@ -40,7 +41,7 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
     // These fields are always printed, under the second name.
     let renamed = |names: &[(&str, &str)]| -> Members {
         let field = |name: &str| {
-            message.get_field_by_name(name).map_or("null".to_owned(), |it| value(&it, hex))
+            message.get_field_by_name(name).map_or("null".to_owned(), |field| value(&field, hex))
         };
         names.iter().map(|(name, printed)| ((*printed).to_owned(), field(name))).collect()
     };
@@ -48,7 +49,7 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
     let header = header
         .as_deref()
         .and_then(Value::as_message)
-        .map(|it| members(it, hex))
+        .map(|header| members(header, hex))
         .unwrap_or_default();
     let mut all = match method {
         Method::LeaseGrant => {
@@ -76,11 +77,12 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
         ]),
         _ => members(&message, hex),
     };
-    // These are nil slices in Go.
-    for (_, list) in
-        all.iter_mut().filter(|(name, list)| (name == "keys" || name == "Events") && list == "[]")
-    {
-        "null".clone_into(list);
+    // etcdctl prints these lists as `null` when they are empty, because they are nil slices in Go.
+    for (name, list) in &mut all {
+        let is_nil_when_empty = matches!(name.as_str(), "keys" | "Events");
+        if is_nil_when_empty && list.as_str() == "[]" {
+            "null".clone_into(list);
+        }
     }
     Ok(object(all))
 }

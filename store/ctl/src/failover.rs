@@ -1,4 +1,4 @@
-//! Sends a request; and again, to the next endpoint, when a member refuses it for lack of a quorum.
+//! Retries a request at the next endpoint when a member refuses it for lack of a quorum.
 //!
 //! Such a request was certainly not executed, so this is safe for writes, too.
 
@@ -38,17 +38,14 @@ impl<'a> Failover<'a> {
         let last_start = self.deadline - ATTEMPT_TIME_MIN.min(self.connection.timeout / 2);
         self.refusals += 1;
         let switching = async {
+            // Pause after each round of the endpoints, to give the cluster time to regain a quorum.
             if self.refusals.is_multiple_of(client.endpoints.len()) {
                 sleep(PAUSE).await;
             }
-            match client.endpoints.len() {
-                1 => Ok(None),
-                _ => {
-                    self.connection
-                        .try_each(&client.endpoints, client.metadata(), &mut Vec::new())
-                        .await
-                }
+            if client.endpoints.len() == 1 {
+                return Ok(None);
             }
+            self.connection.try_each(&client.endpoints, client.metadata(), &mut Vec::new()).await
         };
         match timeout_at(last_start, switching).await {
             Ok(next) if Instant::now() < last_start => {
@@ -64,7 +61,7 @@ impl<'a> Failover<'a> {
 }
 
 impl Connection {
-    /// A read, or another idempotent request.
+    /// Sends a read, or another idempotent request.
     pub(super) async fn ask<M: Message + Default>(
         &self,
         client: &mut Client,
@@ -75,10 +72,12 @@ impl Connection {
             .call(client, method, request, "")
             .await?
             .ok_or_else(|| no_answer(client, self.timeout))?;
-        self.limits.check_answer(answer.encoded_len()).map(|()| answer)
+        self.limits.check_answer(answer.encoded_len())?;
+        Ok(answer)
     }
 
-    /// A request that changes the store: without a response, it may have been executed.
+    /// Sends a request that changes the store. If no response arrives, the error warns that the
+    /// request may have been executed.
     pub(super) async fn change<M: Message + Default>(
         &self,
         client: &mut Client,
@@ -97,7 +96,8 @@ impl Connection {
         })
     }
 
-    /// Sends a request, again while members have no quorum; `None` if it times out.
+    /// Sends a request, and retries while members have no quorum. Returns `None` on a timeout.
+    /// `undecided` is added to errors that leave the outcome unknown.
     async fn call<M: Message + Default>(
         &self,
         client: &mut Client,
@@ -121,10 +121,9 @@ impl Connection {
         let mut client = self.connect().await?;
         // The member's local view, so that a cluster without a majority can be inspected.
         let request = pb::MemberListRequest { linearizable: false };
-        Ok(self
-            .ask::<pb::MemberListResponse>(&mut client, Method::MemberList, &request)
-            .await?
-            .members)
+        let list: pb::MemberListResponse =
+            self.ask(&mut client, Method::MemberList, &request).await?;
+        Ok(list.members)
     }
 }
 

@@ -47,7 +47,7 @@ impl Keys {
     pub(super) fn range(&self) -> Result<(Bytes, Bytes)> {
         let key = self.key.clone().unwrap_or_default().into_encoded_bytes();
         if key.is_empty() && !self.prefix && !self.from_key {
-            // etcdctl leaves the objection to the server.
+            // etcdctl sends the empty key, and lets the server refuse it.
             if Style::get().is_etcdctl {
                 return Ok((
                     Bytes::new(),
@@ -136,7 +136,7 @@ pub(super) async fn put(target: &Target, caller: &Caller, put: &Put) -> Result<E
         }
         let mut value = Vec::new();
         input.read_to_end(&mut value).context("reading the value from standard input")?;
-        // A failed command at the start of a pipe must not empty the key.
+        // etcdctl refuses empty input, so a failed command at the start of a pipe cannot empty the key.
         if value.is_empty() && Style::get().is_etcdctl {
             return Err(Usage(
                 "put command needs 1 argument and input from stdin or 2 arguments".to_owned(),
@@ -284,9 +284,12 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
         Vec::from_iter(extension.map(|level| ("synod-consistency".to_owned(), level.to_owned())));
     let request =
         pb::RangeRequest { serializable: kind == CallKind::EventualRead, ..get.select.request()? };
-    let read = async |connection: &Connection, client: &mut Client| match get.stream {
-        true => in_parts(connection, client, &request).await,
-        false => connection.ask(client, Method::Range, &request).await,
+    let read = async |connection: &Connection, client: &mut Client| {
+        if get.stream {
+            in_parts(connection, client, &request).await
+        } else {
+            connection.ask(client, Method::Range, &request).await
+        }
     };
     let answer = caller.call(target, kind, metadata, read).await?;
     match target.write_out.of_rows() {
@@ -309,13 +312,15 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
         }
         _ => {
             for pair in &answer.kvs {
-                match () {
-                    () if get.print_value_only && Style::get().is_etcdctl => {
-                        print::value(&pair.value)
-                    }
-                    () if get.select.keys_only => print::key(&pair.key),
-                    () if get.print_value_only => print::value(&pair.value),
-                    () => print::pair(pair),
+                // If both flags are set, `--print-value-only` wins in etcdctl, and `--keys-only` in
+                // Synod.
+                let value_wins = get.print_value_only && Style::get().is_etcdctl;
+                if get.select.keys_only && !value_wins {
+                    print::key(&pair.key);
+                } else if get.print_value_only {
+                    print::value(&pair.value);
+                } else {
+                    print::pair(pair);
                 }
             }
         }
@@ -371,8 +376,10 @@ impl Del {
 
 pub(super) async fn del(target: &Target, caller: &Caller, del: &Del) -> Result<ExitCode> {
     let request = del.request()?;
+    // As etcdctl does, leave time to cancel: the user may have meant two keys, not a range.
     if Style::get().is_etcdctl && del.keys.range_end.is_some() && !del.range {
-        let (key, end) = (response::quoted(&request.key), response::quoted(&request.range_end));
+        let key = response::quoted(&request.key);
+        let end = response::quoted(&request.range_end);
         eprintln!(
             "Warning: Keys between {key} and {end} will be deleted. Please interrupt the command within next 2 seconds to cancel. You can provide `--range` flag to avoid the delay."
         );

@@ -92,7 +92,9 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
                 let names = names.collect::<Vec<_>>().join(" ");
                 let attached =
                     if *keys { format!(", attached keys([{names}])") } else { String::new() };
-                let (id, granted, left) = (lease_id(request.id), answer.granted_ttl, answer.ttl);
+                let id = lease_id(request.id);
+                let granted = answer.granted_ttl;
+                let left = answer.ttl;
                 print::say(&format!(
                     "lease {id} granted with TTL({granted}s), remaining({left}s){attached}"
                 ));
@@ -124,17 +126,19 @@ fn no_lease(id: i64) -> anyhow::Error {
     anyhow!("there is no lease {id:x}: it was never granted, was revoked, or has expired")
 }
 
-/// Words an error as etcdctl does, under its name.
+/// Returns a function that, under the name etcdctl, wraps an error in etcdctl's wording.
 fn failed_to(verb: &str) -> impl Fn(anyhow::Error) -> anyhow::Error {
     move |error| {
         if Style::get().is_etcdctl { anyhow!("failed to {verb} lease ({error:#})") } else { error }
     }
 }
 
+/// Gives an error the exit status that etcdctl uses for a bad connection.
 fn bad_connection(error: anyhow::Error) -> anyhow::Error {
     with_status(etcdctl_status::BAD_CONNECTION, error)
 }
 
+/// Runs `lease keep-alive`: renews the lease once, or until it is lost.
 async fn keep_alive(connection: &Connection, id: i64, once: bool) -> Result<()> {
     let is_etcdctl = Style::get().is_etcdctl;
     let print_ttl = |answer: &pb::LeaseKeepAliveResponse| match connection.format {
@@ -160,13 +164,15 @@ async fn keep_alive(connection: &Connection, id: i64, once: bool) -> Result<()> 
             return Err(loss.into_error(id));
         }
     }
-    match (is_etcdctl, once) {
-        (false, _) => return Err(no_lease(id)),
-        (true, true) => {
-            return Err(bad_connection(anyhow!("etcdserver: requested lease not found")));
-        }
-        (true, false) if connection.format != Format::Simple => {}
-        (true, false) => print::say(&format!("lease {} expired or revoked.", lease_id(id))),
+    if !is_etcdctl {
+        return Err(no_lease(id));
+    }
+    // For etcdctl, a lost lease is an error only with `--once`.
+    if once {
+        return Err(bad_connection(anyhow!("etcdserver: requested lease not found")));
+    }
+    if connection.format == Format::Simple {
+        print::say(&format!("lease {} expired or revoked.", lease_id(id)));
     }
     Ok(())
 }
@@ -202,7 +208,8 @@ pub(super) async fn keep(
     session.patience = None;
     loop {
         let lifetime = Duration::from_secs(ttl.unsigned_abs());
-        // This leaves time for several attempts, at different members.
+        // Renewing after a third of the lifetime leaves time for several attempts, at different
+        // members.
         tokio::time::sleep((lifetime / 3).saturating_sub(renewed.elapsed())).await;
         session.timeout = Some(lifetime / 6);
         let left = lifetime.saturating_sub(renewed.elapsed());
@@ -215,7 +222,9 @@ pub(super) async fn keep(
             return Ok(Loss::Gone);
         }
         on_renewal(&answer)?;
-        // The server's clock started after the request was sent.
-        (ttl, renewed) = (answer.ttl, session.sent);
+        ttl = answer.ttl;
+        // Count from when the request was sent. The server's countdown started later, so the lease
+        // is never believed to last longer than it does.
+        renewed = session.sent;
     }
 }

@@ -100,7 +100,7 @@ pub enum Command {
     /// Campaign in an election, or observe it
     Elect(lock::Elect),
     /// Print the status of each endpoint
-    Status(status::Asked),
+    Status(status::StatusArgs),
     /// Show what fills the store: size and recent writes by key prefix
     Usage(prefixes::Prefixes),
     /// Print and verify the blocks of a proof-of-work cluster, or find the block of a write

@@ -68,14 +68,18 @@ pub struct Elect {
     ttl: i64,
 }
 
-/// A key in the queue.
+/// This participant's place in the queue of a lock or election: a key that lives as long as its
+/// lease.
 struct Place {
+    /// The prefix that the keys of all participants share: `NAME/`.
     prefix: String,
     key: String,
     lease: i64,
+    /// The time to live that the server granted, in seconds.
     ttl: i64,
+    /// When the grant was sent. The server's countdown cannot have started earlier.
     granted_at: Instant,
-    /// The fencing token.
+    /// The key's create revision, which orders the queue and is the fencing token.
     created: i64,
 }
 
@@ -102,14 +106,16 @@ pub(super) async fn elect(connection: &Connection, elect: &Elect) -> Result<Exit
 }
 
 impl Place {
-    /// Creates the key.
+    /// Joins the queue: obtains a lease, and creates a key that is attached to it.
     async fn take(connection: &Connection, name: &str, value: &str, ttl: i64) -> Result<Place> {
         let mut session = Session::open(connection).await?;
         session.patience = Some(connection.timeout);
         // A repeated grant leaves an unused lease, which expires. The transaction is idempotent.
         let grant = pb::LeaseGrantRequest { ttl, id: 0 };
         let granted: pb::LeaseGrantResponse = session.call(Method::LeaseGrant, &grant).await?;
-        let (prefix, lease, granted_at) = (format!("{name}/"), granted.id, session.sent);
+        let prefix = format!("{name}/");
+        let lease = granted.id;
+        let granted_at = session.sent;
         let key = format!("{prefix}{}", print::hex(lease as u64));
         let bytes = Bytes::from(key.clone());
         let put = pb::PutRequest {
@@ -135,6 +141,7 @@ impl Place {
         let answer: pb::TxnResponse = session.call(Method::Txn, &txn).await?;
         let created = match answer.responses.first().and_then(|response| response.response.as_ref())
         {
+            // The key exists already: an earlier attempt succeeded, but its response was lost.
             Some(Response::ResponseRange(range)) => {
                 range.kvs.first().map_or(0, |pair| pair.create_revision)
             }
@@ -144,6 +151,9 @@ impl Place {
     }
 
     /// Waits for the lock and holds it while the command runs; without a command, until a signal.
+    ///
+    /// Without a command, `details` are printed once the lock is acquired. Under the name etcdctl,
+    /// the key and its value are printed instead, as etcdctl does.
     async fn hold(
         &self,
         connection: &Connection,
@@ -165,15 +175,19 @@ impl Place {
         let own = tokio::select! {
             reached = self.wait(connection) => reached?,
             error = &mut lost => return Err(error.context("the place in the queue is lost")),
-            signal = signals.recv() => return match is_etcdctl {
-                true => Err(anyhow!("context canceled")),
-                false => Ok(ended_by(signal.as_raw())),
-            },
+            signal = signals.recv() => {
+                if is_etcdctl {
+                    // etcdctl reports the interruption with this error of Go.
+                    bail!("context canceled");
+                }
+                return Ok(ended_by(signal.as_raw()));
+            }
         };
         let Some((program, words)) = command.split_first() else {
-            match is_etcdctl {
-                true => print_owner(connection, &own)?,
-                false => details.iter().for_each(|line| print::say(line)),
+            if is_etcdctl {
+                print_owner(connection, &own)?;
+            } else {
+                details.iter().for_each(|line| print::say(line));
             }
             return tokio::select! {
                 error = &mut lost => Err(error.context("the lock is lost")),
@@ -213,6 +227,7 @@ impl Place {
             sort_order: pb::range_request::SortOrder::Descend.into(),
             ..first_of(&self.prefix)
         };
+        // A predecessor may leave without ever owning the lock, so look again after each deletion.
         loop {
             let answer: pb::RangeResponse = session.call(Method::Range, &newest_before).await?;
             let Some(before) = answer.kvs.first() else { break };
@@ -226,6 +241,7 @@ impl Place {
             };
             follow(&mut session, create, gone).await?;
         }
+        // Our own key may have been deleted meanwhile. Then a later participant may own the lock.
         let request =
             pb::RangeRequest { key: self.key.clone().into(), ..pb::RangeRequest::default() };
         let own: pb::RangeResponse = session.call(Method::Range, &request).await?;
@@ -244,8 +260,8 @@ impl Place {
             Some(connection.timeout.min(Duration::from_secs(self.ttl.unsigned_abs())));
         let request = pb::LeaseRevokeRequest { id: self.lease };
         // If this fails, the lease expires; a lost one has expired already.
-        if let Err(error) =
-            session.call::<pb::LeaseRevokeResponse>(Method::LeaseRevoke, &request).await
+        let revoked = session.call::<pb::LeaseRevokeResponse>(Method::LeaseRevoke, &request).await;
+        if let Err(error) = revoked
             && !refusal(&error).is_some_and(|message| message.contains("lease not found"))
         {
             print::complain(&error.context("the key stays until its lease expires"));
@@ -253,7 +269,8 @@ impl Place {
     }
 }
 
-/// The exit status of a holder or an observer that a signal has stopped.
+/// Returns the exit status of a holder or an observer that a signal has stopped. etcdctl treats
+/// this as success.
 fn stopped_by(signal: Signal) -> ExitCode {
     if Style::get().is_etcdctl { ExitCode::SUCCESS } else { ended_by(signal.as_raw()) }
 }
@@ -332,13 +349,12 @@ async fn listen(connection: &Connection, name: &str) -> Result<ExitCode> {
         let answer: pb::RangeResponse = session.call(Method::Range, &first_of(&prefix)).await?;
         let elected = answer.kvs.first().map(|pair| (pair.key.clone(), pair.value.clone()));
         if elected.is_some() && elected != printed {
-            match Style::get().is_etcdctl {
+            if Style::get().is_etcdctl {
                 // etcdctl's observer reports the leader's key without a count.
-                true => print_owner(
-                    connection,
-                    &pb::RangeResponse { count: 0, more: false, ..answer.clone() },
-                )?,
-                false => print_owner(connection, &answer)?,
+                let uncounted = pb::RangeResponse { count: 0, more: false, ..answer.clone() };
+                print_owner(connection, &uncounted)?;
+            } else {
+                print_owner(connection, &answer)?;
             }
             printed = elected;
         }

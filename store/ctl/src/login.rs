@@ -79,7 +79,7 @@ pub(super) fn identity(
 /// Reads one line from standard input; a terminal does not show it.
 pub(super) fn ask(prompt: &str) -> Result<String> {
     let input = io::stdin();
-    let shown = input.is_terminal().then(|| tcgetattr(&input)).transpose()?;
+    let shown = if input.is_terminal() { Some(tcgetattr(&input)?) } else { None };
     if let Some(shown) = &shown {
         io::stderr().write_all(prompt.as_bytes())?;
         let mut hidden = shown.clone();

@@ -41,14 +41,13 @@ pub(super) async fn defrag(connection: &Connection, defrag: &Defrag) -> Result<E
                 begun.elapsed()
             )),
             Err(error) => {
-                match Style::get().is_etcdctl {
-                    true => eprintln!(
+                if Style::get().is_etcdctl {
+                    eprintln!(
                         "Failed to defragment etcd member[{endpoint}]. took {:?}. ({error:#})",
                         begun.elapsed()
-                    ),
-                    false => {
-                        print::complain(&error.context(format!("cannot defragment {endpoint}")))
-                    }
+                    );
+                } else {
+                    print::complain(&error.context(format!("cannot defragment {endpoint}")));
                 }
                 code = ExitCode::FAILURE;
             }
@@ -128,9 +127,10 @@ pub(super) async fn downgrade(connection: &Connection, downgrade: &Downgrade) ->
 
 /// `version`: prints the version of the program and of the API that it speaks.
 pub fn version(program_version: &str) -> ExitCode {
-    let own = match Style::get().is_etcdctl {
-        true => format!("etcdctl version: {ETCD_VERSION}"),
-        false => format!("synod version: {program_version}"),
+    let own = if Style::get().is_etcdctl {
+        format!("etcdctl version: {ETCD_VERSION}")
+    } else {
+        format!("synod version: {program_version}")
     };
     print::say(&format!("{own}\nAPI version: {}", api_version()));
     ExitCode::SUCCESS

@@ -64,10 +64,11 @@ pub struct Migrate {
 }
 
 pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> {
-    // Members of a cluster without a majority are left out as a matter of course.
-    let fewer = match migrate.fewer_members || migrate.uncommitted {
-        true => FewerMembers::Intended,
-        false => FewerMembers::Refused,
+    // `--uncommitted` is for a cluster that has lost its majority, so missing members are expected.
+    let fewer = if migrate.fewer_members || migrate.uncommitted {
+        FewerMembers::Intended
+    } else {
+        FewerMembers::Refused
     };
     let Some(destination) = Destination::new(migrate.into.as_deref(), &migrate.flags, fewer)?
     else {
@@ -75,7 +76,7 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
         return Ok(ExitCode::SUCCESS);
     };
     match &migrate.from_dir {
-        Some(directory) => read_folder(migrate, directory, &destination)?,
+        Some(directory) => migrate_directory(migrate, directory, &destination)?,
         None => {
             let target = Target { endpoints: migrate.from.clone(), ..target.clone() };
             let disarm = command_line::disarm(&target);
@@ -86,7 +87,9 @@ pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> 
     Ok(ExitCode::SUCCESS)
 }
 
-fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Result<()> {
+/// Runs `migrate --from-dir`: fills the destination from the data directory of a stopped etcd
+/// member.
+fn migrate_directory(migrate: &Migrate, path: &Path, destination: &Destination) -> Result<()> {
     let Some(mut directory) = MemberDirectory::find(path) else {
         bail!(
             "{} is not an etcd data directory: it has neither member/snap/db nor a log in member/wal",
@@ -98,7 +101,8 @@ fn read_folder(migrate: &Migrate, path: &Path, destination: &Destination) -> Res
     }
     let holding =
         directory.read(if migrate.uncommitted { Until::End } else { Until::Committed })?;
-    let (store, contents) = (holding.store, holding.contents);
+    let store = holding.store;
+    let contents = holding.contents;
     say(&format!(
         "{}: member {:x} of the etcd cluster {:x}: revision {}, {} keys, {} leases, {} users",
         path.display(),

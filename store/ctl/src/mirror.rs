@@ -35,8 +35,8 @@ const PAGE_KEYS: i64 = 1000;
 const TXN_BYTES: usize = 1 << 20;
 /// The watch pauses while so many bytes of changes wait for the destination.
 const BACKLOG_BYTES: usize = 64 << 20;
-/// Between two lines with the number of changes.
-const TELL_EVERY: Duration = Duration::from_secs(30);
+/// The interval at which the number of mirrored changes is printed.
+const REPORT_EVERY: Duration = Duration::from_secs(30);
 
 /// `synod make-mirror`
 #[derive(Args)]
@@ -78,18 +78,16 @@ pub struct Mirror {
     dest_password: Option<String>,
 }
 
-/// The other cluster, and what was done there.
+/// The cluster that receives the changes.
 struct Destination<'a> {
     mirror: &'a Mirror,
     session: Session<'a>,
+    /// The number of puts and deletes written so far.
     changes: &'a Cell<u64>,
 }
 
-pub(super) async fn run(
-    target: &Target,
-    connection: &Connection,
-    mirror: &Mirror,
-) -> Result<ExitCode> {
+/// Builds the connection to the destination from the `--dest-*` flags, and registers its user.
+async fn destination_connection(target: &Target, mirror: &Mirror) -> Result<Connection> {
     let text = |path: &Option<PathBuf>| {
         path.as_ref().map_or(String::new(), |path| path.display().to_string())
     };
@@ -113,6 +111,16 @@ pub(super) async fn run(
     if let Some((name, password)) = user {
         synod_client::login::register_at(other.endpoints[0].addresses().await?, &name, &password);
     }
+    Ok(other)
+}
+
+/// Copies the keys, unless `--rev` is given, and then mirrors their changes until an error occurs.
+pub(super) async fn run(
+    target: &Target,
+    connection: &Connection,
+    mirror: &Mirror,
+) -> Result<ExitCode> {
+    let other = destination_connection(target, mirror).await?;
     let changes = Cell::new(0);
     let mut destination =
         Destination { mirror, session: Session::open(&other).await?, changes: &changes };
@@ -132,7 +140,8 @@ pub(super) async fn run(
     };
     let mut create =
         pb::WatchCreateRequest { key, range_end, start_revision, ..Default::default() };
-    let mut ticks = tokio::time::interval(TELL_EVERY);
+    let mut ticks = tokio::time::interval(REPORT_EVERY);
+    // etcdctl prints its first count after a full interval, not at once.
     if Style::get().is_etcdctl {
         ticks.reset();
     }
@@ -148,15 +157,18 @@ pub(super) async fn run(
     }
 }
 
-/// Applies changes until the destination has fallen far behind and caught up again; returns the
-/// next revision.
+/// Watches the source and applies its changes. To bound memory, the watch stops when the backlog
+/// exceeds [`BACKLOG_BYTES`]. The backlog is then written, and the revision at which to resume is
+/// returned.
 async fn follow(
     source: &mut Session<'_>,
     to: &mut Destination<'_>,
     create: pb::WatchCreateRequest,
 ) -> Result<i64> {
     let (sender, mut receiver) = unbounded_channel();
-    let (backlog, mut next, mut cancelled) = (Cell::new(0), create.start_revision, None);
+    let backlog = Cell::new(0);
+    let mut next = create.start_revision;
+    let mut cancelled = None;
     let reading = async {
         // Dropped when the watch ends, which lets the writer finish.
         let sender = sender;
@@ -198,14 +210,16 @@ async fn follow(
     }
 }
 
-/// Copies all keys as of one revision, and returns that.
+/// Copies the keys from `key` to `end`, and returns the revision of the copy. All pages are read at
+/// the revision of the first page, so a watch can continue from there without a gap.
 async fn copy(
     source: &mut Session<'_>,
     to: &mut Destination<'_>,
     key: &Bytes,
     end: &Bytes,
 ) -> Result<i64> {
-    let (mut from, mut revision) = (key.clone(), 0);
+    let mut from = key.clone();
+    let mut revision = 0;
     loop {
         let request = pb::RangeRequest {
             key: from,
@@ -219,6 +233,7 @@ async fn copy(
             revision = page.header.map_or(0, |header| header.revision);
         }
         let Some(last) = page.kvs.last() else { return Ok(revision) };
+        // Appending a zero byte gives the smallest key after the last one.
         from = [&last.key[..], b"\0"].concat().into();
         to.write(page.kvs.into_iter().map(|pair| (EventType::Put, pair)).collect()).await?;
         if !page.more {
@@ -243,12 +258,13 @@ impl Destination<'_> {
         Ok(())
     }
 
+    /// Writes changes in order, split into transactions that fit a server's limits.
     async fn write(&mut self, changes: Vec<(EventType, KeyValue)>) -> Result<()> {
         let mut rest = &changes[..];
         while !rest.is_empty() {
-            let some;
-            (some, rest) = rest.split_at(txn_length(rest, self.mirror.max_txn_ops as usize));
-            let success = some.iter().map(|(kind, pair)| {
+            let (batch, later) = rest.split_at(txn_length(rest, self.mirror.max_txn_ops as usize));
+            rest = later;
+            let success = batch.iter().map(|(kind, pair)| {
                 let key = self.renamed(&pair.key);
                 let request = match kind {
                     EventType::Put => Request::RequestPut(pb::PutRequest {
@@ -265,26 +281,27 @@ impl Destination<'_> {
             });
             let txn = pb::TxnRequest { success: success.collect(), ..pb::TxnRequest::default() };
             self.session.call::<pb::TxnResponse>(Method::Txn, &txn).await?;
-            self.changes.set(self.changes.get() + some.len() as u64);
+            self.changes.set(self.changes.get() + batch.len() as u64);
         }
         Ok(())
     }
 
+    /// Returns the destination's name for a key, which must begin with `--prefix`.
     fn renamed(&self, key: &Bytes) -> Bytes {
         let Mirror { prefix, dest_prefix, no_dest_prefix, .. } = self.mirror;
-        match dest_prefix {
-            None if !no_dest_prefix => key.clone(),
-            other => [other.as_deref().unwrap_or_default().as_bytes(), &key[prefix.len()..]]
-                .concat()
-                .into(),
+        if dest_prefix.is_none() && !no_dest_prefix {
+            return key.clone();
         }
+        let new_prefix = dest_prefix.as_deref().unwrap_or_default();
+        [new_prefix.as_bytes(), &key[prefix.len()..]].concat().into()
     }
 }
 
 /// How many of these changes fit into one transaction; at least one. A transaction cannot change a
 /// key twice.
 fn txn_length(changes: &[(EventType, KeyValue)], operations_max: usize) -> usize {
-    let (mut keys, mut bytes) = (HashSet::new(), 0);
+    let mut keys = HashSet::new();
+    let mut bytes = 0;
     let fits = |(_, pair): &&(EventType, KeyValue)| {
         bytes += pair.key.len() + pair.value.len();
         bytes <= TXN_BYTES && keys.insert(pair.key.clone())

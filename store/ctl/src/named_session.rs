@@ -97,7 +97,8 @@ impl SessionChoice {
 /// asks for a token.
 fn is_name(given: &str) -> Result<bool> {
     let starts_with_digit = given.trim_start().starts_with(|letter: char| letter.is_ascii_digit());
-    if given.is_empty() || (starts_with_digit && given.len() > NAME_CHARACTERS_MAX) {
+    let is_token = starts_with_digit && given.len() > NAME_CHARACTERS_MAX;
+    if given.is_empty() || is_token {
         return Ok(false);
     }
     let is_allowed =
@@ -194,7 +195,8 @@ impl NamedSession {
         // A member has applied at least its own first entry when it answers, so only a proxy sends
         // this position.
         let is_from_proxy = received.place == Place::Index(0);
-        let is_ahead_of_token = is_from_proxy || (self.is_ahead_of_token && !self.catches_up);
+        let stays_ahead = self.is_ahead_of_token && !self.catches_up;
+        let is_ahead_of_token = is_from_proxy || stays_ahead;
         let newest = match self.token.take() {
             Some(known) => join(known, received),
             None => received,

@@ -40,7 +40,7 @@ impl PollResult {
 }
 
 /// Polls all endpoints concurrently; those that do not respond are missing in the result.
-pub(super) async fn look_at(
+pub(super) async fn poll_all(
     connection: &Connection,
     endpoints: &[Endpoint],
 ) -> BTreeMap<Endpoint, PollResult> {
@@ -79,6 +79,7 @@ async fn poll_one(connection: &Connection, endpoint: &Endpoint) -> Result<PollRe
         ))
     };
     let (mut client, poll) = tokio::time::timeout(ANSWER_MAX, polling).await??;
+    // The read has its own timeout, so that a member without a quorum still shows its status.
     let request = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
     let asked = Instant::now();
     let reading = client.call::<pb::RangeResponse>(Method::Range, &request);

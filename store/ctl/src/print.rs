@@ -61,21 +61,24 @@ pub(super) fn say(text: &str) {
 /// Writes a coloured line on a terminal.
 pub(super) fn inked(ink: Colour, bytes: &[u8]) {
     if !io::stdout().is_terminal() {
-        return line(bytes);
+        line(bytes);
+        return;
     }
     let text = harmless(bytes);
-    match colours() {
-        true => line(format!("\x1b[{}m{text}\x1b[0m", ink as u8).as_bytes()),
-        false => line(text.as_bytes()),
+    if colours() {
+        line(format!("\x1b[{}m{text}\x1b[0m", ink as u8).as_bytes());
+    } else {
+        line(text.as_bytes());
     }
 }
 
 /// Writes an error to standard error.
 pub(super) fn complain(error: &anyhow::Error) {
     let name = if Style::get().is_etcdctl { "Error" } else { "synod" };
-    match colours() && io::stderr().is_terminal() {
-        true => eprintln!("\x1b[{}m{name}:\x1b[0m {error:#}", Colour::Red as u8),
-        false => eprintln!("{name}: {error:#}"),
+    if colours() && io::stderr().is_terminal() {
+        eprintln!("\x1b[{}m{name}:\x1b[0m {error:#}", Colour::Red as u8);
+    } else {
+        eprintln!("{name}: {error:#}");
     }
 }
 
@@ -110,9 +113,10 @@ pub(super) fn json_of_each(
 
 /// Prints a key alone; etcdctl leaves the value's line empty.
 pub(super) fn key(key: &[u8]) {
-    match Style::get().hex {
-        true => line(response::hexadecimal(key).as_bytes()),
-        false => plain(key),
+    if Style::get().hex {
+        line(response::hexadecimal(key).as_bytes());
+    } else {
+        plain(key);
     }
     if Style::get().is_etcdctl {
         line(b"");
@@ -123,7 +127,8 @@ pub(super) fn key(key: &[u8]) {
 pub(super) fn pair(pair: &KeyValue) {
     if Style::get().hex {
         line(response::hexadecimal(&pair.key).as_bytes());
-        return line(response::hexadecimal(&pair.value).as_bytes());
+        line(response::hexadecimal(&pair.value).as_bytes());
+        return;
     }
     inked(Colour::Bold, &pair.key);
     plain(&pair.value);
@@ -131,24 +136,27 @@ pub(super) fn pair(pair: &KeyValue) {
 
 /// Prints a value alone.
 pub(super) fn value(value: &[u8]) {
-    match Style::get().hex && Style::get().is_etcdctl {
-        true => line(response::hexadecimal(value).as_bytes()),
-        false => plain(value),
+    if Style::get().hex && Style::get().is_etcdctl {
+        line(response::hexadecimal(value).as_bytes());
+    } else {
+        plain(value);
     }
 }
 
 /// Prints a value or other client data.
 pub fn plain(bytes: &[u8]) {
-    match io::stdout().is_terminal() {
-        true => line(harmless(bytes).as_bytes()),
-        false => line(bytes),
+    if io::stdout().is_terminal() {
+        line(harmless(bytes).as_bytes());
+    } else {
+        line(bytes);
     }
 }
 
 /// Prints a table with a header.
 pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
     if Style::get().is_etcdctl {
-        return say(&boxed(head, &rows));
+        say(&boxed(head, &rows));
+        return;
     }
     let mut table = Table::new();
     table
@@ -179,12 +187,12 @@ pub(super) fn figures(
 pub(super) fn prefix(prefix: &[u8]) -> String {
     let quoted = response::quoted(prefix);
     let bare = &quoted[1..quoted.len() - 1];
-    match Style::get().hex {
-        true => response::hexadecimal(prefix),
-        // Without quotes, these could pass for another level, an escape, or the total.
-        false if bare.is_empty() || bare.contains([' ', '\\', '(']) => quoted,
-        false => bare.to_owned(),
+    if Style::get().hex {
+        return response::hexadecimal(prefix);
     }
+    // Without quotes, these could pass for another level, an escape, or the total.
+    let needs_quotes = bare.is_empty() || bare.contains([' ', '\\', '(']);
+    if needs_quotes { quoted } else { bare.to_owned() }
 }
 
 /// A table as etcd's tools draw it: the header centred, the rows aligned to the right.

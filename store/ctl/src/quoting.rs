@@ -10,7 +10,8 @@ use anyhow::{Context, Result};
 
 /// The words of a line.
 pub(super) fn words(line: &str) -> Result<Vec<OsString>> {
-    let (mut words, mut rest) = (Vec::new(), line.trim_start());
+    let mut words = Vec::new();
+    let mut rest = line.trim_start();
     while !rest.is_empty() {
         let (word, after) = word(rest, char::is_whitespace)?;
         words.push(OsString::from_vec(word));

@@ -10,7 +10,7 @@ use super::etcdctl_json;
 use super::style::{Format, Style};
 use super::usage::{Usage, etcdctl_status, with_status};
 
-/// What is written to standard output for a response.
+/// Encodes a response for standard output, in the format that `-w` selects.
 pub(super) fn written(method: Method, answer: &impl Message) -> Result<Vec<u8>> {
     let text = match Style::get().format {
         Format::Protobuf => return Ok(answer.encode_to_vec()),
@@ -24,7 +24,7 @@ pub(super) fn written(method: Method, answer: &impl Message) -> Result<Vec<u8>> 
     Ok((text + "\n").into_bytes())
 }
 
-/// The same for the responses of several endpoints, each with its endpoint.
+/// Encodes the responses of several endpoints, each with its endpoint. In JSON, `name` is the key of each response.
 pub(super) fn written_of_each(
     name: &str,
     method: Method,
@@ -68,7 +68,7 @@ pub(super) fn written_of_each(
     Ok(text.into_bytes())
 }
 
-/// A response as a line of JSON. What keeps its shape keeps the order of its fields, too.
+/// Encodes a response as a line of JSON. Responses that are not reshaped are serialized directly, which keeps the order of their fields.
 fn text(method: Method, answer: &impl Message) -> Result<String> {
     let is_reshaped = matches!(
         method,
@@ -140,10 +140,12 @@ pub(super) fn fields(method: Method, answer: &impl Message) -> Result<String> {
     Ok(lines)
 }
 
+/// Appends a message in the layout of etcdctl's `-w fields`. Nested messages are flattened, and `prefix` goes before each field name.
 fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
-    let (descriptor, is_etcdctl) = (message.descriptor(), Style::get().is_etcdctl);
+    let descriptor = message.descriptor();
+    let is_etcdctl = Style::get().is_etcdctl;
     let mut all: Vec<_> = descriptor.fields().collect();
-    // An event tells the earlier pair first.
+    // As in etcdctl, an event's previous key-value pair is printed before the new one.
     if descriptor.name() == "Event" {
         all.sort_by_key(|field| match field.name() {
             "type" => 0,
@@ -195,6 +197,7 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
     }
 }
 
+/// Returns the prefix for the fields of a nested message: etcdctl prints `prev_kv.key` as `PrevKey`.
 fn prefix_of<'a>(name: &str, prefix: &'a str) -> &'a str {
     if name.starts_with("prev_kv") { "Prev" } else { prefix }
 }
@@ -208,6 +211,7 @@ fn write_header(lines: &mut String, header: &DynamicMessage) {
     }
 }
 
+/// Appends one scalar field under etcdctl's name for it. `kind` names the values of an enum.
 fn write_field(
     lines: &mut String,
     prefix: &str,
@@ -241,6 +245,7 @@ fn write_field(
         Field::Bool(truth) => truth.to_string(),
         other => format!("{other:?}"),
     };
+    // etcdctl prints two spaces before this one value.
     let gap = if name == "PermType" && Style::get().is_etcdctl { "  " } else { " " };
     lines.push_str(&format!("\"{prefix}{name}\" :{gap}{text}\n"));
 }
@@ -275,8 +280,12 @@ pub(super) fn quoted(bytes: &[u8]) -> String {
 
 /// The spaces and formatting characters that Go does not count as printable.
 fn is_invisible(letter: char) -> bool {
-    (letter.is_whitespace() && letter != ' ')
-        || matches!(letter, '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}')
+    let is_unusual_space = letter.is_whitespace() && letter != ' ';
+    let is_formatting = matches!(
+        letter,
+        '\u{ad}' | '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}'..='\u{206f}' | '\u{feff}'
+    );
+    is_unusual_space || is_formatting
 }
 
 /// Bytes as `--hex` prints them.

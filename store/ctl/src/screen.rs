@@ -174,7 +174,8 @@ fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -
 /// Graphs of the members' calls, below one another as long as they fit, then side by side.
 fn graphs(frame: &mut Frame<'_>, content: &ScreenContent, area: Rect) {
     let count = content.calls.len() as u16;
-    let (down_max, across_max) = (area.height / GRAPH.0, area.width / GRAPH.1);
+    let down_max = area.height / GRAPH.0;
+    let across_max = area.width / GRAPH.1;
     if count == 0 || down_max == 0 || across_max == 0 {
         return;
     }

@@ -46,7 +46,8 @@ pub(super) async fn ask_each<M: Message + Default>(
     method: Method,
     request: &impl Message,
 ) -> (Vec<(String, M)>, Option<anyhow::Error>) {
-    let (mut answers, mut last_error) = (Vec::new(), None);
+    let mut answers = Vec::new();
+    let mut last_error = None;
     for endpoint in endpoints {
         let asked = async {
             let mut client = connection.connect_at(endpoint).await?;
@@ -56,11 +57,10 @@ pub(super) async fn ask_each<M: Message + Default>(
             Ok(answer) => answers.push((endpoint.to_string(), answer)),
             Err(error) => {
                 let what = if method == Method::HashKv { "hash" } else { "status" };
-                match Style::get().is_etcdctl {
-                    true => {
-                        eprintln!("Failed to get the {what} of endpoint {endpoint} ({error:#})")
-                    }
-                    false => print::complain(&error),
+                if Style::get().is_etcdctl {
+                    eprintln!("Failed to get the {what} of endpoint {endpoint} ({error:#})");
+                } else {
+                    print::complain(&error);
                 }
                 last_error = Some(error);
             }

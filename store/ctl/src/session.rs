@@ -33,10 +33,10 @@ const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from
 /// A connection to a cluster that outlasts members and tokens.
 pub(super) struct Session<'a> {
     connection: &'a Connection,
-    /// In the order of the next attempt.
+    /// The endpoints, rotated before each reconnection so that another member is tried first.
     endpoints: Vec<Endpoint>,
     client: Option<Client>,
-    /// A call fails after so long without success; `None`: it is retried for ever.
+    /// How long a call is retried after its first failure; `None` means forever.
     pub(super) patience: Option<Duration>,
     /// The time limit of one attempt of [`Session::call`].
     pub(super) timeout: Option<Duration>,
@@ -47,8 +47,11 @@ pub(super) struct Session<'a> {
 /// The failures of one call since its last success.
 #[derive(Default)]
 struct Failures {
+    /// When the first failure in `count` occurred.
     since: Option<Instant>,
+    /// The number of failures other than refused tokens. It determines the next pause.
     count: u32,
+    /// The number of tokens refused in a row.
     logins: u32,
 }
 
@@ -79,14 +82,15 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// A unary call.
+    /// Sends a unary request, and retries it after transient failures.
     pub(super) async fn call<M: Message + Default>(
         &mut self,
         method: Method,
         request: &impl Message,
     ) -> Result<M> {
         self.connection.limits.check_request(request.encoded_len())?;
-        let (mut failures, limit) = (Failures::default(), self.timeout.unwrap_or(Duration::MAX));
+        let mut failures = Failures::default();
+        let limit = self.timeout.unwrap_or(Duration::MAX);
         loop {
             let attempt = async {
                 // A frozen member must not use up the time that another one needs.
@@ -105,25 +109,24 @@ impl<'a> Session<'a> {
             };
             match attempt.await {
                 Ok(response) => {
-                    return self
-                        .connection
-                        .limits
-                        .check_answer(response.encoded_len())
-                        .map(|()| response);
+                    self.connection.limits.check_answer(response.encoded_len())?;
+                    return Ok(response);
                 }
                 Err(error) => self.recover(error, &mut failures).await?,
             }
         }
     }
 
-    /// A call with a stream of responses. It is retried only until the first of them.
+    /// Sends a request and passes each streamed response to `on`. It is retried only until the
+    /// first response, because a retry would deliver the stream from its beginning again.
     pub(super) async fn download<M: Message + Default>(
         &mut self,
         method: Method,
         request: &impl Message,
         mut on: impl FnMut(M) -> ControlFlow<()>,
     ) -> Result<()> {
-        let (mut failures, mut has_begun) = (Failures::default(), false);
+        let mut failures = Failures::default();
+        let mut has_begun = false;
         loop {
             let attempt = async {
                 let mut client = self.client().await?;
@@ -176,6 +179,8 @@ impl<'a> Session<'a> {
                     &request,
                     more,
                     |response: pb::WatchResponse| {
+                        // A refused token arrives as a cancellation. Hide it from `on`, so that the
+                        // watch resumes after a new login.
                         if response.canceled
                             && is_token_refusal(&response.cancel_reason)
                             && login::can_log_in()
@@ -218,11 +223,8 @@ impl<'a> Session<'a> {
             Some(refusal) if is_token_refusal(&refusal.message) => {
                 failures.logins += 1;
                 login::forget_tokens();
-                return if login::can_log_in() && failures.logins <= LOGINS {
-                    Ok(())
-                } else {
-                    Err(error)
-                };
+                let may_log_in_again = login::can_log_in() && failures.logins <= LOGINS;
+                return if may_log_in_again { Ok(()) } else { Err(error) };
             }
             Some(refusal) if !refusal.is_transient => return Err(error),
             _ => failures.logins = 0,
@@ -236,7 +238,8 @@ impl<'a> Session<'a> {
         if failures.count == 5 && !Style::get().is_etcdctl {
             eprintln!("synod: {error:#}; retrying");
         }
-        tokio::time::sleep((FIRST_PAUSE * (1 << failures.count.min(8))).min(LONGEST_PAUSE)).await;
+        let pause: Duration = FIRST_PAUSE * (1 << failures.count.min(8));
+        tokio::time::sleep(pause.min(LONGEST_PAUSE)).await;
         failures.count = failures.count.saturating_add(1);
         Ok(())
     }
@@ -249,6 +252,8 @@ fn resume_revision(start: i64, response: &pb::WatchResponse) -> i64 {
         Some(event) => event.kv.as_ref().map_or(0, |pair| pair.mod_revision) + 1,
         // The events between `start` and the current revision are still to come.
         None if response.created && start > 0 => start,
+        // After a progress notification, or the creation of a watch from now on, no event is
+        // pending.
         None => current + 1,
     })
 }

@@ -16,7 +16,7 @@ use synod_front::service::SECTOR_BYTES;
 use synod_member::config::{self, Invocation, Settings, usage};
 use synod_member::restore::{self, Hash, Image};
 
-use super::connection::Connection;
+use super::connection::{Client, Connection};
 use super::errors::explain;
 use super::print;
 use super::style::{Format, Style};
@@ -82,6 +82,7 @@ pub(super) fn offline(format: Format, snapshot: &Snapshot) -> Result<ExitCode> {
     }
 }
 
+/// Downloads a snapshot of one member's store into `file`, which only its owner can read.
 async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     let mut client = connection.connect().await?;
     // The file gets its final name once it is complete, so that a partial snapshot is never
@@ -93,39 +94,17 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     let _ = std::fs::remove_file(&part);
     let out = File::options().write(true).create_new(true).mode(0o600).open(&part);
     let mut out = out.with_context(|| format!("cannot write {}", part.display()))?;
-    let (mut failed, mut bytes, mut left, mut version) = (None, 0u64, 0u64, String::new());
-    let ended = client
-        .stream(
-            Method::Snapshot,
-            &pb::SnapshotRequest::default(),
-            |answer: pb::SnapshotResponse| {
-                bytes += answer.blob.len() as u64;
-                left = answer.remaining_bytes;
-                version = answer.version;
-                match out.write_all(&answer.blob) {
-                    Ok(()) => ControlFlow::Continue(()),
-                    Err(error) => {
-                        failed = Some(error);
-                        ControlFlow::Break(())
-                    }
-                }
-            },
-        )
-        .await;
-    let saved = ended.map_err(|error| explain(error, "")).and_then(|()| match failed {
-        Some(error) => Err(error).with_context(|| format!("cannot write {}", part.display())),
-        None if left > 0 || bytes == 0 => bail!("the snapshot ended {left} bytes too early"),
-        None => {
-            out.sync_all()?;
-            synod_etcd_files::image::rename_durably(&part, file)
-                .with_context(|| format!("cannot write {}", file.display()))
-        }
+    let saved = download(&mut client, &mut out, &part).await.and_then(|download| {
+        out.sync_all()?;
+        etcd::rename_durably(&part, file)
+            .with_context(|| format!("cannot write {}", file.display()))?;
+        Ok(download)
     });
-    if let Err(error) = saved {
+    if saved.is_err() {
         // A partial file is useless.
         let _ = std::fs::remove_file(&part);
-        return Err(error);
     }
+    let Download { bytes, version } = saved?;
     if Style::get().is_etcdctl {
         print::say(&format!("Snapshot saved at {}", file.display()));
         if !version.is_empty() {
@@ -137,6 +116,40 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// The size of a complete snapshot, and the version that its server reported.
+struct Download {
+    bytes: u64,
+    /// Empty if the server reported no version.
+    version: String,
+}
+
+/// Streams a snapshot into `out`, without syncing it. `path` names that file in errors.
+async fn download(client: &mut Client, out: &mut File, path: &Path) -> Result<Download> {
+    let mut bytes = 0u64;
+    let mut left = 0u64;
+    let mut version = String::new();
+    let mut written: std::io::Result<()> = Ok(());
+    let write = |response: pb::SnapshotResponse| {
+        bytes += response.blob.len() as u64;
+        left = response.remaining_bytes;
+        version = response.version;
+        if let Err(error) = out.write_all(&response.blob) {
+            written = Err(error);
+            return ControlFlow::Break(());
+        }
+        ControlFlow::Continue(())
+    };
+    let streamed = client.stream(Method::Snapshot, &pb::SnapshotRequest::default(), write).await;
+    streamed.map_err(|error| explain(error, ""))?;
+    written.with_context(|| format!("cannot write {}", path.display()))?;
+    // A stream that ends without an error is complete only if no announced bytes are missing.
+    if left > 0 || bytes == 0 {
+        bail!("the snapshot ended {left} bytes too early");
+    }
+    Ok(Download { bytes, version })
+}
+
+/// Prints a summary of a snapshot file, with the fields of `etcdutl snapshot status`.
 fn status(format: Format, file: &Path) -> Result<ExitCode> {
     // A storage file that was copied out of etcd's data directory consists of whole pages, and has
     // no hash.
@@ -152,7 +165,8 @@ fn status(format: Format, file: &Path) -> Result<ExitCode> {
                 .map_err(|error| anyhow!("{}: {error}", file.display()))?
                 .hash;
             let total_keys = store.keys_held() as u64;
-            let (revision, total_size) = (store.revision(), store.size());
+            let revision = store.revision();
+            let total_size = store.size();
             Status { hash, revision, total_keys, total_size, version: String::new() }
         }
     };
@@ -175,7 +189,8 @@ fn status(format: Format, file: &Path) -> Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     // etcdutl prints this hash in hexadecimal.
-    let (hash, size) = (print::hex(hash.into()), print::size(total_size as i64));
+    let hash = print::hex(hash.into());
+    let size = print::size(total_size as i64);
     let row = vec![hash, revision.to_string(), total_keys.to_string(), size, version];
     print::rows(format, &["hash", "revision", "total keys", "total size", "version"], vec![row]);
     Ok(ExitCode::SUCCESS)
@@ -183,14 +198,18 @@ fn status(format: Format, file: &Path) -> Result<ExitCode> {
 
 /// The flags that only `restore` has, as in etcdutl.
 struct RestoreFlags {
-    /// The revision is raised by this.
+    /// The amount by which the revision is raised (`--bump-revision`).
     bump: u64,
     hash: Hash,
 }
 
-/// Removes those flags from the member's flags.
+/// Splits the command line into the [`RestoreFlags`] and the remaining flags, which are the
+/// member's.
 fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
-    let (mut bump, mut marks, mut skips, mut others) = (0, false, false, Vec::new());
+    let mut bump = 0;
+    let mut mark_compacted = false;
+    let mut skip_hash_check = false;
+    let mut others = Vec::new();
     let switch = |name: &str, value: Option<&str>| {
         let value = value.unwrap_or("true");
         value.parse().map_err(|_| Usage(format!("--{name}={value}: expected true or false")))
@@ -207,23 +226,26 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
                     Usage(format!("--bump-revision={value}: expected a whole number from 0"))
                 })?;
             }
-            "mark-compacted" => marks = switch(name, value)?,
-            "skip-hash-check" => skips = switch(name, value)?,
-            // It tunes etcd's storage engine.
-            "initial-memory-map-size" => drop(value.or_else(|| words.next().map(String::as_str))),
+            "mark-compacted" => mark_compacted = switch(name, value)?,
+            "skip-hash-check" => skip_hash_check = switch(name, value)?,
+            // This flag of etcdutl tunes etcd's storage engine. Skip it and its value.
+            "initial-memory-map-size" => {
+                if value.is_none() {
+                    words.next();
+                }
+            }
             _ => others.push(word.clone()),
         }
     }
-    let hash = if skips { Hash::Skipped } else { Hash::Checked };
-    match marks == (bump > 0) {
-        true => Ok((RestoreFlags { bump, hash }, others)),
-        false => {
-            let why = "--bump-revision and --mark-compacted must be set together, because the skipped revisions do not exist";
-            Err(Usage(why.to_owned()).into())
-        }
+    if mark_compacted != (bump > 0) {
+        let why = "--bump-revision and --mark-compacted must be set together, because the skipped revisions do not exist";
+        return Err(Usage(why.to_owned()).into());
     }
+    let hash = if skip_hash_check { Hash::Skipped } else { Hash::Checked };
+    Ok((RestoreFlags { bump, hash }, others))
 }
 
+/// Creates the data directory of one member of a new cluster from a snapshot file.
 fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     let (RestoreFlags { bump, hash }, flags) = restore_flags(flags)?;
     // As etcdutl does, ignore the ETCD_ variables: a start script runs this with those of the
@@ -248,9 +270,10 @@ fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
         settings.name
     ));
     // etcdutl leaves standard output empty.
-    match Style::get().is_etcdctl {
-        true => eprintln!("{}", lines.join("\n")),
-        false => print::say(&lines.join("\n")),
+    if Style::get().is_etcdctl {
+        eprintln!("{}", lines.join("\n"));
+    } else {
+        print::say(&lines.join("\n"));
     }
     Ok(ExitCode::SUCCESS)
 }

@@ -56,7 +56,8 @@ pub(super) struct SourceStatus {
     pub(super) drops_compacted_deletions: bool,
 }
 
-/// Whether etcd has this behaviour in a version: up to 3.4.33 and 3.5.15.
+/// Whether a compaction in this version of etcd also removes the deletions of its own revision.
+/// Versions up to 3.4.33 and 3.5.15 do.
 fn drops_compacted_deletions(version: &str) -> bool {
     let numbers: Vec<u32> = version.split(['.', '-']).map_while(|part| part.parse().ok()).collect();
     matches!(numbers[..], [3, 4, 0..=33] | [3, 5, 0..=15])
@@ -71,6 +72,8 @@ pub(super) enum AuthComparison {
     Unknown,
 }
 
+/// Configures a session for a migration.
+///
 /// Requests have no time limit, because a snapshot or a hash takes as long as the store is large,
 /// and delays other requests. The session's pings detect a member that hangs.
 fn patient<'a>(connection: &Connection, mut session: Session<'a>) -> Session<'a> {
@@ -107,13 +110,12 @@ pub(super) async fn watch(
     watching.await.err().unwrap_or(error)
 }
 
-/// The granted time to live of a lease; 0 if it does not exist.
+/// Returns the granted time to live of a lease in seconds, or 0 if the lease does not exist.
 async fn granted_ttl(session: &mut Session<'_>, id: i64) -> Result<i64> {
     let request = pb::LeaseTimeToLiveRequest { id, keys: false };
-    Ok(session
-        .call::<pb::LeaseTimeToLiveResponse>(Method::LeaseTimeToLive, &request)
-        .await?
-        .granted_ttl)
+    let lease: pb::LeaseTimeToLiveResponse =
+        session.call(Method::LeaseTimeToLive, &request).await?;
+    Ok(lease.granted_ttl)
 }
 
 impl<'a> Source<'a> {
@@ -126,7 +128,9 @@ impl<'a> Source<'a> {
         // A snapshot is local to a member. After a linearizable read, this one has all acknowledged
         // changes.
         self.last_revision().await?;
-        let (mut bytes, mut reported, mut written) = (0u64, Instant::now(), Ok(()));
+        let mut bytes = 0u64;
+        let mut reported = Instant::now();
+        let mut written = Ok(());
         let write = |part: pb::SnapshotResponse| {
             bytes += part.blob.len() as u64;
             if reported.elapsed() >= REPORT_EVERY {
@@ -157,6 +161,8 @@ impl<'a> Source<'a> {
         Ok(self.session.call::<pb::MemberListResponse>(Method::MemberList, &request).await?.members)
     }
 
+    /// Reads the source's status. Fails on a CORRUPT alarm that no migration has raised, because
+    /// the member that is copied might be the damaged one.
     pub(super) async fn status(&mut self) -> Result<SourceStatus> {
         let status =
             self.session.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
@@ -192,29 +198,29 @@ impl<'a> Source<'a> {
         Ok(self.read_at(0).await.map_err(name_the_role)?.header.map_or(0, |header| header.revision))
     }
 
+    /// Does a minimal linearizable read at `revision`, where 0 means the newest.
     async fn read_at(&mut self, revision: i64) -> Result<pb::RangeResponse> {
         let request =
             pb::RangeRequest { key: ALL.into(), revision, count_only: true, ..Default::default() };
         self.session.call(Method::Range, &request).await
     }
 
+    /// Checks whether the source's users and roles have changed since the copy was taken.
     pub(super) async fn compare_auth(&mut self, copy: &Auth) -> Result<AuthComparison> {
-        match self
-            .session
-            .call::<pb::AuthStatusResponse>(Method::AuthStatus, &pb::AuthStatusRequest {})
-            .await
-        {
-            // A cluster that never had users may be at 0 or 1.
-            Ok(status)
-                if (status.enabled, status.auth_revision.max(1))
-                    == (copy.enabled, copy.revision.max(1)) =>
-            {
-                return Ok(AuthComparison::Equal);
+        let status: Result<pb::AuthStatusResponse> =
+            self.session.call(Method::AuthStatus, &pb::AuthStatusRequest {}).await;
+        match status {
+            Ok(status) => {
+                // A cluster that never had users may be at auth revision 0 or 1.
+                let is_same_revision = status.auth_revision.max(1) == copy.revision.max(1);
+                let is_equal = is_same_revision && status.enabled == copy.enabled;
+                return Ok(if is_equal { AuthComparison::Equal } else { AuthComparison::Changed });
             }
-            Ok(_) => return Ok(AuthComparison::Changed),
             Err(error) if refusal(&error).is_some_and(|why| why.contains("unknown method")) => {}
             Err(error) => return Err(error),
         }
+        // etcd 3.4 has no AuthStatus. Equality is then certain only if neither side has users or
+        // roles.
         let users: pb::AuthUserListResponse =
             self.session.call(Method::UserList, &pb::AuthUserListRequest {}).await?;
         let roles: pb::AuthRoleListResponse =
@@ -223,8 +229,8 @@ impl<'a> Source<'a> {
         Ok(if count == 0 { AuthComparison::Equal } else { AuthComparison::Unknown })
     }
 
-    /// The hash at the current revision. Asked for by its number, a revision that was compacted has
-    /// the hash from before the compaction.
+    /// Returns the source's hash at its current revision. The request names no revision: asked for
+    /// by number, a compacted revision has the hash from before the compaction.
     pub(super) async fn hash_kv(&mut self) -> Result<pb::HashKvResponse> {
         self.session.call(Method::HashKv, &pb::HashKvRequest { revision: 0 }).await
     }
@@ -238,7 +244,8 @@ impl<'a> Source<'a> {
         Ok(alive)
     }
 
-    /// Reads the time to live of these leases into the copy.
+    /// Reads the time to live of these leases into the copy. Each lease takes one request, and the
+    /// source's writes may be stopped meanwhile, so several connections share the work.
     pub(super) async fn read_leases(
         &mut self,
         follower: &mut Follower,
@@ -257,11 +264,9 @@ impl<'a> Source<'a> {
             }
             anyhow::Ok(leases)
         });
-        try_join_all(readers)
-            .await?
-            .into_iter()
-            .flatten()
-            .for_each(|(id, ttl)| follower.grant(id, ttl));
+        for (id, ttl) in try_join_all(readers).await?.into_iter().flatten() {
+            follower.grant(id, ttl);
+        }
         Ok(())
     }
 
@@ -279,11 +284,13 @@ impl<'a> Source<'a> {
     /// Compacts the copy as far as the source is compacted. No request reports that revision
     /// cheaply, so this searches for the oldest one that can be read.
     pub(super) async fn compact(&mut self, follower: &mut Follower) -> Result<()> {
-        let (mut low, mut high) =
-            (follower.store().compacted().max(1), follower.store().revision());
+        let mut low = follower.store().compacted().max(1);
+        let mut high = follower.store().revision();
         if !self.is_compacted(low).await? {
             return Ok(());
         }
+        // Binary search: `low` is always compacted, and `high` is readable or the copy's newest
+        // revision.
         while high - low > 1 {
             let middle = low.midpoint(high);
             if self.is_compacted(middle).await? { low = middle } else { high = middle }
@@ -302,6 +309,7 @@ impl<'a> Source<'a> {
     }
 }
 
+/// Adds to a "permission denied" error which role a migration needs.
 fn name_the_role(error: anyhow::Error) -> anyhow::Error {
     match refusal(&error) {
         Some(why) if why.contains("permission denied") => {

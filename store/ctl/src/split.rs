@@ -24,19 +24,14 @@ const SAME_LIST: &str = "give every member the same --initial-cluster, which lis
 pub(super) fn check_flags(values: &Values) -> Result<()> {
     let discovery =
         ["discovery-srv", "discovery-token"].into_iter().find(|flag| !values.get(flag).is_empty());
-    let flag = match discovery {
-        Some(flag) => flag,
-        None if values.get("initial-cluster-state") == "existing" => {
-            "initial-cluster-state=existing"
-        }
-        None if synod_front::values::boolean(
-            "force-new-cluster",
-            values.get("force-new-cluster"),
-        )? =>
-        {
-            "force-new-cluster"
-        }
-        None => return Ok(()),
+    let flag = if let Some(flag) = discovery {
+        flag
+    } else if values.get("initial-cluster-state") == "existing" {
+        "initial-cluster-state=existing"
+    } else if synod_front::values::boolean("force-new-cluster", values.get("force-new-cluster"))? {
+        "force-new-cluster"
+    } else {
+        return Ok(());
     };
     Err(Usage(format!(
         "--{flag}: a migration creates one new cluster of all members; remove this flag, and {SAME_LIST}"
@@ -59,7 +54,9 @@ pub(super) fn check_members(
     };
     let kept = voters.iter().filter(|member| is_kept(member)).count();
     let is_smaller = new.members.len() < voters.len();
-    if fewer == FewerMembers::Intended || (!is_smaller && (kept == 0 || kept == voters.len())) {
+    let keeps_all_or_none = kept == 0 || kept == voters.len();
+    let replaces_whole_cluster = !is_smaller && keeps_all_or_none;
+    if fewer == FewerMembers::Intended || replaces_whole_cluster {
         return Ok(());
     }
     let urls = voters

@@ -45,7 +45,8 @@ pub async fn look_up(
     let suffix = if suffix.is_empty() { String::new() } else { format!("-{suffix}") };
     let names = services
         .map(|(service, scheme)| (format!("_{service}{suffix}._tcp.{}", domain.trim()), scheme));
-    let (mut urls, mut failure) = (Vec::new(), None);
+    let mut urls = Vec::new();
+    let mut failure = None;
     for (name, scheme) in &names {
         match resolver.srv_lookup(name.as_str()).await {
             Ok(found) => {

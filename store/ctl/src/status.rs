@@ -1,4 +1,4 @@
-//! How each endpoint stands: `synod status`, and `endpoint status` with all of etcdctl's columns.
+//! The status of each endpoint: `synod status`, and `endpoint status` with all of etcdctl's columns.
 
 use std::process::ExitCode;
 
@@ -18,15 +18,16 @@ use super::{print, response};
 
 /// The endpoints to ask.
 #[derive(Args)]
-pub struct Asked {
+pub struct StatusArgs {
     #[command(flatten)]
     pub(super) selection: EndpointSelection,
 }
 
+/// An endpoint and its response.
 type Answer = (String, pb::StatusResponse);
 
 /// The command `status`.
-pub(super) async fn run(connection: &Connection, asked: &Asked) -> Result<ExitCode> {
+pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<ExitCode> {
     let (answers, code) = ask(connection, asked).await?;
     let mut software = Vec::new();
     for (endpoint, _) in &answers {
@@ -109,6 +110,7 @@ async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
     if !has_backup {
         return None;
     }
+    // Only members on standby have answered. Ask their leader, or every member if one knows no leader.
     let may_upload = |id| answers.iter().any(|(_, answer)| [0, id].contains(&answer.leader));
     let members = connection.members().await.unwrap_or_default();
     for url in
@@ -125,7 +127,7 @@ async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
 }
 
 /// The command `endpoint status`.
-pub(super) async fn of_endpoints(connection: &Connection, asked: &Asked) -> Result<ExitCode> {
+pub(super) async fn of_endpoints(connection: &Connection, asked: &StatusArgs) -> Result<ExitCode> {
     let head = [
         "endpoint",
         "id",
@@ -176,7 +178,7 @@ fn member(answer: &pb::StatusResponse) -> u64 {
     answer.header.as_ref().map_or(0, |header| header.member_id)
 }
 
-/// Whether it leads, whether it is a learner, its term, and how far its log and its store are.
+/// Returns the columns "is leader", "is learner", "raft term", "raft index" and "raft applied index".
 fn raft_columns(answer: &pb::StatusResponse) -> [String; 5] {
     let leads = answer.leader == member(answer);
     let numbers = [answer.raft_term, answer.raft_index, answer.raft_applied_index];
@@ -185,7 +187,7 @@ fn raft_columns(answer: &pb::StatusResponse) -> [String; 5] {
 }
 
 /// Asks the endpoints; a success if all have answered.
-async fn ask(connection: &Connection, asked: &Asked) -> Result<(Vec<Answer>, ExitCode)> {
+async fn ask(connection: &Connection, asked: &StatusArgs) -> Result<(Vec<Answer>, ExitCode)> {
     let endpoints = asked.selection.endpoints(connection).await?;
     let (answers, _) =
         ask_each(connection, &endpoints, Method::Status, &pb::StatusRequest {}).await;
@@ -206,7 +208,7 @@ fn show(
     Ok(())
 }
 
-/// In etcdctl's order, which is not that of the protocol.
+/// Formats a status for `-w fields`, in etcdctl's order of fields, which differs from the protocol's.
 fn status_fields(endpoint: &str, answer: &pb::StatusResponse) -> String {
     let header = answer.header.unwrap_or_default();
     let downgrade = answer.downgrade_info.clone().unwrap_or_default();

@@ -20,7 +20,7 @@ use tokio::sync::{mpsc, watch};
 
 use super::address::Endpoint;
 use super::connection::Connection;
-use super::poll::{PollResult, look_at};
+use super::poll::{PollResult, poll_all};
 use super::print;
 use super::screen::{self, Cells, HEAD, ROLE, ScreenContent};
 use super::signals::{StopSignals, ended_by};
@@ -112,7 +112,7 @@ async fn show(
     terminal: &mut DefaultTerminal,
     signals: &mut StopSignals,
 ) -> Result<ExitCode> {
-    let (sender, mut sights) = watch::channel(ScreenContent::default());
+    let (sender, mut contents) = watch::channel(ScreenContent::default());
     let mut polling = pin!(async {
         let mut cluster = Cluster::default();
         loop {
@@ -131,13 +131,13 @@ async fn show(
     });
     let mut first = 0;
     loop {
-        let content = sights.borrow_and_update().clone();
+        let content = contents.borrow_and_update().clone();
         let shown = screen::members_shown(terminal.size()?.height);
         first = first.min(content.rows.len().saturating_sub(shown));
         terminal.draw(|frame| screen::draw(frame, &content, first))?;
         tokio::select! {
             () = &mut polling => {}
-            changed = sights.changed() => changed?,
+            changed = contents.changed() => changed?,
             event = events.recv() => match event {
                 // The terminal's size may have changed.
                 Some(event) if !is_end(&event) => first = scrolled(&event, first, shown),
@@ -148,10 +148,11 @@ async fn show(
     }
 }
 
+/// Whether the user has pressed a key that quits.
 fn is_end(event: &Event) -> bool {
     let Event::Key(key) = event else { return false };
-    matches!(key.code, KeyCode::Char('q') | KeyCode::Esc)
-        || (key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL))
+    let is_ctrl_c = key.code == KeyCode::Char('c') && key.modifiers.contains(KeyModifiers::CONTROL);
+    is_ctrl_c || matches!(key.code, KeyCode::Char('q') | KeyCode::Esc)
 }
 
 /// The first member to show after a key.
@@ -173,7 +174,7 @@ struct Cluster {
     /// The member ids by endpoint.
     ids: BTreeMap<Endpoint, u64>,
     polls: BTreeMap<Endpoint, PollResult>,
-    /// The calls a second at the last polls.
+    /// Each endpoint's calls per second at the recent polls, oldest first.
     calls: BTreeMap<Endpoint, Vec<u64>>,
 }
 
@@ -181,7 +182,7 @@ impl Cluster {
     /// Polls the given endpoints, and all members that are at none of them.
     async fn poll(&mut self, connection: &Connection) -> ScreenContent {
         let mut all = connection.endpoints.clone();
-        let mut polls = look_at(connection, &all).await;
+        let mut polls = poll_all(connection, &all).await;
         self.learn(&polls);
         let others = self
             .members
@@ -189,7 +190,7 @@ impl Cluster {
             .filter(|member| !all.iter().any(|at| self.id(at) == Some(member.id)));
         let others: Vec<Endpoint> =
             others.filter_map(Endpoint::of_member).filter(|at| !all.contains(at)).collect();
-        polls.append(&mut look_at(connection, &others).await);
+        polls.append(&mut poll_all(connection, &others).await);
         all.extend(others);
         self.learn(&polls);
         for at in &all {
@@ -202,7 +203,7 @@ impl Cluster {
         }
         let calls = all.iter().map(|at| self.calls[at].clone()).collect();
         let rows = all.iter().map(|at| self.row(at, self.polls.get(at), polls.get(at)));
-        // They already count for the majority.
+        // Members that never started are shown too, because they can already count for the majority.
         let unstarted =
             self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
         let rows: Vec<Cells> = rows.chain(unstarted).collect();
@@ -217,6 +218,7 @@ impl Cluster {
         ScreenContent { rows, calls, clients, errors, software }
     }
 
+    /// Remembers IDs and the member list, so that a member that stops responding keeps its name.
     fn learn(&mut self, polls: &BTreeMap<Endpoint, PollResult>) {
         self.ids.extend(polls.iter().map(|(endpoint, poll)| (endpoint.clone(), poll.id())));
         if let Some(poll) = polls.values().find(|poll| !poll.members.is_empty()) {
@@ -227,14 +229,17 @@ impl Cluster {
     /// The id of the member at an endpoint: the one that responded there, or the one that lists it
     /// as its client URL.
     fn id(&self, endpoint: &Endpoint) -> Option<u64> {
-        let says = || {
-            self.members
-                .iter()
-                .find(|member| Endpoint::of_member(member).as_ref() == Some(endpoint))
-        };
-        self.ids.get(endpoint).copied().or_else(|| says().map(|member| member.id))
+        if let Some(id) = self.ids.get(endpoint) {
+            return Some(*id);
+        }
+        let member = self
+            .members
+            .iter()
+            .find(|member| Endpoint::of_member(member).as_ref() == Some(endpoint))?;
+        Some(member.id)
     }
 
+    /// Builds an endpoint's row from its previous and current polls. A poll without a response is `None`.
     fn row(
         &self,
         endpoint: &Endpoint,
@@ -247,8 +252,9 @@ impl Cluster {
         let name = member.map(|member| member.name.clone()).filter(|name| !name.is_empty());
         let name = name.unwrap_or_else(|| endpoint.to_string());
         let mut row = std::array::from_fn(|_| nothing());
-        (row[0], row[1], row[2]) =
-            (name, endpoint.to_string(), id.map_or_else(nothing, print::hex));
+        row[0] = name;
+        row[1] = endpoint.to_string();
+        row[2] = id.map_or_else(nothing, print::hex);
         let Some(poll) = now else {
             row[ROLE] = "silent".to_owned();
             return row;
@@ -259,12 +265,17 @@ impl Cluster {
             |figure: Option<f64>| figure.map_or_else(nothing, |figure| format!("{figure:.0}"));
         let millis =
             |seconds: Option<f64>| seconds.map_or_else(nothing, |s| format!("{:.2} ms", s * 1e3));
-        let role = match () {
-            () if poll.status.is_learner => "learns",
-            () if poll.figures.get("synod_is_miner").is_some_and(|is| *is > 0.0) => "mines",
-            () if poll.status.leader == poll.id() => "leads",
-            () if poll.status.leader == 0 => "alone",
-            () => "follows",
+        let is_miner = poll.figures.get("synod_is_miner").is_some_and(|gauge| *gauge > 0.0);
+        let role = if poll.status.is_learner {
+            "learns"
+        } else if is_miner {
+            "mines"
+        } else if poll.status.leader == poll.id() {
+            "leads"
+        } else if poll.status.leader == 0 {
+            "alone"
+        } else {
+            "follows"
         };
         let sync =
             gained("etcd_disk_wal_fsync_duration_seconds_count").filter(|syncs| *syncs > 0.0);
@@ -301,7 +312,7 @@ fn gained(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f
     Some((now.figures.get(name)? - before?.figures.get(name)?).max(0.0))
 }
 
-/// The same for each second.
+/// Returns a metric's growth per second since the last poll.
 fn rate(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f64> {
     Some(gained(before, now, name)? / now.at.duration_since(before?.at).as_secs_f64())
 }
@@ -309,7 +320,8 @@ fn rate(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f64
 /// The row of a member that was added but never started: only its peer URL is known.
 fn unstarted(member: &pb::Member) -> Cells {
     let mut row = std::array::from_fn(|_| "-".to_owned());
-    (row[0], row[2]) = (member.peer_urls.join(","), print::hex(member.id));
+    row[0] = member.peer_urls.join(",");
+    row[2] = print::hex(member.id);
     row[ROLE] = "unstarted".to_owned();
     row
 }

@@ -39,6 +39,7 @@ const PARTS: [&str; 3] = [
     "operations otherwise:",
 ];
 
+/// The same prompts in etcdctl's words. It prints them only with `--interactive`.
 const ETCDCTL_PARTS: [&str; 3] =
     ["compares:", "success requests (get, put, del):", "failure requests (get, put, del):"];
 
@@ -87,6 +88,7 @@ pub(super) async fn run(target: &Target, caller: &Caller, txn: &Txn) -> Result<E
                 print::say("OK");
                 put.prev_kv.iter().for_each(print::pair);
             }
+            // A count without keys is the result of `get --count-only`.
             Some(Response::ResponseRange(range))
                 if range.kvs.is_empty() && range.count > 0 && !Style::get().is_etcdctl =>
             {
@@ -105,7 +107,8 @@ pub(super) async fn run(target: &Target, caller: &Caller, txn: &Txn) -> Result<E
 
 /// Reads standard input; on a terminal with a prompt for each part, until the last one is complete.
 fn text(txn: &Txn) -> std::io::Result<String> {
-    let (mut text, input) = (String::new(), std::io::stdin());
+    let mut text = String::new();
+    let input = std::io::stdin();
     let is_etcdctl = Style::get().is_etcdctl;
     if !txn.interactive && !input.is_terminal() && !is_etcdctl {
         input.lock().read_to_string(&mut text)?;
@@ -159,6 +162,7 @@ fn parse(text: &str) -> Result<pb::TxnRequest> {
     })
 }
 
+/// Parses a line such as `mod("key") > "0"`.
 fn comparison(line: &str) -> Result<pb::Compare> {
     let malformed = || anyhow!("'{line}' is not a comparison like mod(\"key\") > \"0\"");
     let (target, rest) = line.split_once('(').ok_or_else(malformed)?;
@@ -167,7 +171,8 @@ fn comparison(line: &str) -> Result<pb::Compare> {
     let (Some(sign), Some(value), None) = (rest.next(), rest.next(), rest.next()) else {
         return Err(malformed());
     };
-    let (bytes, value) = (value.as_encoded_bytes(), value.to_string_lossy());
+    let bytes = value.as_encoded_bytes();
+    let value = value.to_string_lossy();
     let result = match &*sign.to_string_lossy() {
         "=" => CompareResult::Equal,
         "!=" => CompareResult::NotEqual,
@@ -198,6 +203,7 @@ fn comparison(line: &str) -> Result<pb::Compare> {
     })
 }
 
+/// Parses a `put`, `get` or `del` line, with the flags of the command of that name.
 fn operation(line: &str) -> Result<pb::RequestOp> {
     let operation = Operation::try_parse_from(words(line)?).map_err(|wrong| {
         // The first paragraph has the error; the others refer to a command line.

@@ -35,9 +35,10 @@ struct EtcdctlFailure {
 
 /// Gives an error this exit status, under the name etcdctl only.
 pub(super) fn with_status(status: u8, error: anyhow::Error) -> anyhow::Error {
-    match Style::get().is_etcdctl {
-        true => EtcdctlFailure { status, message: format!("{error:#}") }.into(),
-        false => error,
+    if Style::get().is_etcdctl {
+        EtcdctlFailure { status, message: format!("{error:#}") }.into()
+    } else {
+        error
     }
 }
 

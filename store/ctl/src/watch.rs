@@ -95,10 +95,11 @@ async fn interactive(connection: &Connection) -> Result<ExitCode> {
             line = lines.recv() => {
                 let Some(line) = line else {
                     let end = anyhow!("error reading watch request line: EOF");
-                    return match Style::get().is_etcdctl {
-                        true => Err(with_status(etcdctl_status::INVALID_INPUT, end)),
-                        false => Ok(ExitCode::SUCCESS),
-                    };
+                    // etcdctl treats the end of its input as an error.
+                    if Style::get().is_etcdctl {
+                        return Err(with_status(etcdctl_status::INVALID_INPUT, end));
+                    }
+                    return Ok(ExitCode::SUCCESS);
                 };
                 let words = words(&line)?;
                 if words.is_empty() {
@@ -125,9 +126,10 @@ async fn interactive(connection: &Connection) -> Result<ExitCode> {
 }
 
 pub(super) async fn run(connection: &Connection, watch: &Watch) -> Result<ExitCode> {
-    match watch.interactive {
-        true => interactive(connection).await,
-        false => one(connection, watch, &mut unbounded_channel().1).await,
+    if watch.interactive {
+        interactive(connection).await
+    } else {
+        one(connection, watch, &mut unbounded_channel().1).await
     }
 }
 
@@ -146,7 +148,8 @@ async fn one(
         prev_kv: watch.prev_kv,
         ..pb::WatchCreateRequest::default()
     };
-    let (mut left, mut outcome) = (watch.events.unwrap_or(u64::MAX), Ok(()));
+    let mut left = watch.events.unwrap_or(u64::MAX);
+    let mut outcome = Ok(());
     let on_response = |answer: pb::WatchResponse| {
         outcome = print_events(connection, watch, &answer);
         left = left.saturating_sub(answer.events.len() as u64);
@@ -162,7 +165,8 @@ async fn one(
 
 /// Reports a watch that the server has cancelled.
 fn cancelled(connection: &Connection, answer: &pb::WatchResponse) -> Result<()> {
-    let (reason, compacted) = (&answer.cancel_reason, answer.compact_revision);
+    let reason = &answer.cancel_reason;
+    let compacted = answer.compact_revision;
     match (Style::get().is_etcdctl, compacted) {
         (false, 0) => bail!("the watch was cancelled: {reason}"),
         (false, _) => bail!(
@@ -183,26 +187,33 @@ fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchRespon
     if answer.canceled {
         return cancelled(connection, answer);
     }
-    let (json, is_etcdctl) = (connection.format == Format::Json, Style::get().is_etcdctl);
+    let json = connection.format == Format::Json;
+    let is_etcdctl = Style::get().is_etcdctl;
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);
     // An answer to `progress` has no watch's id.
-    let is_progress = (watch.progress_notify || answer.watch_id == -1)
-        && answer.events.is_empty()
-        && !answer.created;
-    if is_progress && (!json || is_etcdctl) {
+    let expects_progress = watch.progress_notify || answer.watch_id == -1;
+    let is_progress = expects_progress && answer.events.is_empty() && !answer.created;
+    // With JSON output, etcdctl prints a progress notification both as text and as JSON. Synod
+    // omits it there.
+    let shows_progress = !json || is_etcdctl;
+    let prints_progress = is_progress && shows_progress;
+    if prints_progress {
         print::say(&format!("progress notify: {revision}"));
     }
-    if json && (!answer.events.is_empty() || (is_progress && is_etcdctl)) {
+    let has_output = prints_progress || !answer.events.is_empty();
+    if json && has_output {
         print::json(Method::Watch, answer)?;
     }
     // etcdctl prints all events of a response before it runs the command for any of them.
     for events in answer.events.chunks(if is_etcdctl { usize::MAX } else { 1 }) {
-        for event in events.iter().filter(|_| !json) {
-            match event.r#type() {
-                EventType::Put => print::inked(Colour::Green, b"PUT"),
-                EventType::Delete => print::inked(Colour::Red, b"DELETE"),
+        if !json {
+            for event in events {
+                match event.r#type() {
+                    EventType::Put => print::inked(Colour::Green, b"PUT"),
+                    EventType::Delete => print::inked(Colour::Red, b"DELETE"),
+                }
+                event.prev_kv.iter().chain(&event.kv).for_each(print::pair);
             }
-            event.prev_kv.iter().chain(&event.kv).for_each(print::pair);
         }
         let Some((program, words)) = watch.command.split_first() else { continue };
         for (event, pair) in events.iter().filter_map(|event| Some((event, event.kv.as_ref()?))) {
@@ -229,9 +240,12 @@ fn run_for(
     pair: &KeyValue,
     revision: i64,
 ) -> std::io::Result<ExitStatus> {
-    let quoted = |bytes: &[u8]| match Style::get().is_etcdctl {
-        true => response::quoted(bytes),
-        false => format!("{:?}", String::from_utf8_lossy(bytes)),
+    let quoted = |bytes: &[u8]| {
+        if Style::get().is_etcdctl {
+            response::quoted(bytes)
+        } else {
+            format!("{:?}", String::from_utf8_lossy(bytes))
+        }
     };
     let mut command = Command::new(program);
     command

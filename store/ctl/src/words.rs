@@ -47,17 +47,19 @@ impl<'a> Flag<'a> {
     }
 
     fn is(&self, arg: &Arg) -> bool {
-        match self.is_long {
-            true => arg.get_long() == Some(self.name),
-            false => arg.get_short().is_some_and(|short| self.name.starts_with(short)),
+        if self.is_long {
+            arg.get_long() == Some(self.name)
+        } else {
+            arg.get_short().is_some_and(|short| self.name.starts_with(short))
         }
     }
 
-    /// Its definition, in the innermost of these commands that has one.
+    /// Finds the flag's definition, in the innermost of these commands that has one.
     fn find<'c>(&self, path: &[&'c Command]) -> Option<&'c Arg> {
         path.iter().rev().flat_map(|command| command.get_arguments()).find(|arg| self.is(arg))
     }
 
+    /// Whether `command`, or any command below it, defines this flag without a required value.
     fn is_switch_below(&self, command: &Command) -> bool {
         self.find(&[command]).is_some_and(|arg| !needs_value(arg))
             || command.get_subcommands().any(|inner| self.is_switch_below(inner))
@@ -80,12 +82,16 @@ fn is_foreign_flag_with_value(word: &OsString) -> bool {
     !name.contains('=') && !is_switch
 }
 
+/// Finds the subcommand that `word` names. As in etcdctl, etcd's dialect also accepts a prefix.
 fn subcommand<'c>(command: &'c Command, word: &OsString, dialect: Dialect) -> Option<&'c Command> {
     command.find_subcommand(word).or_else(|| {
         let word = word.to_str().filter(|word| dialect == Dialect::Etcd && !word.is_empty())?;
         let mut matching =
             command.get_subcommands().filter(|inner| inner.get_name().starts_with(word));
-        matching.next().filter(|_| matching.next().is_none())
+        // An abbreviation counts only if it is unambiguous.
+        let first = matching.next()?;
+        let second = matching.next();
+        if second.is_none() { Some(first) } else { None }
     })
 }
 
@@ -93,8 +99,9 @@ fn subcommand<'c>(command: &'c Command, word: &OsString, dialect: Dialect) -> Op
 pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<OsString> {
     let mut words = words.into_iter().peekable();
     let mut head: Vec<OsString> = words.next().into_iter().collect();
+    let mut path = vec![root];
     // The flags that stand before the command they belong to.
-    let (mut path, mut early) = (vec![root], Vec::new());
+    let mut early = Vec::new();
     while let Some(&command) = path.last().filter(|command| command.has_subcommands()) {
         if let Some(inner) = words.peek().and_then(|word| subcommand(command, word, dialect)) {
             words.next();
@@ -118,12 +125,14 @@ pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<Os
                     && !(flag.is_switch_below(command) && is_next_no_value)
             }
         };
-        let stays = dialect == Dialect::Synod
-            && (known.is_some() || ["help", "h", "version", "V"].contains(&flag.name));
-        let group = [word].into_iter().chain(words.next_if(|_| has_value));
-        match stays {
-            true => head.extend(rewrite_flags(&path, group.collect(), dialect)),
-            false => early.extend(group),
+        let is_defined_here = known.is_some() || ["help", "h", "version", "V"].contains(&flag.name);
+        let stays = dialect == Dialect::Synod && is_defined_here;
+        let value = if has_value { words.next() } else { None };
+        let group = [word].into_iter().chain(value);
+        if stays {
+            head.extend(rewrite_flags(&path, group.collect(), dialect));
+        } else {
+            early.extend(group);
         }
     }
     head.extend(rewrite_flags(&path, early.into_iter().chain(words).collect(), dialect));
@@ -137,16 +146,21 @@ fn rewrite_flags(path: &[&Command], words: Vec<OsString>, dialect: Dialect) -> V
     // Everything from this argument on is passed to a program or to a member, so the known flags
     // must come first.
     let trailing = command.get_positionals().position(Arg::is_trailing_var_arg_set);
-    let (mut result, mut arguments, mut foreign) = (Vec::new(), Vec::new(), Vec::new());
+    let mut result = Vec::new();
+    let mut arguments = Vec::new();
+    let mut foreign = Vec::new();
     let mut words = words.into_iter().peekable();
     while let Some(word) = words.next() {
         let flag = Flag::parse(&word);
         // `-data-dir` is a member's flag, not `-d` with a value.
         let is_members =
             is_restore && flag.as_ref().is_some_and(|flag| !flag.is_long && flag.name != "w");
-        let known =
-            flag.as_ref().filter(|_| !is_members).and_then(|flag| Some((flag, flag.find(path)?)));
+        let known = match &flag {
+            Some(flag) if !is_members => flag.find(path).map(|arg| (flag, arg)),
+            _ => None,
+        };
         match known {
+            // clap's switches take no value: `--x=true` becomes `--x`, and `--x=false` cancels it.
             Some((flag, arg)) if matches!(arg.get_action(), ArgAction::SetTrue) && flag.is_long => {
                 let plain = OsString::from(format!("--{}", flag.name));
                 match flag.value.map(|value| boolean(flag.name, value)) {
@@ -155,6 +169,8 @@ fn rewrite_flags(path: &[&Command], words: Vec<OsString>, dialect: Dialect) -> V
                     _ => result.push(word),
                 }
             }
+            // clap would take a value that starts with a hyphen for a flag, unless `=` joins the
+            // two.
             Some((flag, arg)) if flag.value.is_none() && needs_value(arg) => {
                 let may_have_hyphen = dialect == Dialect::Etcd || flag.name.ends_with("password");
                 match words.next() {
@@ -172,14 +188,16 @@ fn rewrite_flags(path: &[&Command], words: Vec<OsString>, dialect: Dialect) -> V
                 break;
             }
             None if is_restore && flag.is_some() => {
-                let value = words.next_if(|_| is_foreign_flag_with_value(&word));
+                let value = if is_foreign_flag_with_value(&word) { words.next() } else { None };
                 foreign.extend([word].into_iter().chain(value));
             }
             None if trailing.is_none() => result.push(word),
             None => {
                 let is_passed_on = trailing.is_some_and(|first| arguments.len() >= first);
-                let ends_own_flags =
-                    !is_restore && is_passed_on && (dialect == Dialect::Synod || flag.is_some());
+                // In etcdctl's dialect, our flags may follow the program's name, up to the first
+                // unknown flag.
+                let can_end_own_flags = dialect == Dialect::Synod || flag.is_some();
+                let ends_own_flags = !is_restore && is_passed_on && can_end_own_flags;
                 arguments.push(word);
                 if ends_own_flags {
                     break;
