@@ -66,11 +66,24 @@ enum Size {
 }
 
 impl Size {
-/// The number of concurrent clients.
-fn clients(self) -> u64 { match self { Size::S => 50, Size::M => 200, Size::L => 500, Size::Xl => 1000 } }
+    /// The number of concurrent clients.
+    fn clients(self) -> u64 {
+        match self {
+            Size::S => 50,
+            Size::M => 200,
+            Size::L => 500,
+            Size::Xl => 1000,
+        }
+    }
 
-/// The throughput that `perf` aims for, over all clients.
-fn writes_per_second(self) -> u64 { match self { Size::S => 150, Size::M => 1000, Size::L => 8000, Size::Xl => 15_000 } }
+    /// The throughput that `perf` aims for, over all clients.
+    fn writes_per_second(self) -> u64 {
+        match self {
+            Size::S => 150,
+            Size::M => 1000,
+            Size::L => 8000,
+            Size::Xl => 15_000,
+        }
     }
 
     /// The keys of `datascale`.
@@ -98,7 +111,7 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
         Check::Perf(load) => perf(connection, load, &mut verdicts).await,
         Check::Datascale(load) => data_scale(connection, load, &mut verdicts).await,
     };
-// Delete the keys even if the check has failed.
+    // Delete the keys even if the check has failed.
     let cleaned = clean_up(connection, load).await;
     verdicts.iter().for_each(|line| print::say(line));
     cleaned?;
@@ -126,14 +139,15 @@ async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool
     Err(with_status(etcdctl_status::INVALID_INPUT, error))
 }
 
-/// Writes distinct keys with all clients, and returns the latency of each write. `pause` is the interval between two writes of one client.
+/// Writes distinct keys with all clients, and returns the latency of each write. `pause` is the
+/// interval between two writes of one client.
 async fn write(
     connection: &Connection,
     load: &Load,
     pause: Option<Duration>,
     until: Until,
 ) -> Result<Vec<Duration>> {
-let clients = load.load.clients();
+    let clients = load.load.clients();
     let begun = Instant::now();
     let mut writers = JoinSet::new();
     for number in 0..clients {
@@ -191,10 +205,11 @@ async fn put(client: &mut Client, key: String) -> Result<Duration> {
     Ok(begun.elapsed())
 }
 
-/// Runs `check perf`, and returns whether it passed. The report goes to `lines`, in etcdctl's words.
+/// Runs `check perf`, and returns whether it passed. The report goes to `lines`, in etcdctl's
+/// words.
 async fn perf(connection: &Connection, load: &Load, lines: &mut Vec<String>) -> Result<bool> {
-let clients = load.load.clients();
-let rate = load.load.writes_per_second();
+    let clients = load.load.clients();
+    let rate = load.load.writes_per_second();
     let pause = Duration::from_secs_f64(clients as f64 / rate as f64);
     let latencies = write(connection, load, Some(pause), Until::Time(PERF_TIME)).await?;
     let seconds: Vec<f64> = latencies.iter().map(Duration::as_secs_f64).collect();

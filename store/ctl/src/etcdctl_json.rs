@@ -22,7 +22,8 @@ pub(super) fn array(items: impl IntoIterator<Item = String>) -> String {
     format!("[{}]", items.into_iter().collect::<Vec<_>>().join(","))
 }
 
-/// Encodes a string as Go does, which also escapes HTML's special characters and Unicode's line and paragraph separators.
+/// Encodes a string as Go does, which also escapes HTML's special characters and Unicode's line and
+/// paragraph separators.
 pub(super) fn string(text: &str) -> String {
     let escape =
         |json: String, letter: char| json.replace(letter, &format!("\\u{:04x}", u32::from(letter)));

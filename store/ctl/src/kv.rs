@@ -136,7 +136,8 @@ pub(super) async fn put(target: &Target, caller: &Caller, put: &Put) -> Result<E
         }
         let mut value = Vec::new();
         input.read_to_end(&mut value).context("reading the value from standard input")?;
-        // etcdctl refuses empty input, so a failed command at the start of a pipe cannot empty the key.
+        // etcdctl refuses empty input, so a failed command at the start of a pipe cannot empty the
+        // key.
         if value.is_empty() && Style::get().is_etcdctl {
             return Err(Usage(
                 "put command needs 1 argument and input from stdin or 2 arguments".to_owned(),

@@ -24,7 +24,8 @@ pub(super) fn written(method: Method, answer: &impl Message) -> Result<Vec<u8>> 
     Ok((text + "\n").into_bytes())
 }
 
-/// Encodes the responses of several endpoints, each with its endpoint. In JSON, `name` is the key of each response.
+/// Encodes the responses of several endpoints, each with its endpoint. In JSON, `name` is the key
+/// of each response.
 pub(super) fn written_of_each(
     name: &str,
     method: Method,
@@ -68,7 +69,8 @@ pub(super) fn written_of_each(
     Ok(text.into_bytes())
 }
 
-/// Encodes a response as a line of JSON. Responses that are not reshaped are serialized directly, which keeps the order of their fields.
+/// Encodes a response as a line of JSON. Responses that are not reshaped are serialized directly,
+/// which keeps the order of their fields.
 fn text(method: Method, answer: &impl Message) -> Result<String> {
     let is_reshaped = matches!(
         method,
@@ -140,7 +142,8 @@ pub(super) fn fields(method: Method, answer: &impl Message) -> Result<String> {
     Ok(lines)
 }
 
-/// Appends a message in the layout of etcdctl's `-w fields`. Nested messages are flattened, and `prefix` goes before each field name.
+/// Appends a message in the layout of etcdctl's `-w fields`. Nested messages are flattened, and
+/// `prefix` goes before each field name.
 fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
     let descriptor = message.descriptor();
     let is_etcdctl = Style::get().is_etcdctl;
@@ -197,7 +200,8 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
     }
 }
 
-/// Returns the prefix for the fields of a nested message: etcdctl prints `prev_kv.key` as `PrevKey`.
+/// Returns the prefix for the fields of a nested message: etcdctl prints `prev_kv.key` as
+/// `PrevKey`.
 fn prefix_of<'a>(name: &str, prefix: &'a str) -> &'a str {
     if name.starts_with("prev_kv") { "Prev" } else { prefix }
 }

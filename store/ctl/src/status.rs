@@ -1,4 +1,5 @@
-//! The status of each endpoint: `synod status`, and `endpoint status` with all of etcdctl's columns.
+//! The status of each endpoint: `synod status`, and `endpoint status` with all of etcdctl's
+//! columns.
 
 use std::process::ExitCode;
 
@@ -110,7 +111,8 @@ async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
     if !has_backup {
         return None;
     }
-    // Only members on standby have answered. Ask their leader, or every member if one knows no leader.
+    // Only members on standby have answered. Ask their leader, or every member if one knows no
+    // leader.
     let may_upload = |id| answers.iter().any(|(_, answer)| [0, id].contains(&answer.leader));
     let members = connection.members().await.unwrap_or_default();
     for url in
@@ -178,7 +180,8 @@ fn member(answer: &pb::StatusResponse) -> u64 {
     answer.header.as_ref().map_or(0, |header| header.member_id)
 }
 
-/// Returns the columns "is leader", "is learner", "raft term", "raft index" and "raft applied index".
+/// Returns the columns "is leader", "is learner", "raft term", "raft index" and "raft applied
+/// index".
 fn raft_columns(answer: &pb::StatusResponse) -> [String; 5] {
     let leads = answer.leader == member(answer);
     let numbers = [answer.raft_term, answer.raft_index, answer.raft_applied_index];
@@ -208,7 +211,8 @@ fn show(
     Ok(())
 }
 
-/// Formats a status for `-w fields`, in etcdctl's order of fields, which differs from the protocol's.
+/// Formats a status for `-w fields`, in etcdctl's order of fields, which differs from the
+/// protocol's.
 fn status_fields(endpoint: &str, answer: &pb::StatusResponse) -> String {
     let header = answer.header.unwrap_or_default();
     let downgrade = answer.downgrade_info.clone().unwrap_or_default();

@@ -203,7 +203,8 @@ impl Cluster {
         }
         let calls = all.iter().map(|at| self.calls[at].clone()).collect();
         let rows = all.iter().map(|at| self.row(at, self.polls.get(at), polls.get(at)));
-        // Members that never started are shown too, because they can already count for the majority.
+        // Members that never started are shown too, because they can already count for the
+        // majority.
         let unstarted =
             self.members.iter().filter(|member| member.client_urls.is_empty()).map(unstarted);
         let rows: Vec<Cells> = rows.chain(unstarted).collect();
@@ -239,7 +240,8 @@ impl Cluster {
         Some(member.id)
     }
 
-    /// Builds an endpoint's row from its previous and current polls. A poll without a response is `None`.
+    /// Builds an endpoint's row from its previous and current polls. A poll without a response is
+    /// `None`.
     fn row(
         &self,
         endpoint: &Endpoint,
