@@ -141,9 +141,9 @@ impl Address {
         if host.chars().any(|c| c.is_whitespace() || c.is_control()) {
             return Err("the host contains white space");
         }
-        let digits = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
+        let is_all_digits = !port.is_empty() && port.bytes().all(|byte| byte.is_ascii_digit());
         match port.parse::<u16>() {
-            Ok(port) if digits && port >= port_min => {
+            Ok(port) if is_all_digits && port >= port_min => {
                 Ok(Address { host: host.to_owned(), port, scheme })
             }
             _ => Err("the port is out of range"),
@@ -175,15 +175,17 @@ impl Address {
     /// The same address, with this port if its own was left to the system.
     #[must_use]
     pub fn or_port(&self, port: u16) -> Address {
-        let is_open = self.port == 0 && self.path().is_none();
-        Address { port: if is_open { port } else { self.port }, ..self.clone() }
+        let is_unassigned = self.port == 0 && self.path().is_none();
+        Address { port: if is_unassigned { port } else { self.port }, ..self.clone() }
     }
 
-    /// What comparisons use. The scheme is last, because members' IDs depend on the order of
-    /// addresses.
+    /// The normalized form by which addresses are compared and hashed. The scheme is last, because
+    /// members' IDs depend on the order of addresses.
     fn value(&self) -> (String, u16, Scheme) {
+        if self.path().is_some() {
+            return (self.host.clone(), self.port, self.scheme);
+        }
         let host = match self.host.parse::<IpAddr>() {
-            _ if self.path().is_some() => self.host.clone(),
             Ok(ip) => ip.to_canonical().to_string(),
             Err(_) => self.host.to_ascii_lowercase(),
         };
@@ -201,12 +203,14 @@ impl Address {
         these.len() == those.len() && covers(these, those) && covers(those, these)
     }
 
+    /// Whether both URLs have the same scheme, and resolve to a common IP address and port.
     fn shares_socket(&self, other: &Address) -> bool {
         if self.scheme != other.scheme || self.port != other.port || self.path().is_some() {
             return false;
         }
-        let [own, others] = [self, other]
-            .map(|it| Vec::from_iter(it.authority().to_socket_addrs().unwrap_or_default()));
+        let [own, others] = [self, other].map(|address| {
+            Vec::from_iter(address.authority().to_socket_addrs().unwrap_or_default())
+        });
         own.iter().any(|socket| others.contains(socket))
     }
 

@@ -39,7 +39,7 @@ struct Usage {
     warnings: Throttle,
 }
 
-/// By [`PortKind`]. Static because the limit is shared by all members in a process.
+/// The usage of each [`PortKind`]. It is static because all members in a process share the limit.
 static USAGE: [Usage; 3] = [const {
     Usage { open: AtomicUsize::new(0), refused: AtomicU64::new(0), warnings: Throttle::new() }
 }; 3];
@@ -63,16 +63,23 @@ impl PortKind {
     /// connection.
     #[must_use]
     pub fn admit(self, address: &str, open: usize, open_max: usize) -> Option<ConnectionSlot> {
-        let (usage, descriptors) = (self.usage(), descriptor_limit());
+        let usage = self.usage();
+        let descriptors = descriptor_limit();
         let share = self.share(descriptors);
-        let (others, slot) = (usage.open.fetch_add(1, Relaxed), ConnectionSlot(self));
-        let (limit, advice) = match () {
-            () if open >= open_max => (open_max, "close idle connections"),
-            () if others >= share => (
+        // Count first, so that two threads cannot both take the last slot. After a refusal,
+        // dropping the slot undoes the count.
+        let open_of_kind = usage.open.fetch_add(1, Relaxed);
+        let slot = ConnectionSlot(self);
+        if open < open_max && open_of_kind < share {
+            return Some(slot);
+        }
+        let (limit, advice) = if open >= open_max {
+            (open_max, "close idle connections")
+        } else {
+            (
                 share,
                 "close idle connections, or raise the limit of open files (ulimit -n, LimitNOFILE)",
-            ),
-            () => return Some(slot),
+            )
         };
         usage.refused.fetch_add(1, Relaxed);
         if let Some(others) = usage.warnings.event() {

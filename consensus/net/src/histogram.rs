@@ -6,9 +6,11 @@ use std::time::Duration;
 /// A histogram of durations whose bucket bounds double.
 #[derive(Debug)]
 pub struct Histogram {
+    /// The upper bound of the first bucket.
     first: Duration,
-    /// One for each bound, and one above the last.
+    /// One counter for each bound, and one for durations above the last bound.
     buckets: Box<[AtomicU64]>,
+    /// The sum of all durations, in nanoseconds.
     nanos: AtomicU64,
 }
 

@@ -1,4 +1,4 @@
-//! Log lines that clients can cause, at most one in a few seconds.
+//! Rate limiting for log lines that clients can cause, so that they cannot flood the log.
 
 use std::sync::atomic::{AtomicU64, Ordering};
 
@@ -20,7 +20,8 @@ impl Throttle {
         Throttle { next: AtomicU64::new(0), skipped: AtomicU64::new(0) }
     }
 
-    /// Counts an event. If it is to be logged: how many others were not since the last one.
+    /// Counts an event. If the caller should log it, returns how many events were skipped since the
+    /// last logged one.
     pub fn event(&self) -> Option<u64> {
         self.event_at(std::time::UNIX_EPOCH.elapsed().map_or(0, |since| since.as_secs()))
     }

@@ -36,7 +36,8 @@ impl TlsPort {
         TlsPort { side, whose, plain: Throttle::default(), failed: Throttle::default() }
     }
 
-    /// Performs the handshake; `None` if it failed, after an alert or error to the client.
+    /// Waits up to `patience` for the client's first byte, and performs the handshake. Returns
+    /// `None` if that fails, after an alert or error to the client.
     pub async fn accept(
         &self,
         mut socket: Socket,
@@ -60,7 +61,7 @@ impl TlsPort {
             Ok(stream) => Some(stream),
             Err(error) => {
                 if let Some(others) = self.failed.event() {
-                    // Alerts match this sentence.
+                    // Operators' alerting rules match this sentence.
                     tracing::warn!(%peer, %error, others, "rejected connection on {} endpoint", self.whose);
                 }
                 None
@@ -72,10 +73,10 @@ impl TlsPort {
 /// Sends a plain text client an error in its own protocol.
 async fn refuse(socket: &mut Socket) -> io::Result<()> {
     const WHY: &str = "this port speaks TLS: use https://";
-    let mut said = vec![0; PREFACE.len()];
-    let _ = timeout(REFUSAL_MAX / 4, socket.read_exact(&mut said)).await;
+    let mut received = vec![0; PREFACE.len()];
+    let _ = timeout(REFUSAL_MAX / 4, socket.read_exact(&mut received)).await;
     let mut answer = BytesMut::new();
-    if said == PREFACE {
+    if received == PREFACE {
         // An empty SETTINGS frame, then GOAWAY with the error INADEQUATE_SECURITY (RFC 9113, 6.5
         // and 6.8).
         answer.extend_from_slice(&[0, 0, 0, 4, 0, 0, 0, 0, 0]);
@@ -92,6 +93,6 @@ async fn refuse(socket: &mut Socket) -> io::Result<()> {
     socket.write_all(&answer).await?;
     socket.shutdown().await?;
     // Closing a socket with unread data could discard the response.
-    while socket.read(&mut said).await? > 0 {}
+    while socket.read(&mut received).await? > 0 {}
     Ok(())
 }

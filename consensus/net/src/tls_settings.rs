@@ -57,7 +57,8 @@ impl PeerTls {
         key: impl Into<PathBuf>,
         ca: impl Into<PathBuf>,
     ) -> PeerTls {
-        let (certificate, key) = (certificate.into(), key.into());
+        let certificate: PathBuf = certificate.into();
+        let key: PathBuf = key.into();
         let rules = Rules { authorities: Some(ca.into()), ..Rules::default() };
         let identity = Some((certificate.clone(), key.clone()));
         let files = ServerFiles {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use synod_core::Wire;
 use synod_node::{Caller, Rejection};
 #[cfg(feature = "any-tls")]
@@ -42,6 +42,7 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
                 continue;
             }
         };
+        // Remove finished tasks, so that only open connections count against the limit.
         while connections.try_join_next().is_some() {}
         let Some(slot) = PortKind::Peer.admit(&address, connections.len(), CONNECTIONS_MAX) else {
             continue;
@@ -79,11 +80,13 @@ async fn serve_tls(stream: Accepted, address: &str, shared: &Shared) -> io::Resu
         }
         Accepted::Unix(stream) => (None, Socket::from(stream)),
     };
+    // A wildcard in the peer's certificate cannot be resolved, so it is checked through these
+    // hosts.
     let members = {
         let peers = shared.peers.read();
         peers
             .values()
-            .flat_map(|peer| peer.talk.addresses.iter().map(|known| known.host.clone()))
+            .flat_map(|peer| peer.messages.addresses.iter().map(|known| known.host.clone()))
             .chain(shared.inbound.expected_hosts())
             .collect()
     };
@@ -93,17 +96,18 @@ async fn serve_tls(stream: Accepted, address: &str, shared: &Shared) -> io::Resu
     }
 }
 
+/// Serves one connection: an HTTP request, or a member's handshake followed by its messages.
 async fn serve(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     address: &str,
     shared: &Shared,
 ) -> io::Result<()> {
     let mut buffer = BytesMut::new();
-    let greeting = timeout(CONNECT_MAX, greet(&mut stream, &mut buffer));
+    let greeting = timeout(CONNECT_MAX, read_opening(&mut stream, &mut buffer));
     let hello = match greeting.await.map_err(|_| io::Error::other("the handshake timed out"))?? {
-        Greeting::Hello(hello) => hello,
-        Greeting::Http => return pages::answer(stream, buffer, shared.inbound.as_ref()).await,
-        Greeting::Nothing => return Ok(()),
+        Opening::Hello(hello) => hello,
+        Opening::Http => return pages::answer(stream, buffer, shared.inbound.as_ref()).await,
+        Opening::Nothing => return Ok(()),
     };
     let caller = Caller { cluster: hello.from.cluster, to: hello.to, greeting: hello.greeting() };
     if shared.inbound.intercept(&caller) {
@@ -112,8 +116,8 @@ async fn serve(
     let identity = &shared.identity;
     let mut refusal =
         hello.objection(identity.me, identity.cluster, identity.protocol).map(Refusal::Mismatch);
-    // A removed member must learn of it, also if all members that it knew have been replaced at
-    // their addresses.
+    // The node is asked even if the peer meant to dial another member. A removed member must learn
+    // of its removal, also if all members that it knew have been replaced at their addresses.
     let is_of_cluster = hello.objection(hello.to, identity.cluster, identity.protocol).is_none();
     if is_of_cluster && hello.from.member != identity.me {
         let (answer, admitted) = oneshot::channel();
@@ -131,18 +135,28 @@ async fn serve(
         }
     }
     if let Some(refusal) = refusal {
-        let addresses = hello.greeting().addresses;
-        tracing::warn!(%address, peer = %hello.from.member, ?addresses, reason = %refusal, "refused a peer's connection");
-        let mut out = BytesMut::new();
-        frame::encode(&mut out, Kind::Refused, |out| {
-            out.extend_from_slice(refusal.wire_text().as_bytes())
-        });
-        return timeout(STALL_MAX, write(&mut stream, &out)).await?;
+        return refuse(&mut stream, address, &hello, &refusal).await;
     }
     let mut out = BytesMut::new();
     frame::encode(&mut out, Kind::Welcome, |out| out.extend_from_slice(&announcement()));
     write(&mut stream, &out).await?;
-    listen(stream, buffer, &hello, shared).await
+    receive_messages(stream, buffer, &hello, shared).await
+}
+
+/// Logs why a connection is refused, and sends the reason to the peer.
+async fn refuse(
+    stream: &mut (impl AsyncWrite + Unpin),
+    address: &str,
+    hello: &Hello,
+    refusal: &Refusal,
+) -> io::Result<()> {
+    let addresses = hello.greeting().addresses;
+    tracing::warn!(%address, peer = %hello.from.member, ?addresses, reason = %refusal, "refused a peer's connection");
+    let mut out = BytesMut::new();
+    frame::encode(&mut out, Kind::Refused, |out| {
+        out.extend_from_slice(refusal.wire_text().as_bytes())
+    });
+    timeout(STALL_MAX, write(stream, &out)).await?
 }
 
 /// Why a connection is refused. The `Display` text is for this member's log.
@@ -173,25 +187,30 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
     stream.flush().await
 }
 
-enum Greeting {
+/// How an accepted connection begins.
+enum Opening {
     Hello(Hello),
     Http,
     /// The connection was closed before the first byte, probably by a port check.
     Nothing,
 }
 
-async fn greet(
+/// Reads until the kind of connection is known. Bytes that were read but not consumed stay in
+/// `buffer`.
+async fn read_opening(
     stream: &mut (impl AsyncRead + Unpin),
     buffer: &mut BytesMut,
-) -> io::Result<Greeting> {
+) -> io::Result<Opening> {
     while buffer.len() < PREAMBLE.len() {
         if stream.read_buf(buffer).await? == 0 {
-            return Ok(Greeting::Nothing);
+            return Ok(Opening::Nothing);
         }
+        // An HTTP method begins with a capital letter; the preamble does not.
         if buffer.first().is_some_and(u8::is_ascii_uppercase) {
-            return Ok(Greeting::Http);
+            return Ok(Opening::Http);
         }
     }
+    // A TLS client begins with the record type of a handshake, and the major version 3.
     if buffer.starts_with(&[0x16, 3]) {
         return Err(io::Error::other("a TLS handshake on a plain text port (http://)"));
     }
@@ -202,7 +221,7 @@ async fn greet(
     loop {
         match frame::decode(buffer, HELLO_BYTES_MAX).map_err(io::Error::other)? {
             Some((Kind::Hello, payload)) => {
-                return Hello::decode_all(payload).map(Greeting::Hello).map_err(io::Error::other);
+                return Hello::decode_all(payload).map(Opening::Hello).map_err(io::Error::other);
             }
             Some((kind, _)) => {
                 return Err(io::Error::other(format!("expected a handshake, got {kind:?}")));
@@ -215,26 +234,56 @@ async fn greet(
     }
 }
 
-/// Passes a member's messages to the node.
-async fn listen(
+/// Removes all complete frames from `buffer`. Appends their messages to `messages`, and the answers
+/// to their pings to `pongs`.
+fn decode_frames(
+    buffer: &mut BytesMut,
+    messages: &mut Vec<Bytes>,
+    pongs: &mut BytesMut,
+) -> io::Result<()> {
+    loop {
+        match frame::decode(buffer, FRAME_BYTES_MAX).map_err(io::Error::other)? {
+            Some((Kind::Data, message)) => messages.push(message),
+            Some((Kind::Ping, clock)) => {
+                frame::encode(pongs, Kind::Pong, |out| out.extend_from_slice(&clock));
+            }
+            Some((kind, _)) => {
+                return Err(io::Error::other(format!("unexpected {kind:?} after the handshake")));
+            }
+            None => return Ok(()),
+        }
+    }
+}
+
+/// Passes a member's messages to the node and answers its pings, until the connection ends or the
+/// peer is replaced or removed.
+async fn receive_messages(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     mut buffer: BytesMut,
     hello: &Hello,
     shared: &Shared,
 ) -> io::Result<()> {
     let from = hello.from.member;
-    let (numbers, mut is_wanted) = {
+    let (numbers, mut admitted_process) = {
         let peers = shared.peers.read();
         let Some(peer) = peers.get(&from) else { return Ok(()) };
         if hello.channel == Channel::Messages {
-            let said = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
-            let said: Vec<Address> =
-                said.filter_map(|url| Address::parse("peer", url).ok()).collect();
-            peer.links().into_iter().for_each(|link| link.peer_says(said.clone()));
+            let urls = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
+            let advertised: Vec<Address> =
+                urls.filter_map(|url| Address::parse("peer", url).ok()).collect();
+            for link in peer.links() {
+                link.set_fallback_addresses(advertised.clone());
+            }
             peer.routes.on_peer_reached();
         }
         let process = hello.greeting().credentials.map(|credentials| credentials.process);
-        peer.process.send_if_modified(|known| std::mem::replace(known, process) != process);
+        // Only one process may speak for a member: a change closes the connections of the previous
+        // one.
+        peer.process.send_if_modified(|known| {
+            let has_changed = *known != process;
+            *known = process;
+            has_changed
+        });
         (peer.numbers.clone(), peer.process.subscribe())
     };
     tracing::info!(peer = %from, channel = ?hello.channel, "a peer has connected");
@@ -242,21 +291,7 @@ async fn listen(
     let mut pongs = BytesMut::new();
     let receiving = async {
         loop {
-            loop {
-                match frame::decode(&mut buffer, FRAME_BYTES_MAX) {
-                    Ok(Some((Kind::Data, message))) => messages.push(message),
-                    Ok(Some((Kind::Ping, clock))) => {
-                        frame::encode(&mut pongs, Kind::Pong, |out| out.extend_from_slice(&clock));
-                    }
-                    Ok(Some((kind, _))) => {
-                        return Err(io::Error::other(format!(
-                            "unexpected {kind:?} after the handshake"
-                        )));
-                    }
-                    Ok(None) => break,
-                    Err(error) => return Err(io::Error::other(error)),
-                }
-            }
+            decode_frames(&mut buffer, &mut messages, &mut pongs)?;
             if !messages.is_empty() {
                 shared.inbound.deliver(from, &mut messages);
             }
@@ -272,7 +307,7 @@ async fn listen(
                 Ok(Ok(count)) => {
                     numbers.received_bytes.fetch_add(count as u64, Ordering::Relaxed);
                 }
-                // TLS tells a connection that was cut from one that was closed; here both are the
+                // TLS reports an error if the peer closes without notice. Here that is a normal
                 // end.
                 Ok(Err(error)) if error.kind() == io::ErrorKind::UnexpectedEof => break Ok(()),
                 Ok(Err(error)) => break Err(error),
@@ -283,7 +318,7 @@ async fn listen(
     tokio::select! {
         biased;
         // The peer connects again, and learns if it was removed.
-        _ = is_wanted.changed() => Ok(()),
+        _ = admitted_process.changed() => Ok(()),
         ended = receiving => ended,
     }
 }

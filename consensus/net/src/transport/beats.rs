@@ -44,13 +44,16 @@ impl Beats {
         *last = Some(Beat { message, posted: now, sent: now });
     }
 
-    /// Sends the last beat again if the next one is overdue.
+    /// Sends the last beat again if none was sent for `overdue`. It stops `limit` after the node's
+    /// last own beat, so that peers notice a node that hangs.
     fn repeat(&self, overdue: Duration, limit: Duration) {
-        if let Some(beat) = &mut *self.last.lock()
-            && beat.sent.elapsed() > overdue
-            && beat.posted.elapsed() < limit
-            && self.link.send_if_idle(&beat.message)
-        {
+        let mut last = self.last.lock();
+        let Some(beat) = &mut *last else { return };
+        if beat.sent.elapsed() <= overdue || beat.posted.elapsed() >= limit {
+            return;
+        }
+        let was_sent = self.link.send_if_idle(&beat.message);
+        if was_sent {
             beat.sent = Instant::now();
         }
     }
@@ -73,7 +76,10 @@ impl Repeater {
         std::thread::Builder::new().name("synod-beats".to_owned()).spawn(move || {
             while stopped.recv_timeout(interval) == Err(RecvTimeoutError::Timeout) {
                 let Some(shared) = shared.upgrade() else { return };
-                shared.peers.read().values().for_each(|peer| peer.beats.repeat(overdue, limit));
+                let peers = shared.peers.read();
+                for peer in peers.values() {
+                    peer.beats.repeat(overdue, limit);
+                }
             }
         })?;
         Ok(Repeater { _stop: stop })

@@ -116,6 +116,7 @@ impl Dialler {
             from: hello::Origin { cluster: identity.cluster, member: identity.me },
             to: self.to,
             channel,
+            // Two entries are reserved for the feature level and the credentials.
             addresses: identity
                 .addresses
                 .iter()
@@ -131,9 +132,11 @@ impl Dialler {
         stream.flush().await
     }
 
+    /// Reads the answer to the `Hello`, and returns the peer's feature level.
     async fn read_welcome(&self, stream: &mut PeerStream) -> Result<Level, DialError> {
         let mut answer = BytesMut::new();
         loop {
+            // A TLS port answers plain text with an HTTP error.
             if answer.starts_with(b"HTTP/") {
                 let advice = "the peer's port speaks TLS: its address must begin with https://";
                 return Err(io::Error::other(advice).into());

@@ -71,7 +71,9 @@ pub(super) fn decode(
     let field = |at: usize| {
         u32::from_le_bytes([buffer[at], buffer[at + 1], buffer[at + 2], buffer[at + 3]])
     };
-    let (length, crc) = (field(0) as usize, field(4));
+    let length = field(0) as usize;
+    let crc = field(4);
+    // Checked before space is reserved, so that a damaged length cannot exhaust the memory.
     if length > max {
         return Err(FrameError::TooLong { length, max });
     }

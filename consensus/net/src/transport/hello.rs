@@ -27,7 +27,8 @@ pub(super) const WIRE_VERSION: u64 = 1;
 /// Other releases find the feature level by this prefix, so it must never change.
 const LEVEL_PREFIX: &str = "synod-level=";
 
-/// It is not UTF-8, so that no release takes it for an address.
+/// Marks the credentials among the addresses. It is not UTF-8, so that no release takes them for an
+/// address.
 const CREDENTIALS_PREFIX: &[u8] = b"\xffcredentials ";
 
 /// Addresses in a `Hello`.
@@ -153,12 +154,12 @@ pub(super) fn announcement() -> Bytes {
     format!("{LEVEL_PREFIX}{}", Level::CURRENT.0).into()
 }
 
-/// Credentials as an address of a `Hello`.
+/// Encodes credentials as an entry of a `Hello`'s addresses.
 pub(super) fn presented(credentials: Credentials) -> Bytes {
     [CREDENTIALS_PREFIX, &credentials.to_bytes()].concat().into()
 }
 
-/// The level in such a text.
+/// Parses a peer's [`announcement`]. Any other text gives `Level::UNANNOUNCED`.
 pub(super) fn announced(text: &[u8]) -> Level {
     let number = std::str::from_utf8(text)
         .ok()
@@ -184,7 +185,8 @@ impl Hello {
         }
     }
 
-    /// Why this is no peer for the member `me` of `cluster`, whatever the members are.
+    /// The reason why the member `me` of `cluster` must refuse this handshake, if there is one.
+    /// Whether the sender is a member is for the node to decide.
     pub(super) fn objection(&self, me: NodeId, cluster: u64, protocol: &str) -> Option<String> {
         let theirs = String::from_utf8_lossy(&self.protocol);
         let from = self.from.member;

@@ -6,7 +6,7 @@ use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use bytes::{Buf, BytesMut};
-use parking_lot::Mutex;
+use parking_lot::{Mutex, MutexGuard};
 use synod_core::NodeId;
 use synod_node::LinkEvent;
 use tokio::sync::Notify;
@@ -43,13 +43,17 @@ pub(super) struct Link {
     pub(super) peer_is_up: Notify,
     /// Addresses that the peer gave itself, tried after the known ones. It may have moved before
     /// the cluster was told, or while this member was down.
-    said: Mutex<Vec<Address>>,
+    fallbacks: Mutex<Vec<Address>>,
     pub(super) numbers: Arc<PeerNumbers>,
 }
 
+/// The unsent bytes of a link.
+///
+/// Invariant: there is one writer at a time, so frames never interleave. While `idle` is set, that
+/// is whichever thread has locked the queue; otherwise it is the link's task.
 #[derive(Default)]
 struct Queue {
-    /// Complete frames without gaps.
+    /// Encoded frames. The beginning of the first one may have been written already.
     frames: BytesMut,
     is_connected: bool,
     /// When the queued frames are due.
@@ -72,12 +76,12 @@ pub(super) enum Urgency {
 
 impl Queue {
     /// Writes the queue on the caller's thread, if it is short, the connection idle, and its socket
-    /// buffer not full.
+    /// buffer not full. Returns whether everything was sent.
     fn write_out(&mut self, numbers: &PeerNumbers) -> bool {
-        let Some(writer) = self.idle.as_ref().filter(|_| self.frames.len() <= DISPATCHED_BYTES_MAX)
-        else {
+        let Some(writer) = &self.idle else { return false };
+        if self.frames.len() > DISPATCHED_BYTES_MAX {
             return false;
-        };
+        }
         // An error will recur when the link's task writes the rest.
         let written = writer.try_write(&self.frames).unwrap_or(0);
         self.frames.advance(written);
@@ -93,30 +97,30 @@ impl Link {
         addresses: Vec<Address>,
         numbers: Arc<PeerNumbers>,
     ) -> Link {
-        let (ready, peer_is_up) = (Notify::new(), Notify::new());
         Link {
             addresses,
             to,
             channel,
             queue: Mutex::default(),
-            ready,
-            peer_is_up,
-            said: Mutex::default(),
+            ready: Notify::new(),
+            peer_is_up: Notify::new(),
+            fallbacks: Mutex::default(),
             numbers,
         }
     }
 
-    /// The peer has connected to us and given its addresses.
-    pub(super) fn peer_says(&self, said: Vec<Address>) {
-        *self.said.lock() = said;
+    /// Sets the addresses to try after the known ones, and ends the pause between connection
+    /// attempts.
+    pub(super) fn set_fallback_addresses(&self, fallbacks: Vec<Address>) {
+        *self.fallbacks.lock() = fallbacks;
         self.peer_is_up.notify_one();
     }
 
     /// The known addresses of the peer, then those that it gave itself.
     pub(super) fn all_addresses(&self) -> Vec<Address> {
-        let said = self.said.lock();
-        let strays = said.iter().filter(|said| !self.addresses.contains(said));
-        self.addresses.iter().chain(strays).cloned().collect()
+        let fallbacks = self.fallbacks.lock();
+        let further = fallbacks.iter().filter(|address| !self.addresses.contains(address));
+        self.addresses.iter().chain(further).cloned().collect()
     }
 
     /// Queues a message, or drops it if the link is down or its queue full.
@@ -131,10 +135,12 @@ impl Link {
             // Only the newest beat waits for the connection.
             queue.frames.clear();
         }
-        if !(queue.is_connected || self.dials_on_demand()) || queue.frames.len() >= max {
+        let accepts_messages = queue.is_connected || self.dials_on_demand();
+        if !accepts_messages || queue.frames.len() >= max {
             self.numbers.send_failures.fetch_add(1, Ordering::Relaxed);
             return;
         }
+        // `due` is not reset when the queue is written, so it means nothing for an empty queue.
         let before = if queue.frames.is_empty() { Urgency::LowPriority } else { queue.due };
         frame::encode(&mut queue.frames, Kind::Data, write);
         queue.due = before.max(due);
@@ -149,18 +155,14 @@ impl Link {
     /// may be any, as much as the socket takes at once, to save a thread switch; the link's task
     /// writes the rest. Returns whether messages of low priority remain.
     pub(super) fn dispatch(&self) -> bool {
-        let mut queue = self.queue.lock();
+        let queue = self.queue.lock();
         if queue.frames.is_empty() || queue.due == Urgency::Now {
             return false;
         }
         if queue.due == Urgency::LowPriority {
             return true;
         }
-        if !queue.write_out(&self.numbers) {
-            queue.due = Urgency::Now;
-            drop(queue);
-            self.ready.notify_one();
-        }
+        self.write_or_wake(queue);
         false
     }
 
@@ -172,30 +174,42 @@ impl Link {
             return false;
         }
         // The link's task may have been woken for earlier frames, and be unable to run.
-        if !queue.frames.is_empty() && !queue.write_out(&self.numbers) {
-            return false;
+        if !queue.frames.is_empty() {
+            let is_drained = queue.write_out(&self.numbers);
+            if !is_drained {
+                return false;
+            }
         }
         frame::encode(&mut queue.frames, Kind::Data, |out| out.extend_from_slice(message));
-        if !queue.write_out(&self.numbers) {
-            queue.due = Urgency::Now;
-            drop(queue);
-            self.ready.notify_one();
-        }
+        self.write_or_wake(queue);
         true
+    }
+
+    /// Writes the queue on the caller's thread, and leaves any rest to the link's task.
+    fn write_or_wake(&self, mut queue: MutexGuard<'_, Queue>) {
+        let is_drained = queue.write_out(&self.numbers);
+        if !is_drained {
+            self.wake_task(queue);
+        }
+    }
+
+    /// Marks the queue as due, unlocks it, and wakes the link's task.
+    fn wake_task(&self, mut queue: MutexGuard<'_, Queue>) {
+        queue.due = Urgency::Now;
+        drop(queue);
+        self.ready.notify_one();
     }
 
     /// Wakes the link's task to write the queue.
     pub(super) fn hurry(&self) {
-        let mut queue = self.queue.lock();
-        if !queue.frames.is_empty()
-            && std::mem::replace(&mut queue.due, Urgency::Now) != Urgency::Now
-        {
-            drop(queue);
-            self.ready.notify_one();
+        let queue = self.queue.lock();
+        if !queue.frames.is_empty() && queue.due != Urgency::Now {
+            self.wake_task(queue);
         }
     }
 
-    /// After the queue, which may begin within a frame.
+    /// Appends a ping with the connection's age in nanoseconds. It cannot skip the queue, which may
+    /// begin within a frame.
     fn queue_ping(&self, clock: u64) {
         let mut queue = self.queue.lock();
         frame::encode(&mut queue.frames, Kind::Ping, |out| {
@@ -203,18 +217,20 @@ impl Link {
         });
     }
 
+    /// Whether the link connects only when it has something to send.
     fn dials_on_demand(&self) -> bool {
         self.channel != Channel::Messages
     }
 
     /// Waits until the link needs a connection.
     pub(super) async fn wanted(&self) {
-        while self.dials_on_demand() && self.has_nothing() {
+        while self.dials_on_demand() && self.is_queue_empty() {
             self.ready.notified().await;
         }
     }
 
-    /// Without a connection the queue is dropped: it may begin within a frame.
+    /// Records whether the link is connected. Losing the connection drops the queue, which may
+    /// begin within a frame.
     pub(super) fn set_connected(&self, is_connected: bool) {
         let mut queue = self.queue.lock();
         queue.is_connected = is_connected;
@@ -235,13 +251,14 @@ impl Link {
         queue.idle = spare.is_empty().then(|| writer.clone());
     }
 
+    /// Reports an event to the node, which tracks only the link for protocol messages.
     pub(super) fn report(&self, inbound: &dyn Inbound, event: LinkEvent) {
         if self.channel == Channel::Messages {
             inbound.link(self.to, event);
         }
     }
 
-    pub(super) fn has_nothing(&self) -> bool {
+    pub(super) fn is_queue_empty(&self) -> bool {
         self.queue.lock().frames.is_empty()
     }
 }
@@ -263,11 +280,11 @@ pub(super) async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream)
     let writer = Arc::new(writer);
     let started = Instant::now();
     // When the oldest unanswered ping was sent.
-    let waiting: Mutex<Option<Instant>> = Mutex::new(None);
-    let hearing = hear(link, inbound, reader, started, &waiting);
-    tokio::pin!(hearing);
+    let unanswered_since: Mutex<Option<Instant>> = Mutex::new(None);
+    let pongs = read_pongs(link, inbound, reader, started, &unanswered_since);
+    tokio::pin!(pongs);
     let mut pings = tokio::time::interval(PING_EVERY);
-    let mut written = started;
+    let mut last_write = started;
     let mut buffer = BytesMut::new();
     loop {
         buffer.clear();
@@ -279,33 +296,33 @@ pub(super) async fn pump(link: &Link, inbound: &dyn Inbound, stream: PeerStream)
         link.take(&mut buffer, &writer);
         tokio::select! {
             biased;
-            error = &mut hearing => return LinkEnd::Lost(error),
+            error = &mut pongs => return LinkEnd::Lost(error),
             _ = pings.tick() => {
-                if waiting.lock().is_some_and(|since| since.elapsed() > SILENCE_MAX) {
+                if unanswered_since.lock().is_some_and(|since| since.elapsed() > SILENCE_MAX) {
                     return LinkEnd::Lost(io::Error::other(format!("the peer was silent for {SILENCE_MAX:?}")));
                 }
-                if link.channel == Channel::Bulk && buffer.is_empty() && written.elapsed() > SILENCE_MAX {
+                if link.channel == Channel::Bulk && buffer.is_empty() && last_write.elapsed() > SILENCE_MAX {
                     return LinkEnd::Idle;
                 }
-                waiting.lock().get_or_insert_with(Instant::now);
+                unanswered_since.lock().get_or_insert_with(Instant::now);
                 let clock = started.elapsed().as_nanos() as u64;
                 link.queue_ping(clock);
                 if buffer.is_empty() {
-                    // The other buffer is in the queue and returns at the next ping.
+                    // An idle link frees its buffers: this one now, the queue's at the next ping.
                     buffer = BytesMut::new();
                     continue;
                 }
             }
-            () = std::future::ready(()), if !buffer.is_empty() || writer.has_unsent() => written = Instant::now(),
+            () = std::future::ready(()), if !buffer.is_empty() || writer.has_unsent() => last_write = Instant::now(),
             () = link.ready.notified() => continue,
         }
         // A closed connection is also noticed while a write waits for room.
         tokio::select! {
             biased;
-            result = write(link, &writer, &buffer, &waiting) => if let Err(error) = result {
+            result = write(link, &writer, &buffer, &unanswered_since) => if let Err(error) = result {
                 return LinkEnd::Lost(error);
             },
-            error = &mut hearing => return LinkEnd::Lost(error),
+            error = &mut pongs => return LinkEnd::Lost(error),
         }
     }
 }
@@ -316,7 +333,7 @@ async fn write(
     link: &Link,
     writer: &PeerWriter,
     mut bytes: &[u8],
-    ping: &Mutex<Option<Instant>>,
+    unanswered_since: &Mutex<Option<Instant>>,
 ) -> io::Result<()> {
     while !bytes.is_empty() || writer.has_unsent() {
         match writer.try_write(bytes) {
@@ -329,8 +346,8 @@ async fn write(
                 let stalled =
                     |_| io::Error::other(format!("the peer read nothing for {STALL_MAX:?}"));
                 timeout(STALL_MAX, writer.writable()).await.map_err(stalled)??;
-                // The peer reads, and the ping may still be in the queue.
-                *ping.lock() = None;
+                // The peer is reading, so it is not silent: the ping may still be in the queue.
+                *unanswered_since.lock() = None;
             }
             Err(error) => return Err(error),
         }
@@ -339,12 +356,12 @@ async fn write(
 }
 
 /// Reads the responses to pings until the connection fails.
-async fn hear(
+async fn read_pongs(
     link: &Link,
     inbound: &dyn Inbound,
     mut reader: PeerReader,
     started: Instant,
-    waiting: &Mutex<Option<Instant>>,
+    unanswered_since: &Mutex<Option<Instant>>,
 ) -> io::Error {
     let mut buffer = BytesMut::new();
     loop {
@@ -356,7 +373,7 @@ async fn hear(
         loop {
             match frame::decode(&mut buffer, HELLO_BYTES_MAX) {
                 Ok(Some((Kind::Pong, clock))) => {
-                    *waiting.lock() = None;
+                    *unanswered_since.lock() = None;
                     link.report(inbound, LinkEvent::Answered);
                     if let Ok(clock) = <[u8; 8]>::try_from(&clock[..]) {
                         let now = started.elapsed().as_nanos() as u64;

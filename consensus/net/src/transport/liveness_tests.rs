@@ -147,7 +147,7 @@ fn stale_beats_are_dropped() {
         ta.set_peers(&peers);
         tb.set_peers(&peers);
         beat(&ta, b"refused");
-        until(|| ta.shared.peers.read()[&NodeId(2)].beats.link.has_nothing()).await;
+        until(|| ta.shared.peers.read()[&NodeId(2)].beats.link.is_queue_empty()).await;
 
         *ear.removed.lock() = None;
         beat(&ta, b"old");

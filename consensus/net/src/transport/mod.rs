@@ -14,6 +14,9 @@
 //! `probes` watches each of them, and `redial` moves the connections away from one that stops
 //! answering.
 //!
+//! To follow a message, read `frame`, `link` and `accept`. To follow a new connection, read
+//! `hello`, `dial`, `redial` and `probes`.
+//!
 //! With plain text, the network between members must be trusted; `secure` has TLS.
 
 mod accept;
@@ -106,8 +109,8 @@ pub type PageFuture = Pin<Box<dyn Future<Output = String> + Send>>;
 
 /// The receiver of inbound messages, and the content of the peer port's HTTP pages.
 pub trait Inbound: Send + Sync + 'static {
-    /// Decides about a peer of this cluster that connects. One that is admitted is among the peers
-    /// when it is answered.
+    /// Decides whether to admit a connecting peer of this cluster. An admitted peer must have been
+    /// passed to [`Transport::set_peers`] before `answer` is sent.
     fn admit(&self, greeting: Greeting, answer: oneshot::Sender<Result<(), Rejection>>);
     /// The connection for messages to a peer has changed.
     fn link(&self, peer: NodeId, event: LinkEvent);
@@ -116,14 +119,14 @@ pub trait Inbound: Send + Sync + 'static {
     /// The page at `path`, or `None` for 404; `query` is what follows the `?`. Called for every
     /// HTTP request on the peer port, but awaited only if the method suits the path.
     fn page(&self, path: &str, query: &str) -> Option<PageFuture>;
-    /// Offers a peer's greeting before any check. A process that is no member yet takes it, which
-    /// closes the connection.
+    /// Offers a peer's greeting before any check. A process that is not a member yet takes it and
+    /// returns `true`, which closes the connection.
     fn intercept(&self, _caller: &Caller) -> bool {
         false
     }
 
-    /// A process of another cluster has dialled this member; it is refused, with the answer if that
-    /// is an error.
+    /// Reports that a process of another cluster has dialled this member. It is always refused; an
+    /// error in the answer becomes the reason.
     fn other_cluster(&self, _caller: Caller, _answer: oneshot::Sender<Result<(), Rejection>>) {}
 
     /// Gives the credentials for a connection to this peer.
@@ -150,8 +153,9 @@ impl PreparedMessage {
     }
 }
 
+/// The outgoing links to one peer, one for each [`Channel`], and their tasks.
 struct Peer {
-    talk: Arc<Link>,
+    messages: Arc<Link>,
     bulk: Arc<Link>,
     beats: Beats,
     routes: Arc<Routes>,
@@ -165,10 +169,11 @@ struct Peer {
 
 impl Peer {
     fn links(&self) -> [&Arc<Link>; 3] {
-        [&self.talk, &self.bulk, &self.beats.link]
+        [&self.messages, &self.bulk, &self.beats.link]
     }
 }
 
+/// The state that the transport shares with its accepting tasks and the thread that repeats beats.
 struct Shared {
     identity: Identity,
     inbound: Arc<dyn Inbound>,
@@ -216,11 +221,12 @@ impl Transport {
         let me = self.shared.identity.me;
         let mut peers = self.shared.peers.write();
         // A member that is about to move is still at its old addresses.
-        let mut before = BTreeMap::new();
+        let mut old_addresses = BTreeMap::new();
         peers.retain(|id, peer| {
-            let stays = wanted.get(id).is_some_and(|addresses| *addresses == peer.talk.addresses);
+            let stays =
+                wanted.get(id).is_some_and(|addresses| *addresses == peer.messages.addresses);
             if !stays {
-                before.insert(*id, peer.talk.all_addresses());
+                old_addresses.insert(*id, peer.messages.all_addresses());
             }
             stays
         });
@@ -228,27 +234,45 @@ impl Transport {
             if id == me || peers.contains_key(&id) {
                 continue;
             }
-            let numbers = Arc::new(PeerNumbers::default());
-            let link =
-                |channel| Arc::new(Link::new(id, channel, addresses.clone(), numbers.clone()));
-            let links = [Channel::Messages, Channel::Bulk, Channel::Beats].map(link);
-            let routes = Arc::new(Routes::new(self.heartbeat, numbers.clone()));
-            let dialler = Dialler {
-                identity: self.shared.identity.clone(),
-                inbound: self.shared.inbound.clone(),
-                to: id,
-            };
-            let mut tasks = JoinSet::new();
-            tasks.spawn(probes::run(routes.clone(), addresses.clone(), dialler.clone()));
-            for link in &links {
-                if let Some(before) = before.get(&id) {
-                    link.peer_says(before.clone());
-                }
-                tasks.spawn(Redialler::new(link.clone(), routes.clone(), dialler.clone()).run());
+            let peer = self.start_peer(id, addresses, old_addresses.remove(&id));
+            peers.insert(id, peer);
+        }
+    }
+
+    /// Creates the links to a peer, and starts their tasks. `old_addresses` are tried after
+    /// `addresses`.
+    fn start_peer(
+        &self,
+        id: NodeId,
+        addresses: &[Address],
+        old_addresses: Option<Vec<Address>>,
+    ) -> Peer {
+        let numbers = Arc::new(PeerNumbers::default());
+        let link = |channel| Arc::new(Link::new(id, channel, addresses.to_vec(), numbers.clone()));
+        let links = [Channel::Messages, Channel::Bulk, Channel::Beats].map(link);
+        let routes = Arc::new(Routes::new(self.heartbeat, numbers.clone()));
+        let dialler = Dialler {
+            identity: self.shared.identity.clone(),
+            inbound: self.shared.inbound.clone(),
+            to: id,
+        };
+        let mut tasks = JoinSet::new();
+        tasks.spawn(probes::run(routes.clone(), addresses.to_vec(), dialler.clone()));
+        for link in &links {
+            if let Some(old_addresses) = &old_addresses {
+                link.set_fallback_addresses(old_addresses.clone());
             }
-            let [talk, bulk, beats] = links;
-            let (beats, process) = (Beats::new(beats), watch::Sender::new(None));
-            peers.insert(id, Peer { talk, bulk, beats, routes, numbers, _tasks: tasks, process });
+            tasks.spawn(Redialler::new(link.clone(), routes.clone(), dialler.clone()).run());
+        }
+        let [messages, bulk, beats] = links;
+        Peer {
+            messages,
+            bulk,
+            beats: Beats::new(beats),
+            routes,
+            numbers,
+            _tasks: tasks,
+            process: watch::Sender::new(None),
         }
     }
 
@@ -257,7 +281,7 @@ impl Transport {
         let peers = self.shared.peers.read();
         if let Some(peer) = peers.get(&to) {
             match channel {
-                Channel::Messages => peer.talk.send(Urgency::Now, write),
+                Channel::Messages => peer.messages.send(Urgency::Now, write),
                 Channel::Bulk => peer.bulk.send(Urgency::Now, write),
                 Channel::Beats => peer.beats.send(write),
             }
@@ -287,7 +311,7 @@ impl Transport {
     /// As [`Transport::send`] for a protocol message, but written by [`Transport::dispatch`].
     pub fn send_with_the_turn(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
-            peer.talk.send(Urgency::EndOfIteration, write);
+            peer.messages.send(Urgency::EndOfIteration, write);
         }
     }
 
@@ -295,7 +319,7 @@ impl Transport {
     /// same peer, or on [`Transport::hurry`].
     pub fn send_low_priority(&self, to: NodeId, write: impl FnOnce(&mut BytesMut)) {
         if let Some(peer) = self.shared.peers.read().get(&to) {
-            peer.talk.send(Urgency::LowPriority, write);
+            peer.messages.send(Urgency::LowPriority, write);
         }
     }
 
@@ -305,7 +329,7 @@ impl Transport {
         to: NodeId,
         write: impl FnOnce(&mut BytesMut),
     ) -> Option<PreparedMessage> {
-        let link = self.shared.peers.read().get(&to)?.talk.clone();
+        let link = self.shared.peers.read().get(&to)?.messages.clone();
         let mut message = BytesMut::new();
         write(&mut message);
         Some(PreparedMessage { link, message: message.freeze() })
@@ -315,13 +339,18 @@ impl Transport {
     /// whether messages of low priority remain.
     pub fn dispatch(&self) -> bool {
         let peers = self.shared.peers.read();
-        // `any` would stop at the first.
-        peers.values().filter(|peer| peer.talk.dispatch()).count() > 0
+        let mut has_low_priority = false;
+        for peer in peers.values() {
+            has_low_priority |= peer.messages.dispatch();
+        }
+        has_low_priority
     }
 
     /// Has the messages of low priority written soon, after the other tasks of this thread.
     pub fn hurry(&self) {
-        self.shared.peers.read().values().for_each(|peer| peer.talk.hurry());
+        for peer in self.shared.peers.read().values() {
+            peer.messages.hurry();
+        }
     }
 
     /// The metrics of all peers.

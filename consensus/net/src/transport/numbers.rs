@@ -1,4 +1,4 @@
-//! What is counted of each peer: bytes, failures and round trips.
+//! The metrics of each peer: bytes, failures and round trips.
 
 use std::sync::atomic::{AtomicBool, AtomicU64};
 use std::time::Duration;

@@ -31,13 +31,14 @@ pub(super) async fn answer(
         }
         Ok::<bool, io::Error>(true)
     };
-    let whole = timeout(CONNECT_MAX, reading).await??;
+    let is_complete = timeout(CONNECT_MAX, reading).await??;
     let line = head[..].split(|byte| *byte == b'\r').next().unwrap_or_default();
     let line = String::from_utf8_lossy(line).into_owned();
     let mut words = line.split(' ');
-    let (method, target) = (words.next().unwrap_or_default(), words.next().unwrap_or_default());
+    let method = words.next().unwrap_or_default();
+    let target = words.next().unwrap_or_default();
     let (path, query) = target.split_once('?').unwrap_or((target, ""));
-    let (status, body) = match (whole, method, inbound.page(path, query)) {
+    let (status, body) = match (is_complete, method, inbound.page(path, query)) {
         (false, _, _) => ("431 Request Header Fields Too Large", String::new()),
         (_, "POST", Some(page)) if path == MEMBERSHIP_PATH => ("200 OK", page.await),
         (_, "GET" | "HEAD", Some(page)) if path != MEMBERSHIP_PATH => ("200 OK", page.await),

@@ -94,7 +94,8 @@ impl Routes {
     ) -> Route {
         let opened = self.now();
         let is_used = |probed: &&Route| {
-            probed.address == route.address && (probed.socket.is_none() || probed.socket == remote)
+            let covers_remote = probed.socket.is_none() || probed.socket == remote;
+            probed.address == route.address && covers_remote
         };
         let (used, next) = self
             .wait_for(|table| {
@@ -112,6 +113,7 @@ impl Routes {
         next
     }
 
+    /// Calls `find` now and after each change of the table, until it returns a value.
     async fn wait_for<T>(&self, find: impl Fn(&RouteTable<Route>) -> Option<T>) -> T {
         let mut table = self.table.subscribe();
         loop {
@@ -163,7 +165,8 @@ pub(super) async fn run(routes: Arc<Routes>, addresses: Vec<Address>, dialler: D
             }
         }
         if !has_names {
-            return std::future::pending().await;
+            // The routes cannot change. Wait forever, because returning would drop the probes.
+            std::future::pending::<()>().await;
         }
         // A peer that connects again and again must not cause a lookup each time.
         sleep(BACKOFF_MAX).await;
@@ -174,6 +177,7 @@ pub(super) async fn run(routes: Arc<Routes>, addresses: Vec<Address>, dialler: D
     }
 }
 
+/// Whether the URL's host needs a DNS lookup.
 fn is_name(address: &Address) -> bool {
     address.path().is_none() && address.host.parse::<IpAddr>().is_err()
 }
@@ -204,7 +208,7 @@ async fn resolve(address: &Address, known: &[Route]) -> Vec<Route> {
     {
         return routes_of_name(address, &sockets.collect::<Vec<_>>());
     }
-    // The name server may be on the network that has failed.
+    // The name server may be on the network that has failed, so keep the routes of the last lookup.
     let earlier: Vec<Route> =
         known.iter().filter(|route| route.address == *address).cloned().collect();
     if earlier.is_empty() { vec![Route::to_host(address)] } else { earlier }

@@ -85,6 +85,7 @@ impl Redialler {
         }
     }
 
+    /// The route to try when no probe knows a working one: each of the peer's URLs in turn.
     fn next_url(&self) -> Route {
         let all = self.link.all_addresses();
         Route::to_host(&all[self.pauses % all.len()])
@@ -106,6 +107,8 @@ impl Redialler {
         }
     }
 
+    /// Reports the link as up, and writes its queue until the connection ends or another route
+    /// overtakes this one.
     async fn use_connection(&mut self, route: &Route, connection: Connection) -> RouteEnd {
         let Connection { stream, level, remote } = connection;
         self.backoff = BACKOFF_MIN;
@@ -148,6 +151,7 @@ impl Redialler {
         end
     }
 
+    /// Shortens the pause if the peer may be restarting, and passes a refusal on to the node.
     fn on_dial_error(&mut self, error: &DialError) {
         if error.is_closed_port() && self.link.channel == Channel::Messages {
             self.backoff = self.backoff.min(CLOSED_PORT_BACKOFF_MAX);
@@ -155,6 +159,8 @@ impl Redialler {
         let DialError::Refused { wire_text, .. } = error else { return };
         let inbound = self.dialler.inbound.as_ref();
         match LinkEvent::of_refusal(self.dialler.identity.me, wire_text) {
+            // The node learns of its removal from any link; `report` covers only the link for
+            // messages.
             Some(LinkEvent::Removed) => inbound.link(self.dialler.to, LinkEvent::Removed),
             Some(event) => self.link.report(inbound, event),
             None => {}

@@ -35,11 +35,11 @@ impl PeerSecurity {
     /// # Errors
     /// One sentence that names the file that cannot be used.
     pub fn open(settings: &PeerTls) -> Result<PeerSecurity, TlsError> {
-        let port = settings
-            .port
-            .as_ref()
-            .map(|port| port.files()?.open().map(|side| TlsPort::new(side, "peer")));
-        let security = PeerSecurity { port: port.transpose()?, ..PeerSecurity::dialling(settings) };
+        let port = match &settings.port {
+            Some(port) => Some(TlsPort::new(port.files()?.open()?, "peer")),
+            None => None,
+        };
+        let security = PeerSecurity { port, ..PeerSecurity::dialling(settings) };
         // A file that cannot be used stops the start, instead of every later connection.
         if security.port.is_some() && settings.dialled.rules.authorities.is_some() {
             security.side()?;
@@ -47,6 +47,7 @@ impl PeerSecurity {
         Ok(security)
     }
 
+    /// The TLS configuration for dialling. Its files are read on first use.
     fn side(&self) -> Result<Arc<ClientSide>, TlsError> {
         let mut dialled = self.dialled.lock();
         if let Some(side) = &*dialled {
@@ -82,9 +83,9 @@ impl PeerSecurity {
             Either::Right(unix) => Socket::from(unix),
         };
         let config = self.side().map_err(io::Error::other)?.current();
-        let sealed =
+        let encrypted =
             handshake::connect(socket, config, address.certified_host(), CONNECT_MAX).await;
-        sealed.map(|stream| Either::Right(Box::new(stream))).map_err(|error| match error.kind() {
+        encrypted.map(|stream| Either::Right(Box::new(stream))).map_err(|error| match error.kind() {
             io::ErrorKind::UnexpectedEof => io::Error::other(
                 "the peer closed the connection in the TLS handshake: is its port plain text (http://)?",
             ),
@@ -123,7 +124,8 @@ async fn check_hosts(
     from: IpAddr,
     members: Vec<String>,
 ) -> io::Result<()> {
-    if addresses.contains(&from) || (names.is_empty() && addresses.is_empty()) {
+    let names_no_host = names.is_empty() && addresses.is_empty();
+    if names_no_host || addresses.contains(&from) {
         return Ok(());
     }
     let covered = |host: &&String| names.iter().any(|name| synod_tls::covers(name, host));

@@ -75,14 +75,14 @@ async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
     Err(last)
 }
 
-/// Both directions, to be used at the same time.
+/// Splits a connection into halves that can be used at the same time.
 pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> {
     #[cfg(feature = "any-tls")]
     let stream = match stream {
         Either::Left(plain) => plain,
         Either::Right(stream) => {
             let pipe = Arc::new(Pipe::new(*stream)?);
-            return Ok((PeerReader::Sealed(pipe.clone()), PeerWriter::Sealed(pipe)));
+            return Ok((PeerReader::Tls(pipe.clone()), PeerWriter::Tls(pipe)));
         }
     };
     match stream {
@@ -97,12 +97,12 @@ pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> 
     }
 }
 
-/// What a peer sends.
+/// The reading half of a connection.
 pub(super) enum PeerReader {
     Plain(tcp::OwnedReadHalf),
     Unix(unix::OwnedReadHalf),
     #[cfg(feature = "any-tls")]
-    Sealed(Arc<Pipe>),
+    Tls(Arc<Pipe>),
 }
 
 impl PeerReader {
@@ -111,17 +111,17 @@ impl PeerReader {
             PeerReader::Plain(reader) => reader.read_buf(buffer).await,
             PeerReader::Unix(reader) => reader.read_buf(buffer).await,
             #[cfg(feature = "any-tls")]
-            PeerReader::Sealed(pipe) => pipe.read(buffer).await,
+            PeerReader::Tls(pipe) => pipe.read(buffer).await,
         }
     }
 }
 
-/// What is sent to a peer, from any thread.
+/// The writing half of a connection, which any thread may use.
 pub(super) enum PeerWriter {
     Plain(tcp::OwnedWriteHalf),
     Unix(unix::OwnedWriteHalf),
     #[cfg(feature = "any-tls")]
-    Sealed(Arc<Pipe>),
+    Tls(Arc<Pipe>),
 }
 
 impl PeerWriter {
@@ -130,7 +130,7 @@ impl PeerWriter {
             PeerWriter::Plain(writer) => writer.try_write(bytes),
             PeerWriter::Unix(writer) => writer.try_write(bytes),
             #[cfg(feature = "any-tls")]
-            PeerWriter::Sealed(pipe) => pipe.try_write(bytes),
+            PeerWriter::Tls(pipe) => pipe.try_write(bytes),
         }
     }
 
@@ -139,7 +139,7 @@ impl PeerWriter {
         match self {
             PeerWriter::Plain(_) | PeerWriter::Unix(_) => false,
             #[cfg(feature = "any-tls")]
-            PeerWriter::Sealed(pipe) => pipe.has_unsent(),
+            PeerWriter::Tls(pipe) => pipe.has_unsent(),
         }
     }
 
@@ -148,7 +148,7 @@ impl PeerWriter {
             PeerWriter::Plain(writer) => writer.writable().await,
             PeerWriter::Unix(writer) => writer.writable().await,
             #[cfg(feature = "any-tls")]
-            PeerWriter::Sealed(pipe) => pipe.writable().await,
+            PeerWriter::Tls(pipe) => pipe.writable().await,
         }
     }
 }
