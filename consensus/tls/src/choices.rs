@@ -8,12 +8,12 @@ use rustls::{CipherSuite, SupportedProtocolVersion, version};
 use crate::TlsError;
 use crate::provider::PROVIDER;
 
-/// What a port offers: versions from one to another, and cipher suites.
+/// The TLS versions and cipher suites that one side of a connection offers.
 #[derive(Clone, Debug)]
 pub struct Choices {
     versions: Vec<&'static SupportedProtocolVersion>,
     pub(crate) provider: Arc<CryptoProvider>,
-    /// Suites that were asked for and are not to be had, because they are weak.
+    /// The requested suites that are not offered, because they are weak.
     pub left_out: Vec<String>,
 }
 
@@ -49,20 +49,20 @@ impl Default for Choices {
 }
 
 impl Choices {
-    /// Reads the values of `--tls-min-version`, `--tls-max-version` and `--cipher-suites`; empty
-    /// ones ask for nothing.
+    /// Parses the values of `--tls-min-version`, `--tls-max-version` and `--cipher-suites`. An
+    /// empty value sets no restriction.
     ///
     /// # Errors
     /// One sentence: which value, and what is allowed.
     pub fn parse(oldest: &str, newest: &str, suites: &str) -> Result<Choices, TlsError> {
-        let number = |flag: &str, text: &str, empty: u8| match text {
+        let minor_version = |flag: &str, text: &str, empty: u8| match text {
             "" => Ok(empty),
             "TLS1.2" => Ok(2),
             "TLS1.3" => Ok(3),
             other => Err(TlsError::new(format!("--{flag}={other}: expected TLS1.2 or TLS1.3"))),
         };
-        let (from, to) =
-            (number("tls-min-version", oldest, 2)?, number("tls-max-version", newest, 3)?);
+        let from = minor_version("tls-min-version", oldest, 2)?;
+        let to = minor_version("tls-max-version", newest, 3)?;
         if from > to {
             return Err(TlsError::new(format!(
                 "--tls-min-version={oldest} is above --tls-max-version={newest}"
@@ -73,13 +73,12 @@ impl Choices {
             let number = if **version == version::TLS13 { 3 } else { 2 };
             (from..=to).contains(&number)
         });
-        // Go's older names for two suites leave the hash out.
-        let whole = |name: &str| match name.ends_with("_CHACHA20_POLY1305") {
-            true => format!("{name}_SHA256"),
-            false => name.to_owned(),
-        };
-        let wanted: Vec<String> =
-            suites.split(',').map(str::trim).filter(|name| !name.is_empty()).map(whole).collect();
+        let wanted: Vec<String> = suites
+            .split(',')
+            .map(str::trim)
+            .filter(|name| !name.is_empty())
+            .map(full_name)
+            .collect();
         if wanted.is_empty() {
             return Ok(choices);
         }
@@ -89,27 +88,29 @@ impl Choices {
             ));
         }
         let mut provider = (*choices.provider).clone();
-        let is_newest = |suite: CipherSuite| format!("{suite:?}").starts_with("TLS13_");
+        let is_tls13 = |suite: CipherSuite| format!("{suite:?}").starts_with("TLS13_");
         for name in &wanted {
             let known = provider.cipher_suites.iter().any(|suite| name_of(suite.suite()) == *name);
-            match known {
-                true => {}
-                false if WEAK.contains(&name.as_str()) => choices.left_out.push(name.clone()),
-                false => {
-                    let names: Vec<_> =
-                        provider.cipher_suites.iter().map(|suite| name_of(suite.suite())).collect();
-                    return Err(TlsError::new(format!(
-                        "--cipher-suites: unknown suite '{name}'; known suites: {}",
-                        names.join(", ")
-                    )));
-                }
+            if known {
+                continue;
             }
+            if !WEAK.contains(&name.as_str()) {
+                let names: Vec<_> =
+                    provider.cipher_suites.iter().map(|suite| name_of(suite.suite())).collect();
+                return Err(TlsError::new(format!(
+                    "--cipher-suites: unknown suite '{name}'; known suites: {}",
+                    names.join(", ")
+                )));
+            }
+            // A list that was written for etcd stays usable, without its weak suites.
+            choices.left_out.push(name.clone());
         }
-        // Those of TLS 1.3 are always on, as in etcd.
+        // The suites of TLS 1.3 are always enabled, as in etcd.
         provider
             .cipher_suites
-            .retain(|suite| is_newest(suite.suite()) || wanted.contains(&name_of(suite.suite())));
-        if provider.cipher_suites.iter().all(|suite| is_newest(suite.suite())) {
+            .retain(|suite| is_tls13(suite.suite()) || wanted.contains(&name_of(suite.suite())));
+        // TLS 1.2 cannot be offered if none of its suites is left.
+        if provider.cipher_suites.iter().all(|suite| is_tls13(suite.suite())) {
             if to == 2 {
                 return Err(TlsError::new(format!(
                     "--cipher-suites={suites}: none of these is supported, because they are weak"
@@ -133,7 +134,12 @@ pub(crate) fn misfit(_: rustls::Error) -> TlsError {
     )
 }
 
-/// As etcd writes it.
+/// Completes Go's older names for two suites, which leave out the hash.
+fn full_name(name: &str) -> String {
+    if name.ends_with("_CHACHA20_POLY1305") { format!("{name}_SHA256") } else { name.to_owned() }
+}
+
+/// The name of a suite in etcd's `--cipher-suites`.
 fn name_of(suite: CipherSuite) -> String {
     format!("{suite:?}").replace("TLS13_", "TLS_")
 }

@@ -1,4 +1,4 @@
-//! Whom a client trusts, and what it shows of itself.
+//! A client's TLS configuration: the servers that it trusts, and the certificate that it presents.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -17,15 +17,16 @@ use crate::{Reloadable, TlsError, choices, identity};
 /// The files and rules of a client.
 #[derive(Clone, Debug, Default)]
 pub struct ClientFiles {
-    /// What the client shows, if it is asked: a certificate and its key.
+    /// The certificate and key that the client presents if the server asks.
     pub identity: Option<(PathBuf, PathBuf)>,
-    /// Whether any certificate will do: then a server may be anybody.
+    /// Whether to skip the checks of the server's chain and host name. Anybody can then impersonate
+    /// the server.
     pub trusts_everybody: bool,
-    /// Which servers to trust, and how to speak.
+    /// The trusted servers, and the TLS versions and protocols to offer.
     pub rules: Rules,
 }
 
-/// What a client shows and trusts, kept up to date with its files.
+/// A client's TLS configuration, which is reloaded when its files change.
 pub type ClientSide = Reloadable<ClientConfig>;
 
 impl ClientFiles {
@@ -51,16 +52,18 @@ impl ClientFiles {
     }
 
     fn config(&self, revoked: &RevocationFile) -> Result<ClientConfig, TlsError> {
-        let trust = (!self.trusts_everybody)
-            .then(|| Trust::read(self.rules.authorities.as_deref()))
-            .transpose()?;
-        let servers =
-            Servers { trust, revoked: revoked.clone(), allowed: self.rules.allowed.clone() };
+        let trust = if self.trusts_everybody {
+            None
+        } else {
+            Some(Trust::read(self.rules.authorities.as_deref())?)
+        };
+        let verifier =
+            ServerVerifier { trust, revoked: revoked.clone(), allowed: self.rules.allowed.clone() };
         let builder = ClientConfig::builder_with_provider(self.rules.choices.provider.clone())
             .with_protocol_versions(self.rules.choices.versions())
             .map_err(choices::misfit)?
             .dangerous()
-            .with_custom_certificate_verifier(Arc::new(servers));
+            .with_custom_certificate_verifier(Arc::new(verifier));
         let mut config = match &self.identity {
             None => builder.with_no_client_auth(),
             Some((certificate, key)) => {
@@ -74,24 +77,30 @@ impl ClientFiles {
 
 /// Checks servers' certificates.
 #[derive(Debug)]
-struct Servers {
-    /// None: any certificate will do.
+struct ServerVerifier {
+    /// `None` skips the checks of chain, revocation and host name; `allowed` still applies.
     trust: Option<Trust>,
     revoked: RevocationFile,
     allowed: AllowedNames,
 }
 
-impl ServerCertVerifier for Servers {
+impl ServerCertVerifier for ServerVerifier {
     fn verify_server_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         name: &ServerName<'_>,
         _stapled: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
         if let Some(trust) = &self.trust {
-            trust.verify(certificate, others, Purpose::Server, &*self.revoked.current()?, now)?;
+            trust.verify(
+                certificate,
+                intermediates,
+                Purpose::Server,
+                &*self.revoked.current()?,
+                now,
+            )?;
             names::check_host(certificate, &name.to_str())?;
         }
         self.allowed.check(certificate)?;

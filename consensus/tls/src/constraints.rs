@@ -9,12 +9,13 @@ use x509_parser::prelude::{GeneralName, NameConstraints, X509Certificate};
 use crate::refusal::Refusal;
 use crate::x509::{refuse, uri_host};
 
-/// Checks the alternative names of the certificate at `depth` in a path.
+/// Checks the alternative names of the certificate at `depth` in a path against the constraints of
+/// all CAs above it. The leaf has depth 0.
 pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), Refusal> {
     let certificate = path[depth];
     let Ok(Some(listed)) = certificate.subject_alternative_name() else { return Ok(()) };
     for limits in path[depth + 1..].iter().filter_map(|ca| ca.name_constraints().ok().flatten()) {
-        // AWS-LC does not apply constraints to such a CA at all.
+        // AWS-LC does not apply constraints to a self-issued CA, so its names would go unchecked.
         if depth > 0 && certificate.subject().as_raw() == certificate.issuer().as_raw() {
             let why = "is a self-issued CA with alternative names below name constraints, which is not supported";
             return Err(refuse(certificate, why));
@@ -41,33 +42,37 @@ pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), R
 /// Whether there is a constraint, and each is a domain, a mail address or a network with a
 /// contiguous mask.
 pub(crate) fn are_well_formed(limits: &NameConstraints<'_>) -> bool {
-    let is_suffix =
-        |text: &str| text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text));
     let mut subtrees =
         limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten().peekable();
-    subtrees.peek().is_some()
-        && subtrees.all(|subtree| match subtree.base {
-            GeneralName::RFC822Name(text) if text.contains('@') => {
-                domain(&subtree.base).is_some_and(is_domain)
-            }
-            GeneralName::DNSName(text) | GeneralName::RFC822Name(text) => is_suffix(text),
-            GeneralName::URI(text) => is_suffix(text) && text.parse::<IpAddr>().is_err(),
-            GeneralName::IPAddress(bytes) => {
-                let bits = bytes[bytes.len() / 2..]
-                    .iter()
-                    .flat_map(|byte| (0..8).map(move |bit| byte & (0x80 >> bit) == 0));
-                matches!(bytes.len(), 8 | 32) && bits.is_sorted()
-            }
-            GeneralName::Invalid(..) => false,
-            _ => true,
-        })
+    subtrees.peek().is_some() && subtrees.all(|subtree| is_valid_constraint(&subtree.base))
+}
+
+fn is_valid_constraint(base: &GeneralName<'_>) -> bool {
+    let is_suffix =
+        |text: &str| text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text));
+    match *base {
+        GeneralName::RFC822Name(text) if text.contains('@') => domain(base).is_some_and(is_domain),
+        GeneralName::DNSName(text) | GeneralName::RFC822Name(text) => is_suffix(text),
+        GeneralName::URI(text) => is_suffix(text) && text.parse::<IpAddr>().is_err(),
+        GeneralName::IPAddress(bytes) => {
+            // An IPv4 or IPv6 address is followed by its mask, in which all ones must precede all
+            // zeros.
+            let mask = &bytes[bytes.len() / 2..];
+            let bit_is_zero =
+                mask.iter().flat_map(|byte| (0..8).map(move |bit| byte & (0x80 >> bit) == 0));
+            matches!(bytes.len(), 8 | 32) && bit_is_zero.is_sorted()
+        }
+        GeneralName::Invalid(..) => false,
+        _ => true,
+    }
 }
 
 pub(crate) fn not_allowed(certificate: &X509Certificate<'_>) -> Refusal {
     refuse(certificate, "has a name that the name constraints of its CA do not allow")
 }
 
-/// The domain of a name whose kind has one; empty if it is missing.
+/// The domain in a host name, mail address or URI; `None` for other kinds of name. If the name has
+/// no usable domain, the result is empty, which [`is_domain`] refuses.
 fn domain<'a>(name: &GeneralName<'a>) -> Option<&'a str> {
     Some(match *name {
         GeneralName::DNSName(host) => host,
@@ -90,6 +95,7 @@ fn is_domain(text: &str) -> bool {
         .all(|label| !label.is_empty() && label.bytes().all(|byte| byte.is_ascii_graphic()))
 }
 
+/// Whether `domain` is `parent` or one of its subdomains. An empty `parent` covers all domains.
 fn is_within(domain: &str, parent: &str) -> bool {
     let parent = parent.to_ascii_lowercase();
     parent.is_empty()

@@ -11,8 +11,14 @@ use crate::x509;
 /// Loads a file again; `None` if it cannot be used.
 type Load = Box<dyn Fn(&Path) -> Option<Vec<CertificateDer<'static>>> + Send>;
 
-/// Each loaded file, with the expiry of its last usable content.
-static FILES: Mutex<BTreeMap<PathBuf, (i64, Load)>> = Mutex::new(BTreeMap::new());
+/// A file of certificates that is in use.
+struct CertificateFile {
+    /// The earliest expiry in its last usable content, in seconds since 1970.
+    expiry: i64,
+    load: Load,
+}
+
+static FILES: Mutex<BTreeMap<PathBuf, CertificateFile>> = Mutex::new(BTreeMap::new());
 
 fn earliest(certificates: &[CertificateDer<'_>]) -> i64 {
     let ends = certificates
@@ -26,7 +32,7 @@ pub(crate) fn register(file: &Path, certificates: &[CertificateDer<'_>], load: L
     FILES
         .lock()
         .unwrap_or_else(PoisonError::into_inner)
-        .insert(file.to_owned(), (earliest(certificates), load));
+        .insert(file.to_owned(), CertificateFile { expiry: earliest(certificates), load });
 }
 
 /// The files of certificates and CAs in use, each with the earliest expiry in it, in seconds
@@ -36,10 +42,10 @@ pub(crate) fn register(file: &Path, certificates: &[CertificateDer<'_>], load: L
 /// previous time, as a handshake keeps its previous certificate.
 pub fn certificate_expiries() -> Vec<(PathBuf, i64)> {
     let mut files = FILES.lock().unwrap_or_else(PoisonError::into_inner);
-    for (file, (expiry, load)) in files.iter_mut() {
-        if let Some(certificates) = load(file) {
-            *expiry = earliest(&certificates);
+    for (path, file) in files.iter_mut() {
+        if let Some(certificates) = (file.load)(path) {
+            file.expiry = earliest(&certificates);
         }
     }
-    files.iter().map(|(file, (expiry, _))| (file.clone(), *expiry)).collect()
+    files.iter().map(|(path, file)| (path.clone(), file.expiry)).collect()
 }

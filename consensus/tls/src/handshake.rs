@@ -1,8 +1,8 @@
 //! Handshakes, on a thread of their own.
 //!
-//! A signature takes a millisecond of work, and a client may take seconds to say its part: neither
-//! is to hold a member's own thread, on which everything else happens. The connection moves to the
-//! other thread for its handshake, and back.
+//! A signature takes about a millisecond of CPU time, so many handshakes would stall the member's
+//! own thread, on which everything else happens. A connection therefore moves to another thread for
+//! its handshake, and back afterwards.
 
 use std::io;
 use std::sync::{Arc, LazyLock};
@@ -21,10 +21,10 @@ use crate::socket::{Socket, TlsStream};
 /// Handshakes at once; further ones wait for their turn, within their time.
 const HANDSHAKES_MAX: usize = 4096;
 
-static TURNS: Semaphore = Semaphore::const_new(HANDSHAKES_MAX);
+static PERMITS: Semaphore = Semaphore::const_new(HANDSHAKES_MAX);
 
-/// The thread's runtime; none if there is no thread to be had, and then handshakes are made where
-/// they are asked for.
+/// The runtime of the handshake thread. It is `None` if the thread cannot be started; handshakes
+/// then run on the caller's runtime.
 static THREAD: LazyLock<Option<Handle>> = LazyLock::new(|| {
     let runtime = Builder::new_current_thread().enable_all().build().ok()?;
     let handle = runtime.handle().clone();
@@ -33,26 +33,27 @@ static THREAD: LazyLock<Option<Handle>> = LazyLock::new(|| {
     Some(handle)
 });
 
-fn late() -> io::Error {
+fn timed_out() -> io::Error {
     io::Error::new(io::ErrorKind::TimedOut, "the TLS handshake took too long")
 }
 
-/// Does the server's part, as far as `within` allows.
+/// Performs the server's side of a handshake, with the timeout `within`.
 ///
 /// # Errors
-/// Why there is no connection: in the words of TLS, or the socket's.
+/// If the handshake or the socket fails, or `TimedOut`.
 pub async fn accept(
     socket: Socket,
     config: Arc<ServerConfig>,
     within: Duration,
 ) -> io::Result<TlsStream> {
-    elsewhere(socket, within, move |socket| async move {
+    on_handshake_thread(socket, within, move |socket| async move {
         TlsAcceptor::from(config).accept(socket).await.map(tokio_rustls::TlsStream::from)
     })
     .await
 }
 
-/// Does the client's part, with the server named `host`: a name, or an address without brackets.
+/// Performs the client's side of a handshake with `host`: a name, or an IP address without
+/// brackets.
 ///
 /// # Errors
 /// As [`accept`], and for a host that no certificate can be for.
@@ -65,33 +66,35 @@ pub async fn connect(
     let name = ServerName::try_from(host.to_owned()).map_err(|_| {
         io::Error::other(format!("'{host}' is not a valid host name for a certificate"))
     })?;
-    elsewhere(socket, within, move |socket| async move {
+    on_handshake_thread(socket, within, move |socket| async move {
         TlsConnector::from(config).connect(name, socket).await.map(tokio_rustls::TlsStream::from)
     })
     .await
 }
 
-async fn elsewhere<F>(
+/// Runs `handshake` on the handshake thread, and moves the connection back to the caller's runtime.
+/// The timeout includes the wait for a permit.
+async fn on_handshake_thread<F>(
     mut socket: Socket,
     within: Duration,
-    shake: impl FnOnce(Socket) -> F + Send + 'static,
+    handshake: impl FnOnce(Socket) -> F + Send + 'static,
 ) -> io::Result<TlsStream>
 where
     F: Future<Output = io::Result<tokio_rustls::TlsStream<Socket>>> + Send + 'static,
 {
     let work = async move {
-        let _turn = TURNS.acquire().await;
+        let _permit = PERMITS.acquire().await;
         socket.move_here()?;
-        shake(socket).await
+        handshake(socket).await
     };
-    let work = async move { tokio::time::timeout(within, work).await.map_err(|_| late())? };
-    // Ends with its connection.
+    let work = async move { tokio::time::timeout(within, work).await.map_err(|_| timed_out())? };
+    // A `JoinSet` aborts the handshake if the caller drops this future.
     let mut task = JoinSet::new();
     match &*THREAD {
         Some(thread) => task.spawn_on(work, thread),
         None => task.spawn(work),
     };
-    let done = task.join_next().await.ok_or_else(late)?;
+    let done = task.join_next().await.ok_or_else(timed_out)?;
     let mut stream = done.map_err(io::Error::other)?.map_err(explain)?;
     stream.get_mut().0.move_here()?;
     Ok(TlsStream(stream))

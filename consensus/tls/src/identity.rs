@@ -34,7 +34,8 @@ pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKe
     Ok(Arc::new(pair.into()))
 }
 
-/// rustls' own check of the pair would refuse version 1.
+/// Reads a chain and its key, and checks that they match. rustls' own check would refuse
+/// certificates of X.509 version 1.
 fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
     let chain = pem::certificates(certificate)?;
     let public = x509::parse(&chain[0])
@@ -47,7 +48,8 @@ fn read_pair(certificate: &Path, key: &Path) -> Result<CertifiedKey, TlsError> {
         )
     })?;
     if signer.public_key().is_none_or(|own| *own != *public) {
-        let (certificate, key) = (certificate.display(), key.display());
+        let certificate = certificate.display();
+        let key = key.display();
         return Err(TlsError::new(format!("{certificate} and {key} do not match")));
     }
     Ok(CertifiedKey::new(chain, signer))

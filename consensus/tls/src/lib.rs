@@ -7,8 +7,8 @@
 //! | `reload` | noticing that they have changed |
 //! | `identity` | the certificate and key that one side presents |
 //! | `expiry` | when the certificates in use expire |
-//! | [`server`] | what a port shows, and whom it asks for a certificate |
-//! | [`client`] | whom a client trusts, and what it shows |
+//! | [`server`] | a port's configuration, and its check of client certificates |
+//! | [`client`] | a client's configuration, and its check of server certificates |
 //! | `x509` | reading a certificate |
 //! | `names` | the names in a certificate |
 //! | `trust` | the trusted CAs, and the search for a path to one |
@@ -17,9 +17,9 @@
 //! | `profile`, `constraints` | what etcd demands of certificates beyond that |
 //! | `revocation` | revocation lists |
 //! | `refusal` | why a handshake fails, in sentences |
-//! | `rules` | what both decide alike |
-//! | [`made`] | certificates that a member makes for itself (`--auto-tls`) |
-//! | [`socket`] | a TCP or Unix socket that can move to another thread, and what TLS makes of it |
+//! | `rules` | the settings and signature checks that clients and servers share |
+//! | [`made`] | self-signed certificates (`--auto-tls`) |
+//! | [`socket`] | a TCP or Unix socket that can move to another thread, and its TLS stream |
 //! | [`pipe`] | a connection that several threads write to |
 //! | [`handshake`] | handshakes, on a thread of their own |
 
@@ -55,7 +55,7 @@ pub use reload::Reloadable;
 pub use rules::Rules;
 pub use rustls::{ClientConnection, Connection, ServerConnection};
 
-/// Why TLS cannot be had: one sentence that names the file.
+/// The reason why TLS cannot be set up, in one sentence that names the file or flag.
 #[derive(Clone, Debug, thiserror::Error)]
 #[error("{0}")]
 pub struct TlsError(String);

@@ -17,17 +17,19 @@ pub(crate) fn common_name(certificate: &CertificateDer<'_>) -> Option<String> {
 
 /// The hosts that a certificate is for: names, and addresses.
 pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAddr>) {
-    let (mut names, mut addresses) = (Vec::new(), Vec::new());
+    let mut names = Vec::new();
+    let mut addresses = Vec::new();
     let Ok(parsed) = x509::parse(certificate) else { return (names, addresses) };
     let listed = parsed.subject_alternative_name().ok().flatten();
     for name in listed.iter().flat_map(|listed| &listed.value.general_names) {
         match name {
             GeneralName::DNSName(name) => names.push((*name).to_owned()),
             GeneralName::IPAddress(bytes) => {
-                addresses.extend(<[u8; 4]>::try_from(*bytes).map(IpAddr::from));
-                addresses.extend(
-                    <[u8; 16]>::try_from(*bytes).map(|bytes| IpAddr::from(bytes).to_canonical()),
-                );
+                if let Ok(v4) = <[u8; 4]>::try_from(*bytes) {
+                    addresses.push(IpAddr::from(v4));
+                } else if let Ok(v6) = <[u8; 16]>::try_from(*bytes) {
+                    addresses.push(IpAddr::from(v6).to_canonical());
+                }
             }
             _ => {}
         }
@@ -35,7 +37,7 @@ pub(crate) fn hosts(certificate: &CertificateDer<'_>) -> (Vec<String>, Vec<IpAdd
     (names, addresses)
 }
 
-/// How long a certificate is good for; nothing for one that cannot be read.
+/// The time until a certificate expires: zero if it has expired, and `None` if it cannot be parsed.
 pub(crate) fn time_left(certificate: &CertificateDer<'_>) -> Option<Duration> {
     let end = x509::parse(certificate).ok()?.validity().not_after.timestamp();
     let end = UNIX_EPOCH + Duration::from_secs(end.max(0).unsigned_abs());
@@ -48,12 +50,12 @@ pub(crate) fn time_left(certificate: &CertificateDer<'_>) -> Option<Duration> {
 pub struct AllowedNames {
     /// Common names, one of which must be the certificate's.
     pub common_names: Vec<String>,
-    /// Hosts, for one of which the certificate must be.
+    /// Hosts, at least one of which the certificate must be valid for.
     pub hosts: Vec<String>,
 }
 
 impl AllowedNames {
-    /// Whether the certificate is one of those.
+    /// Refuses a certificate unless it satisfies both lists.
     pub(crate) fn check(&self, certificate: &CertificateDer<'_>) -> Result<(), Refusal> {
         // In etcd's words, which alerting rules look for.
         let refuse =
@@ -95,6 +97,7 @@ pub fn covers(name: &str, host: &str) -> bool {
             && label.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"-_".contains(&byte))
     };
     let relative = host.strip_suffix('.').unwrap_or(host);
+    // A host that is not a valid DNS name matches only literally, never through a wildcard.
     if !relative.split('.').all(is_label) {
         return !relative.is_empty() && name.eq_ignore_ascii_case(host);
     }

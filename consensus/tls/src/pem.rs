@@ -65,9 +65,10 @@ pub(crate) fn certificates(path: &Path) -> Result<Vec<CertificateDer<'static>>, 
 pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     let text = tidy(&read(path)?);
     PrivateKeyDer::from_pem_slice(text.as_bytes()).map_err(|_| {
-        let why = match text.contains("ENCRYPTED") {
-            true => "the key is encrypted, which is not supported: decrypt it with `openssl pkey`",
-            false => "there is no private key in it (a complete section that begins with -----BEGIN PRIVATE KEY-----)",
+        let why = if text.contains("ENCRYPTED") {
+            "the key is encrypted, which is not supported: decrypt it with `openssl pkey`"
+        } else {
+            "there is no private key in it (a complete section that begins with -----BEGIN PRIVATE KEY-----)"
         };
         TlsError::in_file(path, why)
     })
@@ -106,7 +107,9 @@ pub(crate) fn revocation_lists(path: &Path) -> Result<Vec<u8>, TlsError> {
     // PEM readers skip whatever is outside of their sections, and a skipped list would admit those
     // that it revokes.
     let is_binary = bytes.iter().any(|byte| byte.is_ascii_control() && !byte.is_ascii_whitespace());
-    if is_binary || text.matches("CRL--").count() != 2 * lists.len() {
+    // Each list has one BEGIN line and one END line.
+    let has_stray_marker = text.matches("CRL--").count() != 2 * lists.len();
+    if is_binary || has_stray_marker {
         let why = "it mixes PEM with DER or with a damaged section: convert each list with `openssl crl -outform PEM`";
         return Err(TlsError::in_file(path, why));
     }

@@ -1,5 +1,5 @@
-//! A TLS connection that several threads write to, each without waiting for another: what members'
-//! links need.
+//! A TLS connection that several threads can write to without waiting for the socket. The links
+//! between members use it.
 
 use std::io;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -13,14 +13,16 @@ use crate::socket::{Inner, TlsStream};
 /// Bytes that are read from the socket at a time.
 const READ_MAX: usize = 32 * 1024;
 
-/// The connection.
+/// A TLS connection that is read and written through shared references.
+///
+/// Invariant: the session is never locked while waiting for the socket.
 #[derive(Debug)]
 pub struct Pipe {
     socket: Inner,
     session: Mutex<Connection>,
 }
 
-/// The socket, as TLS wants to write to it.
+/// Adapts the non-blocking socket to the `Write` trait that rustls needs.
 struct SocketWriter<'a>(&'a Inner);
 
 impl io::Write for SocketWriter<'_> {
@@ -38,10 +40,10 @@ impl io::Write for SocketWriter<'_> {
 }
 
 impl Pipe {
-    /// Of a connection after its handshake.
+    /// Takes over a connection after its handshake.
     ///
     /// # Errors
-    /// When it is broken already.
+    /// If the bytes that were read ahead are not valid TLS, or contain a fatal alert.
     pub fn new(stream: TlsStream) -> io::Result<Pipe> {
         let (socket, mut session) = match stream.0 {
             tokio_rustls::TlsStream::Client(stream) => {
@@ -66,7 +68,8 @@ impl Pipe {
         self.session.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
-    /// Takes as much as the socket does at the moment, or a little more: see [`Pipe::has_unsent`].
+    /// Encrypts and writes as much as the socket accepts now, and returns the number of bytes
+    /// consumed. The last of them may still be buffered: see [`Pipe::has_unsent`].
     ///
     /// # Errors
     /// `WouldBlock` when nothing can be taken; else the socket's.
@@ -91,7 +94,7 @@ impl Pipe {
         }
     }
 
-    /// Whether something that was taken is still here; writing nothing sends it.
+    /// Whether encrypted bytes are still waiting for the socket. An empty write sends them.
     pub fn has_unsent(&self) -> bool {
         self.session().wants_write()
     }
@@ -104,13 +107,15 @@ impl Pipe {
         self.socket.writable().await
     }
 
-    /// Reads what there is, once there is something; nothing is the end.
+    /// Waits for data and appends it to `out`. Returns the number of bytes, which is 0 at the end
+    /// of the stream.
     ///
     /// # Errors
     /// The socket's, or those of TLS.
     pub async fn read(&self, out: &mut BytesMut) -> io::Result<usize> {
         loop {
-            let read = self.take(&[], out)?;
+            // The session may already hold data that arrived with the handshake.
+            let read = self.decrypt(&[], out)?;
             if read > 0 {
                 return Ok(read);
             }
@@ -119,7 +124,7 @@ impl Pipe {
             match self.socket.try_read(&mut arrived) {
                 Ok(0) => return Ok(0),
                 Ok(count) => {
-                    let read = self.take(&arrived[..count], out)?;
+                    let read = self.decrypt(&arrived[..count], out)?;
                     if read > 0 {
                         return Ok(read);
                     }
@@ -130,16 +135,18 @@ impl Pipe {
         }
     }
 
-    fn take(&self, mut arrived: &[u8], out: &mut BytesMut) -> io::Result<usize> {
+    /// Feeds received bytes to the session, and appends all available plain text to `out`. Returns
+    /// the number of bytes appended.
+    fn decrypt(&self, mut arrived: &[u8], out: &mut BytesMut) -> io::Result<usize> {
         let mut session = self.session();
         let before = out.len();
         loop {
             let state = session
                 .process_new_packets()
                 .map_err(|error| io::Error::other(sentence(&error)))?;
-            let there = state.plaintext_bytes_to_read();
+            let available = state.plaintext_bytes_to_read();
             let at = out.len();
-            out.resize(at + there, 0);
+            out.resize(at + available, 0);
             io::Read::read_exact(&mut session.reader(), &mut out[at..])?;
             if arrived.is_empty() {
                 return Ok(out.len() - before);

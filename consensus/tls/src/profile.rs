@@ -19,9 +19,10 @@ use crate::x509::{self, malformed, refuse, uri_host};
 const RSA_BITS: std::ops::RangeInclusive<usize> = 2048..=8192;
 
 /// What to use in place of a key that is not supported.
-pub(crate) const SUPPORTED_KEYS: &str = match cfg!(feature = "aws-lc") {
-    true => "RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519",
-    false => "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or Ed25519",
+pub(crate) const SUPPORTED_KEYS: &str = if cfg!(feature = "aws-lc") {
+    "RSA with 2048 to 8192 bits, ECDSA with P-256, P-384 or P-521, or Ed25519"
+} else {
+    "RSA with 2048, 3072 or 4096 bits, ECDSA with P-256 or P-384, or Ed25519"
 };
 
 /// The side of the handshake that a certificate is presented for.
@@ -33,8 +34,6 @@ pub(crate) enum Purpose {
 
 /// Checks a certificate that was presented, whether or not the path needs it.
 pub(crate) fn check_encoding(certificate: &X509Certificate<'_>) -> Result<(), Refusal> {
-    let mut seen = HashSet::new();
-    let extensions = certificate.extensions();
     let mut attributes =
         certificate.subject().iter_attributes().chain(certificate.issuer().iter_attributes());
     let why = if certificate.raw_serial().first().is_none_or(|first| first & 0x80 != 0) {
@@ -43,9 +42,7 @@ pub(crate) fn check_encoding(certificate: &X509Certificate<'_>) -> Result<(), Re
         "two different signature algorithms".to_owned()
     } else if attributes.any(|attribute| x509::text(attribute).is_none()) {
         "a subject or issuer with characters that its string type does not allow".to_owned()
-    } else if let Some(wrong) =
-        extensions.iter().find(|one| !seen.insert(&one.oid) || is_malformed(one))
-    {
+    } else if let Some(wrong) = first_invalid_extension(certificate.extensions()) {
         format!("a malformed or repeated extension ({})", wrong.oid)
     } else if key_bits(certificate).is_none() && has_rsa_or_ec_key(certificate) {
         "a key with unusual parameters".to_owned()
@@ -55,10 +52,26 @@ pub(crate) fn check_encoding(certificate: &X509Certificate<'_>) -> Result<(), Re
     Err(refuse(certificate, &format!("has {why}: issue it again")))
 }
 
+/// The first extension that repeats an earlier one or is malformed.
+fn first_invalid_extension<'e, 'a>(
+    extensions: &'e [X509Extension<'a>],
+) -> Option<&'e X509Extension<'a>> {
+    let mut seen = HashSet::new();
+    for extension in extensions {
+        let is_new = seen.insert(&extension.oid);
+        if !is_new || is_malformed(extension) {
+            return Some(extension);
+        }
+    }
+    None
+}
+
+/// Whether etcd would refuse to parse a certificate with this extension.
 fn is_malformed(extension: &X509Extension<'_>) -> bool {
     match extension.parsed_extension() {
         // Of the extensions that the parser knows, etcd reads those of RFC 5280, 4.2.1 and 4.2.2.1.
         ParsedExtension::ParseError { .. } => {
+            // The bytes 0x55 0x1d encode 2.5.29, the common prefix of the standard extensions.
             matches!(
                 extension.oid.as_bytes(),
                 [0x55, 0x1d, 14 | 15 | 17 | 19 | 30..=33 | 35..=37 | 54]
@@ -74,6 +87,7 @@ fn is_malformed(extension: &X509Extension<'_>) -> bool {
             })
         }
         ParsedExtension::NameConstraints(limits) => !constraints::are_well_formed(limits),
+        // RFC 5280 requires these three to be non-critical.
         ParsedExtension::SubjectKeyIdentifier(_)
         | ParsedExtension::AuthorityKeyIdentifier(_)
         | ParsedExtension::AuthorityInfoAccess(_) => extension.critical,
@@ -101,9 +115,10 @@ fn key_bits(certificate: &X509Certificate<'_>) -> Option<usize> {
             let is_usual =
                 parameters.tag() == Tag::Null && i32::try_from(rsa.try_exponent().ok()?).is_ok();
             let first = rsa.modulus.iter().position(|byte| *byte != 0)?;
-            is_usual.then(|| {
-                8 * (rsa.modulus.len() - first) - rsa.modulus[first].leading_zeros() as usize
-            })
+            if !is_usual {
+                return None;
+            }
+            Some(8 * (rsa.modulus.len() - first) - rsa.modulus[first].leading_zeros() as usize)
         }
         // Only uncompressed points.
         PublicKey::EC(point) if point.data().first() == Some(&4) => {
@@ -171,18 +186,20 @@ fn is_unhandled(extension: &X509Extension<'_>) -> bool {
         use GeneralName::{DNSName, IPAddress, RFC822Name, URI};
         matches!(name, DNSName(_) | IPAddress(_) | RFC822Name(_) | URI(_))
     };
-    extension.critical
-        && match extension.parsed_extension() {
-            ParsedExtension::SubjectAlternativeName(listed) => {
-                !listed.general_names.iter().any(is_known)
-            }
-            ParsedExtension::NameConstraints(limits) => {
-                let mut subtrees =
-                    limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten();
-                !subtrees.all(|subtree| is_known(&subtree.base))
-            }
-            _ => extension.oid == oids::OID_X509_EXT_CERT_TYPE,
+    if !extension.critical {
+        return false;
+    }
+    match extension.parsed_extension() {
+        ParsedExtension::SubjectAlternativeName(listed) => {
+            !listed.general_names.iter().any(is_known)
         }
+        ParsedExtension::NameConstraints(limits) => {
+            let mut subtrees =
+                limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten();
+            !subtrees.all(|subtree| is_known(&subtree.base))
+        }
+        _ => extension.oid == oids::OID_X509_EXT_CERT_TYPE,
+    }
 }
 
 /// Whether a certificate has name constraints or policy constraints.
@@ -204,39 +221,49 @@ pub(crate) fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose) -> Res
                 &format!("has an unsupported critical extension ({})", extension.oid),
             ));
         }
-        // Unlike RFC 5280, etcd counts self-issued certificates.
+        // The path length limits the CAs between this one and the leaf. Unlike RFC 5280, etcd
+        // counts self-issued certificates.
         let limit = certificate
             .basic_constraints()
             .ok()
             .flatten()
-            .and_then(|it| it.value.path_len_constraint);
+            .and_then(|basic| basic.value.path_len_constraint);
         if limit.is_some_and(|limit| depth.saturating_sub(1) > limit as usize) {
             return Err(too_deep(certificate));
         }
-        let above = &path[depth + 1..];
-        let Some(issuer) = above.first() else { break };
-        let subject = certificate.subject().as_raw();
-        let why = if !has_strong_signature(certificate) {
-            "is signed with a weak or unsupported algorithm, such as SHA-1: sign it again with SHA-256"
-        } else if certificate.issuer().as_raw() != issuer.subject().as_raw() {
-            "spells or encodes the name of its issuer differently than the CA does: issue it again"
-        } else if above.iter().any(|ca| {
-            ca.subject().as_raw() == subject && ca.public_key().raw == certificate.public_key().raw
-        }) {
-            "has the subject and the key of a CA above it: trust this certificate itself"
-        } else {
-            continue;
-        };
-        return Err(refuse(certificate, why));
+        check_issuance(certificate, &path[depth + 1..])?;
     }
     Ok(())
+}
+
+/// Checks how a certificate was issued. `above` is the rest of the path, beginning with its issuer.
+fn check_issuance(
+    certificate: &X509Certificate<'_>,
+    above: &[&X509Certificate<'_>],
+) -> Result<(), Refusal> {
+    // The last certificate is trusted as it is, however it was signed.
+    let Some(issuer) = above.first() else { return Ok(()) };
+    let subject = certificate.subject().as_raw();
+    let why = if !has_strong_signature(certificate) {
+        "is signed with a weak or unsupported algorithm, such as SHA-1: sign it again with SHA-256"
+    } else if certificate.issuer().as_raw() != issuer.subject().as_raw() {
+        "spells or encodes the name of its issuer differently than the CA does: issue it again"
+    } else if above.iter().any(|ca| {
+        ca.subject().as_raw() == subject && ca.public_key().raw == certificate.public_key().raw
+    }) {
+        "has the subject and the key of a CA above it: trust this certificate itself"
+    } else {
+        return Ok(());
+    };
+    Err(refuse(certificate, why))
 }
 
 pub(crate) fn too_deep(ca: &X509Certificate<'_>) -> Refusal {
     refuse(ca, "has more intermediate CAs below it than its path length (pathlen) allows")
 }
 
-/// The purposes of a CA limit all certificates below it. AWS-LC's own check would refuse
+/// Checks that the extended key usage, if there is one, allows `purpose`. CAs are checked too,
+/// because their purposes limit all certificates below them. AWS-LC's own check would refuse
 /// `anyExtendedKeyUsage`.
 fn check_purpose(certificate: &X509Certificate<'_>, purpose: Purpose) -> Result<(), Refusal> {
     let Some(listed) = certificate.extended_key_usage().map_err(|_| malformed())? else {

@@ -11,24 +11,26 @@ use crate::TlsError;
 /// A file that changed so recently may be in the middle of being written: it is looked at again.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
-/// Something that is made from files, and rebuilt when one of them has changed.
+/// A value that is loaded from files, and loaded again when one of them has changed.
 pub struct Reloadable<T> {
     paths: Vec<PathBuf>,
-    make: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
-    held: Mutex<Loaded<T>>,
+    load: Box<dyn Fn() -> Result<T, TlsError> + Send + Sync>,
+    cache: Mutex<Cache<T>>,
 }
 
-struct Loaded<T> {
-    made: Arc<T>,
+/// The result of the last successful load.
+struct Cache<T> {
+    value: Arc<T>,
+    /// The state of the files before that load, so that a change during it is noticed.
     seen: Vec<Fingerprint>,
-    /// Whether the files could not be used as they were seen last.
+    /// Whether a later load has failed.
     is_outdated: bool,
 }
 
-/// What tells one state of a file from another.
+/// The metadata by which a change of a file is noticed.
 #[derive(Clone, Debug, PartialEq, Eq)]
 enum Fingerprint {
-    /// Nothing can be said: look again.
+    /// The file is inaccessible or has just changed, so it is loaded again on each use.
     Unsettled,
     File {
         device: u64,
@@ -55,52 +57,57 @@ impl Fingerprint {
 }
 
 impl<T> Reloadable<T> {
-    /// Makes it for the first time.
+    /// Loads the value for the first time.
     ///
     /// # Errors
-    /// The error that `make` returns.
+    /// The error that `load` returns.
     pub(crate) fn new(
         paths: Vec<PathBuf>,
-        make: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
+        load: impl Fn() -> Result<T, TlsError> + Send + Sync + 'static,
     ) -> Result<Reloadable<T>, TlsError> {
         let seen = paths.iter().map(|path| Fingerprint::of(path)).collect();
-        let made = Arc::new(make()?);
+        let value = Arc::new(load()?);
         Ok(Reloadable {
             paths,
-            make: Box::new(make),
-            held: Mutex::new(Loaded { made, seen, is_outdated: false }),
+            load: Box::new(load),
+            cache: Mutex::new(Cache { value, seen, is_outdated: false }),
         })
     }
 
-    /// What the files say now. While they cannot be used, what they said before: a certificate and
-    /// its key are seldom replaced in the same moment.
+    /// Returns the value, reloaded if a file has changed. While the files cannot be used, it
+    /// returns the previous value, because a certificate and its key are seldom replaced at the
+    /// same moment.
     pub fn current(&self) -> Arc<T> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        let was_outdated = held.is_outdated;
-        if let Err(error) = self.refresh(&mut held)
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        let was_outdated = cache.is_outdated;
+        let outcome = self.refresh(&mut cache);
+        // Warn at the first failure only, not at every handshake.
+        if let Err(error) = outcome
             && !was_outdated
         {
             tracing::warn!(%error, "the changed certificates cannot be used; keeping the previous ones");
         }
-        held.made.clone()
+        cache.value.clone()
     }
 
-    /// What the files say now, or why they cannot be used.
+    /// As [`Reloadable::current`], but fails instead of returning an outdated value.
     pub(crate) fn latest(&self) -> Result<Arc<T>, TlsError> {
-        let mut held = self.held.lock().unwrap_or_else(PoisonError::into_inner);
-        self.refresh(&mut held)?;
-        Ok(held.made.clone())
+        let mut cache = self.cache.lock().unwrap_or_else(PoisonError::into_inner);
+        self.refresh(&mut cache)?;
+        Ok(cache.value.clone())
     }
 
-    fn refresh(&self, held: &mut Loaded<T>) -> Result<(), TlsError> {
+    fn refresh(&self, cache: &mut Cache<T>) -> Result<(), TlsError> {
         let now: Vec<Fingerprint> = self.paths.iter().map(|path| Fingerprint::of(path)).collect();
         // A failure is retried even if no file has changed: the process may have been out of file
         // descriptors.
-        if now == held.seen && !now.contains(&Fingerprint::Unsettled) && !held.is_outdated {
+        if now == cache.seen && !now.contains(&Fingerprint::Unsettled) && !cache.is_outdated {
             return Ok(());
         }
-        held.is_outdated = true;
-        *held = Loaded { made: Arc::new((self.make)()?), seen: now, is_outdated: false };
+        // The flag stays set if loading fails.
+        cache.is_outdated = true;
+        let value = Arc::new((self.load)()?);
+        *cache = Cache { value, seen: now, is_outdated: false };
         Ok(())
     }
 }

@@ -13,11 +13,11 @@ use crate::{Reloadable, TlsError, pem};
 
 /// The revoked serial numbers, each with the issuers that have revoked it.
 #[derive(Debug, Default)]
-pub(crate) struct Revoked(HashMap<Vec<u8>, Vec<Arc<[u8]>>>);
+pub(crate) struct RevokedSerials(HashMap<Vec<u8>, Vec<Arc<[u8]>>>);
 
-impl Revoked {
-    fn read(path: &Path) -> Result<Revoked, TlsError> {
-        let mut revoked = Revoked::default();
+impl RevokedSerials {
+    fn read(path: &Path) -> Result<RevokedSerials, TlsError> {
+        let mut revoked = RevokedSerials::default();
         let der = pem::revocation_lists(path)?;
         let mut rest = &der[..];
         while !rest.trim_ascii().is_empty() {
@@ -49,17 +49,18 @@ impl Revoked {
 /// A file of revocation lists, or none. It is reloaded on its own, so that a broken key file cannot
 /// hold it back.
 #[derive(Clone, Debug)]
-pub(crate) struct RevocationFile(Option<Arc<Reloadable<Revoked>>>);
+pub(crate) struct RevocationFile(Option<Arc<Reloadable<RevokedSerials>>>);
 
 impl RevocationFile {
     pub(crate) fn open(path: Option<PathBuf>) -> Result<RevocationFile, TlsError> {
-        let open =
-            |path: PathBuf| Reloadable::new(vec![path.clone()], move || Revoked::read(&path));
-        Ok(RevocationFile(path.map(open).transpose()?.map(Arc::new)))
+        let Some(path) = path else { return Ok(RevocationFile(None)) };
+        let file = Reloadable::new(vec![path.clone()], move || RevokedSerials::read(&path))?;
+        Ok(RevocationFile(Some(Arc::new(file))))
     }
 
-    /// What the file lists now. While it cannot be read, nobody is admitted: it may revoke anybody.
-    pub(crate) fn current(&self) -> Result<Arc<Revoked>, Refusal> {
+    /// The serial numbers that the file lists now. While it cannot be read, every certificate is
+    /// refused, because any of them may have been revoked.
+    pub(crate) fn current(&self) -> Result<Arc<RevokedSerials>, Refusal> {
         let Some(file) = &self.0 else { return Ok(Arc::default()) };
         file.latest().map_err(|error| {
             Refusal::Invalid(format!(

@@ -1,4 +1,4 @@
-//! What ports and clients decide alike: whom to trust, and how to speak.
+//! The settings and signature checks that clients and servers share.
 
 use std::path::PathBuf;
 
@@ -11,17 +11,16 @@ use crate::names::AllowedNames;
 use crate::provider::PROVIDER;
 use crate::{profile, x509};
 
-/// Whom one side of a connection trusts, and how it speaks.
+/// The certificates that one side of a connection accepts, and the protocols that it offers.
 #[derive(Clone, Debug, Default)]
 pub struct Rules {
-    /// Whom the other side's certificates must come from; none: the authorities that this machine
-    /// trusts.
+    /// The file of trusted CAs. Without it, the CAs of this machine are trusted.
     pub authorities: Option<PathBuf>,
-    /// Which of these certificates will do.
+    /// The names that the other side's certificate must have.
     pub allowed: AllowedNames,
     /// Versions and cipher suites.
     pub choices: Choices,
-    /// The protocols that are spoken inside, by their ALPN names; none: any.
+    /// The application protocols, by their ALPN names. An empty list allows any.
     pub speaks: &'static [&'static str],
 }
 
@@ -50,12 +49,12 @@ pub(crate) fn verify_tls12_signature(
     let schemes = PROVIDER.signature_verification_algorithms.mapping.iter();
     let mut algorithms =
         schemes.filter(|(scheme, _)| *scheme == signed.scheme).flat_map(|(_, all)| *all);
-    match algorithms
-        .any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok())
-    {
-        true => Ok(HandshakeSignatureValid::assertion()),
-        false => Err(CertificateError::BadSignature.into()),
+    let is_valid = algorithms
+        .any(|algorithm| key.verify_signature(*algorithm, message, signed.signature()).is_ok());
+    if !is_valid {
+        return Err(CertificateError::BadSignature.into());
     }
+    Ok(HandshakeSignatureValid::assertion())
 }
 
 pub(crate) fn verify_tls13_signature(

@@ -1,4 +1,4 @@
-//! What a port shows of itself, and whom it asks for a certificate.
+//! A port's TLS configuration: the certificate that it presents, and the clients that it accepts.
 
 use std::path::PathBuf;
 use std::sync::Arc;
@@ -18,19 +18,19 @@ use crate::{Reloadable, TlsError, choices, identity};
 /// The files and rules of a port.
 #[derive(Clone, Debug)]
 pub struct ServerFiles {
-    /// The port's certificate, with those that vouch for it.
+    /// The port's certificate, followed by its intermediate CAs.
     pub certificate: PathBuf,
     /// Its key.
     pub key: PathBuf,
     /// Whether clients must show a certificate.
     pub asks_clients: bool,
-    /// Certificates that are good no longer.
+    /// The file of certificate revocation lists.
     pub revoked: Option<PathBuf>,
-    /// Which clients to let in, and how to speak.
+    /// The accepted clients, and the TLS versions and protocols to offer.
     pub rules: Rules,
 }
 
-/// What a port shows, kept up to date with its files.
+/// A port's TLS configuration, which is reloaded when its files change.
 pub type ServerSide = Reloadable<ServerConfig>;
 
 impl ServerFiles {
@@ -50,18 +50,19 @@ impl ServerFiles {
         let builder = ServerConfig::builder_with_provider(self.rules.choices.provider.clone())
             .with_protocol_versions(self.rules.choices.versions())
             .map_err(choices::misfit)?;
-        let builder = match self.asks_clients {
-            true => builder.with_client_cert_verifier(Arc::new(Clients {
+        let builder = if self.asks_clients {
+            builder.with_client_cert_verifier(Arc::new(ClientVerifier {
                 trust: Trust::read(self.rules.authorities.as_deref())?,
                 revoked: revoked.clone(),
                 allowed: self.rules.allowed.clone(),
-            })),
-            false => builder.with_no_client_auth(),
+            }))
+        } else {
+            builder.with_no_client_auth()
         };
         let mut config = builder.with_cert_resolver(identity);
         config.alpn_protocols = self.rules.alpn();
-        // Every connection proves again who it is: what was revoked or has expired meanwhile does
-        // not come back by a ticket.
+        // Session resumption is off. It skips the certificate check, so a client whose certificate
+        // has been revoked or has expired could return with a ticket.
         config.session_storage = Arc::new(NoServerSessionStorage {});
         config.send_tls13_tickets = 0;
         Ok(config)
@@ -70,13 +71,13 @@ impl ServerFiles {
 
 /// Checks clients' certificates.
 #[derive(Debug)]
-struct Clients {
+struct ClientVerifier {
     trust: Trust,
     revoked: RevocationFile,
     allowed: AllowedNames,
 }
 
-impl ClientCertVerifier for Clients {
+impl ClientCertVerifier for ClientVerifier {
     fn root_hint_subjects(&self) -> &[DistinguishedName] {
         &self.trust.subjects
     }
@@ -84,10 +85,16 @@ impl ClientCertVerifier for Clients {
     fn verify_client_cert(
         &self,
         certificate: &CertificateDer<'_>,
-        others: &[CertificateDer<'_>],
+        intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
-        self.trust.verify(certificate, others, Purpose::Client, &*self.revoked.current()?, now)?;
+        self.trust.verify(
+            certificate,
+            intermediates,
+            Purpose::Client,
+            &*self.revoked.current()?,
+            now,
+        )?;
         self.allowed.check(certificate)?;
         Ok(ClientCertVerified::assertion())
     }

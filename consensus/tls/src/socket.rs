@@ -1,4 +1,4 @@
-//! A TCP or Unix socket that can move to another thread, and what TLS makes of it.
+//! A TCP or Unix socket that can move to another thread, and the TLS stream over it.
 
 use std::cell::RefCell;
 use std::io;
@@ -25,7 +25,7 @@ thread_local! {
 pub(crate) enum Inner {
     Tcp(TcpStream),
     Unix(UnixStream),
-    /// Lost on the way to another thread.
+    /// The socket was closed by a failed move to another thread.
     Gone,
 }
 
@@ -70,11 +70,12 @@ impl Inner {
     }
 }
 
-/// A socket with what was read ahead of need.
+/// A socket with a read-ahead buffer.
 #[derive(Debug)]
 pub struct Socket {
     inner: Inner,
     ahead: Vec<u8>,
+    /// The number of bytes at the start of `ahead` that have been consumed.
     taken: usize,
 }
 
@@ -91,8 +92,8 @@ impl From<UnixStream> for Socket {
 }
 
 impl Socket {
-    /// Reads the first bytes, and says whether they are TLS; nothing when there are none. They are
-    /// not lost.
+    /// Waits for the first bytes and returns whether they begin a TLS handshake, or `None` if the
+    /// other side closes first. Later reads return these bytes again.
     ///
     /// # Errors
     /// The socket's.
@@ -103,11 +104,12 @@ impl Socket {
         }
         let is_tls = first[0] == HANDSHAKE;
         first.extend_from_slice(&self.ahead[self.taken..]);
-        (self.ahead, self.taken) = (first, 0);
+        self.ahead = first;
+        self.taken = 0;
         Ok(Some(is_tls))
     }
 
-    /// From now on, this thread's runtime looks after it.
+    /// Registers the socket with the current thread's runtime instead of its previous one.
     pub(crate) fn move_here(&mut self) -> io::Result<()> {
         self.inner = match std::mem::replace(&mut self.inner, Inner::Gone) {
             Inner::Tcp(stream) => Inner::Tcp(TcpStream::from_std(stream.into_std()?)?),
@@ -158,6 +160,8 @@ impl AsyncRead for Socket {
             if buffer.remaining() >= READ_MAX {
                 return self.poll_inner(context, buffer);
             }
+            // Read a large block into the thread's buffer, and keep only what the caller has no
+            // room for.
             let read = SCRATCH.with_borrow_mut(|scratch| {
                 let mut room = ReadBuf::new(scratch);
                 if self.poll_inner(context, &mut room)?.is_pending() {
@@ -172,12 +176,13 @@ impl AsyncRead for Socket {
             });
             return read;
         }
-        let now = (self.ahead.len() - self.taken).min(buffer.remaining());
-        buffer.put_slice(&self.ahead[self.taken..self.taken + now]);
-        self.taken += now;
+        let count = (self.ahead.len() - self.taken).min(buffer.remaining());
+        buffer.put_slice(&self.ahead[self.taken..self.taken + count]);
+        self.taken += count;
         if !self.has_more() {
-            // Ten thousand idle connections hold nothing.
-            (self.ahead, self.taken) = (Vec::new(), 0);
+            // Free the buffer, so that thousands of idle connections hold no memory here.
+            self.ahead = Vec::new();
+            self.taken = 0;
         }
         Poll::Ready(Ok(()))
     }

@@ -7,8 +7,8 @@ use rustls::pki_types::{CertificateDer, UnixTime};
 
 use crate::profile::Purpose;
 use crate::refusal::Refusal;
-use crate::revocation::Revoked;
-use crate::validation::{Certificate, Parsed, keep_specific};
+use crate::revocation::RevokedSerials;
+use crate::validation::{Certificate, ParsedCertificate, keep_specific};
 use crate::{TlsError, expiry, pem, x509};
 
 /// Certificates that the other side of a connection may present; a longer chain is refused.
@@ -18,7 +18,7 @@ const CHAIN_MAX: usize = 16;
 #[derive(Debug)]
 pub(crate) struct Trust {
     certificates: Vec<CertificateDer<'static>>,
-    /// The subject of each of them.
+    /// The subjects of `certificates`, in the same order.
     pub(crate) subjects: Vec<DistinguishedName>,
 }
 
@@ -35,9 +35,10 @@ impl Trust {
         };
         let mut trust = Trust { certificates: Vec::new(), subjects: Vec::new() };
         for certificate in found {
-            // Only the machine's list can have others: those of a file were parsed when it was
-            // read.
-            if let Ok(subject) = x509::parse(&certificate).map(|it| it.subject().as_raw().to_vec())
+            // Only the machine's list can have certificates that do not parse, and they are
+            // skipped. A file with such a certificate was refused above.
+            if let Ok(subject) =
+                x509::parse(&certificate).map(|parsed| parsed.subject().as_raw().to_vec())
             {
                 trust.subjects.push(subject.into());
                 trust.certificates.push(certificate);
@@ -57,18 +58,19 @@ impl Trust {
         leaf: &CertificateDer<'_>,
         intermediates: &[CertificateDer<'_>],
         purpose: Purpose,
-        revoked: &Revoked,
+        revoked: &RevokedSerials,
         now: UnixTime,
     ) -> Result<(), Refusal> {
-        self.verify_with::<Parsed<'_>>(leaf, intermediates, purpose, revoked, now)
+        self.verify_with::<ParsedCertificate<'_>>(leaf, intermediates, purpose, revoked, now)
     }
 
+    /// As [`Trust::verify`] with the validator `C`, so that tests can compare the validators.
     fn verify_with<'a, C: Certificate<'a>>(
         &'a self,
         leaf: &'a CertificateDer<'a>,
         intermediates: &'a [CertificateDer<'a>],
         purpose: Purpose,
-        revoked: &Revoked,
+        revoked: &RevokedSerials,
         now: UnixTime,
     ) -> Result<(), Refusal> {
         if intermediates.len() >= CHAIN_MAX {
@@ -85,6 +87,7 @@ impl Trust {
         if self.certificates.contains(leaf) {
             return chain[0].check_alone(purpose, now);
         }
+        // Try each trusted certificate that the chain names as an issuer. One valid path is enough.
         let mut refusal = Refusal::UnknownIssuer;
         for (anchor, subject) in self.certificates.iter().zip(&self.subjects) {
             if !chain.iter().any(|one| one.fields().issuer().as_raw() == subject.as_ref()) {

@@ -6,7 +6,7 @@ use serde_json::Value;
 
 use super::{CertificateDer, Trust};
 use crate::profile::Purpose;
-use crate::revocation::Revoked;
+use crate::revocation::RevokedSerials;
 use crate::validation::webpki;
 use crate::{names, x509};
 
@@ -29,7 +29,7 @@ fn webpki_is_no_weaker() {
     };
     let answers = read("answers.tsv");
     let answers = answers.lines().filter(|line| !line.starts_with('#'));
-    let (revoked, now) = (Revoked::default(), UnixTime::now());
+    let (revoked, now) = (RevokedSerials::default(), UnixTime::now());
     let (mut admitted, mut weaker) = (0, Vec::new());
     for (case, answer) in chains["cases"].as_array().unwrap().iter().zip(answers) {
         let answer: Vec<&str> = answer.split('\t').collect();
@@ -49,7 +49,9 @@ fn webpki_is_no_weaker() {
             }
             let is_valid =
                 etcd == "admitted" && trust.verify(leaf, others, purpose, &revoked, now).is_ok();
-            match trust.verify_with::<webpki::Parsed<'_>>(leaf, others, purpose, &revoked, now) {
+            match trust
+                .verify_with::<webpki::ParsedCertificate<'_>>(leaf, others, purpose, &revoked, now)
+            {
                 Ok(()) if is_valid => admitted += 1,
                 Ok(()) => weaker.push((answer[0], purpose)),
                 Err(why) if etcd == "admitted" => {

@@ -55,8 +55,8 @@ pub(super) struct Hybrid;
 impl SupportedKxGroup for Hybrid {
     /// The client's side.
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
-        let (kem, curve) =
-            (DecapsulationKey::generate(&ML_KEM_768).map_err(no_key)?, X25519.start()?);
+        let kem = DecapsulationKey::generate(&ML_KEM_768).map_err(no_key)?;
+        let curve = X25519.start()?;
         let public = kem.encapsulation_key().and_then(|key| key.key_bytes()).map_err(no_key)?;
         let share = [public.as_ref(), curve.pub_key()].concat();
         Ok(Box::new(HybridExchange { kem, curve, share }))

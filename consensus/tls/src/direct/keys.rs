@@ -91,8 +91,12 @@ impl Signer for Key {
     fn sign(&self, message: &[u8]) -> Result<Vec<u8>, Error> {
         let random = SystemRandom::new();
         let signed = match &*self.pair {
-            Pair::Ecdsa(pair) => pair.sign(&random, message).map(|it| it.as_ref().to_vec()),
-            Pair::Ed25519(pair) => pair.try_sign(message).map(|it| it.as_ref().to_vec()),
+            Pair::Ecdsa(pair) => {
+                pair.sign(&random, message).map(|signature| signature.as_ref().to_vec())
+            }
+            Pair::Ed25519(pair) => {
+                pair.try_sign(message).map(|signature| signature.as_ref().to_vec())
+            }
             Pair::Rsa(pair) => {
                 let mut bytes = vec![0; pair.public_modulus_len()];
                 pair.sign(&signature::RSA_PSS_SHA256, &random, message, &mut bytes).map(|()| bytes)

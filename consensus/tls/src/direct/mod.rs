@@ -15,7 +15,7 @@ use rustls::crypto::{CryptoProvider, GetRandomFailed, SecureRandom};
 pub(crate) fn provider() -> CryptoProvider {
     CryptoProvider {
         cipher_suites: vec![(&suite::AES_128_GCM_SHA256).into()],
-        // A peer with ring has only the second.
+        // A peer that was built with ring supports only X25519.
         kx_groups: vec![&exchange::Hybrid, &exchange::X25519],
         signature_verification_algorithms: keys::VERIFIERS,
         secure_random: &Random,

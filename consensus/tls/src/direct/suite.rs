@@ -85,7 +85,11 @@ struct HmacKey(hmac::Key);
 impl Key for HmacKey {
     fn sign_concat(&self, first: &[u8], middle: &[&[u8]], last: &[u8]) -> Tag {
         let mut context = hmac::Context::with_key(&self.0);
-        [first].iter().chain(middle).chain(&[last]).for_each(|part| context.update(part));
+        context.update(first);
+        for part in middle {
+            context.update(part);
+        }
+        context.update(last);
         Tag::new(context.sign().as_ref())
     }
 
@@ -131,7 +135,8 @@ impl TrafficKey {
         TrafficKey { key: LessSafeKey::new(key), iv }
     }
 
-    /// It is unique because rustls never repeats a sequence number under one key.
+    /// The nonce of a record. It is unique because rustls never repeats a sequence number under one
+    /// key.
     fn nonce(&self, sequence: u64) -> aead::Nonce {
         aead::Nonce::assume_unique_for_key(Nonce::new(&self.iv, sequence).0)
     }
@@ -166,7 +171,8 @@ impl MessageDecrypter for TrafficKey {
         mut record: InboundOpaqueMessage<'a>,
         sequence: u64,
     ) -> Result<InboundPlainMessage<'a>, Error> {
-        // `make_tls13_aad` assumes these two, so the tag does not cover the received ones.
+        // `make_tls13_aad` assumes this type and version, so the tag would not reveal a header in
+        // which they were modified.
         if (record.typ, record.version) != (ContentType::ApplicationData, ProtocolVersion::TLSv1_2)
         {
             return Err(Error::DecryptError);

@@ -14,22 +14,22 @@ use crate::refusal::Refusal;
 use crate::{constraints, x509};
 
 /// A certificate, as both libraries have parsed it.
-pub(crate) struct Parsed<'a> {
+pub(crate) struct ParsedCertificate<'a> {
     fields: X509Certificate<'a>,
     x509: X509,
 }
 
-impl Parsed<'_> {
+impl ParsedCertificate<'_> {
     fn subject(&self) -> &[u8] {
         self.fields.subject().as_raw()
     }
 }
 
-impl<'a> Certificate<'a> for Parsed<'a> {
+impl<'a> Certificate<'a> for ParsedCertificate<'a> {
     fn new(der: &'a [u8]) -> Result<Self, Refusal> {
         let fields = x509::parse(der)?;
         profile::check_encoding(&fields)?;
-        Ok(Parsed { fields, x509: X509::parse(der).ok_or_else(x509::malformed)? })
+        Ok(ParsedCertificate { fields, x509: X509::parse(der).ok_or_else(x509::malformed)? })
     }
 
     fn fields(&self) -> &X509Certificate<'a> {
@@ -37,6 +37,7 @@ impl<'a> Certificate<'a> for Parsed<'a> {
     }
 
     fn check_alone(&self, purpose: Purpose, now: i64) -> Result<(), Refusal> {
+        // The certificate is both the leaf and the trust anchor.
         profile::check_path(&validate(&[self, self], Lookup::NameAndKeyId, now)?, purpose)
     }
 
@@ -60,7 +61,8 @@ impl<'a> Certificate<'a> for Parsed<'a> {
         let mut refusal = Refusal::UnknownIssuer;
         for lookup in [Lookup::NameAndKeyId, Lookup::Name] {
             for first in std::iter::once(1).chain((2..chain.len()).filter(repeats_a_name)) {
-                let mut order: Vec<&Parsed<'_>> = chain.iter().chain([anchor]).collect();
+                let mut order: Vec<&ParsedCertificate<'_>> = chain.iter().chain([anchor]).collect();
+                // Move this candidate directly behind the leaf, so that AWS-LC tries it first.
                 order[1..=first].rotate_right(1);
                 match validate(&order, lookup, now)
                     .and_then(|path| profile::check_path(&path, purpose))
@@ -70,8 +72,12 @@ impl<'a> Certificate<'a> for Parsed<'a> {
                 }
             }
         }
-        // AWS-LC skips such an issuer without saying so.
-        let may_not_sign = |ca: &&Parsed<'_>| matches!(ca.fields.key_usage(), Ok(Some(it)) if !it.value.key_cert_sign());
+        // AWS-LC silently skips an issuer that may not sign certificates. Name it, instead of
+        // reporting an unknown CA.
+        let may_not_sign = |ca: &&ParsedCertificate<'_>| {
+            let Ok(Some(usage)) = ca.fields.key_usage() else { return false };
+            !usage.value.key_cert_sign()
+        };
         if let Some(ca) = chain[1..].iter().chain([anchor]).find(may_not_sign) {
             keep_specific(
                 &mut refusal,
@@ -84,7 +90,7 @@ impl<'a> Certificate<'a> for Parsed<'a> {
 
 /// The path from the first certificate to the last, which is trusted.
 fn validate<'p, 'a>(
-    certificates: &[&'p Parsed<'a>],
+    certificates: &[&'p ParsedCertificate<'a>],
     lookup: Lookup,
     now: i64,
 ) -> Result<Vec<&'p X509Certificate<'a>>, Refusal> {
@@ -95,6 +101,7 @@ fn validate<'p, 'a>(
     }
 }
 
+/// Translates AWS-LC's error about `certificate` into a refusal.
 fn reason(failure: &Failure, certificate: &X509Certificate<'_>) -> Refusal {
     let why = match failure.code {
         sys::X509_V_ERR_UNABLE_TO_GET_ISSUER_CERT

@@ -39,13 +39,18 @@ pub(crate) struct X509(Owned<sys::X509>);
 impl X509 {
     /// `None` unless `der` is exactly one certificate.
     pub(crate) fn parse(der: &[u8]) -> Option<X509> {
-        let (mut next, length) = (der.as_ptr(), der.len().try_into().ok()?);
+        let mut next = der.as_ptr();
+        let length = der.len().try_into().ok()?;
         // SAFETY: the call reads at most `length` bytes at `next`, copies them, and returns a new
         // object or null.
         let parsed = unsafe {
             Owned::new(sys::d2i_X509(ptr::null_mut(), &mut next, length), sys::X509_free)
         };
-        parsed.filter(|_| next == der.as_ptr_range().end).map(X509)
+        // The call has advanced `next` past the certificate. No bytes may follow it.
+        if next != der.as_ptr_range().end {
+            return None;
+        }
+        parsed.map(X509)
     }
 
     /// Whether `issuer` is a CA that may sign certificates, and has signed this one.

@@ -11,9 +11,9 @@ pub(crate) mod webpki;
 use x509_parser::prelude::X509Certificate;
 
 #[cfg(feature = "aws-lc")]
-pub(crate) use self::aws_lc::Parsed;
+pub(crate) use self::aws_lc::ParsedCertificate;
 #[cfg(not(feature = "aws-lc"))]
-pub(crate) use self::webpki::Parsed;
+pub(crate) use self::webpki::ParsedCertificate;
 use crate::profile::Purpose;
 use crate::refusal::Refusal;
 
@@ -24,6 +24,7 @@ const CRITICAL_EXTENSION: &str = "has an unsupported critical extension";
 
 /// A certificate in the form that a validator needs. `now` is in seconds since 1970.
 pub(crate) trait Certificate<'a>: Sized {
+    /// Parses a certificate, and refuses an encoding that etcd would refuse.
     fn new(der: &'a [u8]) -> Result<Self, Refusal>;
 
     fn fields(&self) -> &X509Certificate<'a>;
@@ -35,7 +36,8 @@ pub(crate) trait Certificate<'a>: Sized {
     fn search(chain: &[Self], anchor: &Self, purpose: Purpose, now: i64) -> Result<(), Refusal>;
 }
 
-/// Keeps the first reason that says more than that no issuer was found.
+/// Replaces `refusal` if it is still `UnknownIssuer`. After several failed paths, the first
+/// specific reason is then reported.
 pub(crate) fn keep_specific(refusal: &mut Refusal, next: Refusal) {
     if *refusal == Refusal::UnknownIssuer {
         *refusal = next;

@@ -19,16 +19,16 @@ use crate::provider::PROVIDER;
 use crate::refusal::Refusal;
 use crate::{constraints, x509};
 
-pub(crate) struct Parsed<'a> {
+pub(crate) struct ParsedCertificate<'a> {
     fields: X509Certificate<'a>,
     der: CertificateDer<'a>,
 }
 
-impl<'a> Certificate<'a> for Parsed<'a> {
+impl<'a> Certificate<'a> for ParsedCertificate<'a> {
     fn new(der: &'a [u8]) -> Result<Self, Refusal> {
         let fields = x509::parse(der)?;
         profile::check_encoding(&fields)?;
-        Ok(Parsed { fields, der: der.into() })
+        Ok(ParsedCertificate { fields, der: der.into() })
     }
 
     fn fields(&self) -> &X509Certificate<'a> {
@@ -41,7 +41,7 @@ impl<'a> Certificate<'a> for Parsed<'a> {
 
     fn search(chain: &[Self], anchor: &Self, purpose: Purpose, now: i64) -> Result<(), Refusal> {
         let leaf = &chain[0];
-        // So that an error about dates below is known to be a CA's.
+        // Check the leaf first, so that a later error about dates is known to concern a CA.
         leaf.check_alone(purpose, now)?;
         let end =
             EndEntityCert::try_from(&leaf.der).map_err(|error| reason(&error, &leaf.fields))?;
@@ -53,13 +53,8 @@ impl<'a> Certificate<'a> for Parsed<'a> {
         let check = |found: &VerifiedPath<'_>| {
             let mut path = vec![&leaf.fields];
             for ca in found.intermediate_certificates() {
-                path.push(
-                    &chain
-                        .iter()
-                        .find(|one| one.der == ca.der())
-                        .ok_or(Error::UnknownIssuer)?
-                        .fields,
-                );
+                let presented = chain.iter().find(|one| one.der == ca.der());
+                path.push(&presented.ok_or(Error::UnknownIssuer)?.fields);
             }
             path.push(&anchor.fields);
             check_path(&path, purpose, now).map_err(|why| {
@@ -119,14 +114,16 @@ fn check_path(path: &[&X509Certificate<'_>], purpose: Purpose, now: i64) -> Resu
 }
 
 fn may_sign(ca: &X509Certificate<'_>) -> bool {
-    // Version 1 has no extensions.
+    // Version 1 has no extensions, so such a root cannot declare that it is a CA.
     let is_old_root =
         ca.version() == X509Version::V1 && ca.subject().as_raw() == ca.issuer().as_raw();
-    (ca.is_ca() || is_old_root)
-        && ca.key_usage().is_ok_and(|usage| usage.is_none_or(|it| it.value.key_cert_sign()))
+    let is_ca = ca.is_ca() || is_old_root;
+    let Ok(usage) = ca.key_usage() else { return false };
+    is_ca && usage.is_none_or(|usage| usage.value.key_cert_sign())
 }
 
-/// Refuses a restriction that would not be enforced.
+/// The reason to refuse an extension, if it is inconsistent or sets a restriction that webpki would
+/// not enforce.
 fn objection(extension: &X509Extension<'_>) -> Option<&'static str> {
     match extension.parsed_extension() {
         ParsedExtension::PolicyConstraints(_) | ParsedExtension::PolicyMappings(_) => Some(
@@ -135,15 +132,17 @@ fn objection(extension: &X509Extension<'_>) -> Option<&'static str> {
         ParsedExtension::NameConstraints(limits) => {
             let mut subtrees =
                 limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten();
-            subtrees
-                .any(|it| !matches!(it.base, GeneralName::DNSName(_) | GeneralName::IPAddress(_)))
-                .then_some(
-                    "constrains names other than hosts, which needs a build with AWS-LC instead of ring",
-                )
+            let has_other_names = subtrees.any(|subtree| {
+                !matches!(subtree.base, GeneralName::DNSName(_) | GeneralName::IPAddress(_))
+            });
+            has_other_names.then_some(
+                "constrains names other than hosts, which needs a build with AWS-LC instead of ring",
+            )
         }
-        ParsedExtension::BasicConstraints(basic) => (!basic.ca
-            && basic.path_len_constraint.is_some())
-        .then_some("has a path length, but is not a CA: issue it again"),
+        ParsedExtension::BasicConstraints(basic) => {
+            let is_inconsistent = !basic.ca && basic.path_len_constraint.is_some();
+            is_inconsistent.then_some("has a path length, but is not a CA: issue it again")
+        }
         ParsedExtension::KeyUsage(_)
         | ParsedExtension::ExtendedKeyUsage(_)
         | ParsedExtension::SubjectAlternativeName(_) => None,
@@ -151,9 +150,10 @@ fn objection(extension: &X509Extension<'_>) -> Option<&'static str> {
     }
 }
 
+/// Translates webpki's error into a refusal that names `certificate`.
 fn reason(error: &Error, certificate: &X509Certificate<'_>) -> Refusal {
     let why = match error {
-        // The second: signed by another CA of the same name.
+        // A wrong signature means that another CA of the same name has signed the certificate.
         Error::UnknownIssuer | Error::InvalidSignatureForPublicKey => {
             return Refusal::UnknownIssuer;
         }
