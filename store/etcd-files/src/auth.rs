@@ -20,26 +20,27 @@ use crate::proto::{Request, RequestHeader};
 
 const ROOT: &str = "root";
 
-/// bcrypt's cost where etcd is not told otherwise.
+/// etcd's default bcrypt cost.
 const BCRYPT_COST: u32 = 10;
 
 /// Bytes of a password that bcrypt uses, including a final zero.
 const PASSWORD_BYTES_MAX: usize = 72;
 
-/// What makes equal passwords have different hashes.
+/// A bcrypt salt, which gives equal passwords different hashes.
 pub(crate) type Salt = [u8; 16];
 
-/// What is done with keys.
+/// The kind of access that a request needs to its keys.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Access {
     Read,
     Write,
 }
 
-/// The first key that an interval does not contain; nothing: it has no end.
+/// The exclusive end of an interval of keys; `None` if the interval is unbounded.
 type End = Option<Vec<u8>>;
 
-/// An interval of keys as requests and permissions give it.
+/// Converts etcd's notation to a half-open interval. An empty `range_end` means the single key, and
+/// a zero byte means all keys from `key` on.
 fn interval(key: &[u8], range_end: &[u8]) -> (Vec<u8>, End) {
     match range_end {
         [] => (key.to_vec(), Some([key, b"\0"].concat())),
@@ -53,209 +54,290 @@ impl Auth {
         self.users.get(user).is_some_and(|user| user.roles.iter().any(|role| role == ROOT))
     }
 
-    /// Whether a user may change users.
-    fn is_admin(&self, who: &RequestHeader) -> bool {
-        !self.enabled || self.has_root_role(&who.username)
+    /// Whether the caller may change users and roles. Everybody may while authentication is
+    /// disabled.
+    fn is_admin(&self, caller: &RequestHeader) -> bool {
+        !self.enabled || self.has_root_role(&caller.username)
     }
 
-    fn allows(&self, who: &RequestHeader, access: Access, key: &[u8], range_end: &[u8]) -> bool {
+    /// Whether the caller has `access` to every key of a range.
+    fn allows(&self, caller: &RequestHeader, access: Access, key: &[u8], range_end: &[u8]) -> bool {
         if !self.enabled {
             return true;
         }
-        if who.auth_revision == 0 || who.auth_revision < self.revision {
+        // The request was not authenticated, or users or roles have changed since it was.
+        if caller.auth_revision == 0 || caller.auth_revision < self.revision {
             return false;
         }
-        let Some(user) = self.users.get(&who.username) else { return false };
-        if self.has_root_role(&who.username) {
+        let Some(user) = self.users.get(&caller.username) else { return false };
+        if self.has_root_role(&caller.username) {
             return true;
         }
-        let other = if access == Access::Read { Type::Write } else { Type::Read };
+        let opposite = if access == Access::Read { Type::Write } else { Type::Read };
         let permissions = user.roles.iter().filter_map(|role| self.roles.get(role));
         let permissions = permissions.flat_map(|role| &role.key_permission);
-        let permissions = permissions.filter(|permission| permission.perm_type != i32::from(other));
-        let mut held: Vec<_> = permissions.map(|it| interval(&it.key, &it.range_end)).collect();
-        held.sort_unstable();
-        // Several permissions together may cover what none does alone.
-        let (mut from, wanted_end) = interval(key, range_end);
-        for (start, end) in held {
-            if start > from {
+        let permissions =
+            permissions.filter(|permission| permission.perm_type != i32::from(opposite));
+        let mut granted: Vec<_> = permissions
+            .map(|permission| interval(&permission.key, &permission.range_end))
+            .collect();
+        granted.sort_unstable();
+        // Several permissions together may cover a range that none covers alone. Sweep them in key
+        // order: `uncovered` is the first key that is not covered yet.
+        let (mut uncovered, wanted_end) = interval(key, range_end);
+        for (start, end) in granted {
+            if start > uncovered {
                 return false;
             }
             let Some(end) = end else { return true };
-            from = from.max(end);
-            if wanted_end.as_ref().is_some_and(|wanted| *wanted <= from) {
+            uncovered = uncovered.max(end);
+            if wanted_end.as_ref().is_some_and(|wanted| *wanted <= uncovered) {
                 return true;
             }
         }
         false
     }
 
-    /// A put under a lease is for those who could delete the lease's keys: else they could revoke
-    /// it and delete them so.
-    fn allows_lease(&self, who: &RequestHeader, store: &Store, lease: i64) -> bool {
-        self.is_admin(who)
+    /// Whether the caller may revoke a lease or attach keys to it. Both need write access to all of
+    /// the lease's keys, because revoking a lease deletes them.
+    fn allows_lease(&self, caller: &RequestHeader, store: &Store, lease: i64) -> bool {
+        self.is_admin(caller)
             || store
                 .leases()
                 .keys_after(lease, b"")
-                .all(|key| self.allows(who, Access::Write, key, b""))
+                .all(|key| self.allows(caller, Access::Write, key, b""))
     }
 
-    fn allows_put(&self, who: &RequestHeader, store: &Store, put: &pb::PutRequest) -> bool {
-        self.allows(who, Access::Write, &put.key, b"")
-            && self.allows_lease(who, store, put.lease)
-            && (!put.prev_kv || self.allows(who, Access::Read, &put.key, b""))
+    fn allows_put(&self, caller: &RequestHeader, store: &Store, put: &pb::PutRequest) -> bool {
+        let may_write = self.allows(caller, Access::Write, &put.key, b"");
+        let may_read_result = !put.prev_kv || self.allows(caller, Access::Read, &put.key, b"");
+        may_write && may_read_result && self.allows_lease(caller, store, put.lease)
     }
 
-    fn allows_delete(&self, who: &RequestHeader, delete: &pb::DeleteRangeRequest) -> bool {
-        self.allows(who, Access::Write, &delete.key, &delete.range_end)
-            && (!delete.prev_kv || self.allows(who, Access::Read, &delete.key, &delete.range_end))
+    fn allows_delete(&self, caller: &RequestHeader, delete: &pb::DeleteRangeRequest) -> bool {
+        let has_access = |access| self.allows(caller, access, &delete.key, &delete.range_end);
+        let may_read_result = !delete.prev_kv || has_access(Access::Read);
+        has_access(Access::Write) && may_read_result
     }
 
-    fn allows_txn(&self, who: &RequestHeader, store: &Store, txn: &pb::TxnRequest) -> bool {
+    /// A transaction needs permission for its comparisons and for both branches, whichever runs.
+    fn allows_txn(&self, caller: &RequestHeader, store: &Store, txn: &pb::TxnRequest) -> bool {
         use pb::request_op::Request;
         let allows_op = |op: &pb::RequestOp| match &op.request {
-            Some(Request::RequestRange(it)) => {
-                self.allows(who, Access::Read, &it.key, &it.range_end)
+            Some(Request::RequestRange(range)) => {
+                self.allows(caller, Access::Read, &range.key, &range.range_end)
             }
-            Some(Request::RequestPut(it)) => self.allows_put(who, store, it),
-            Some(Request::RequestDeleteRange(it)) => self.allows_delete(who, it),
-            Some(Request::RequestTxn(it)) => self.allows_txn(who, store, it),
+            Some(Request::RequestPut(put)) => self.allows_put(caller, store, put),
+            Some(Request::RequestDeleteRange(delete)) => self.allows_delete(caller, delete),
+            Some(Request::RequestTxn(nested)) => self.allows_txn(caller, store, nested),
             None => true,
         };
-        txn.compare.iter().all(|it| self.allows(who, Access::Read, &it.key, &it.range_end))
+        txn.compare
+            .iter()
+            .all(|compare| self.allows(caller, Access::Read, &compare.key, &compare.range_end))
             && txn.success.iter().chain(&txn.failure).all(allows_op)
     }
 
     /// Whether a request for keys or leases has an effect.
     pub(crate) fn allows_request(&self, store: &Store, request: &Request) -> bool {
         let unnamed = RequestHeader::default();
-        let who = request.header.as_ref().unwrap_or(&unnamed);
-        request.put.as_ref().is_none_or(|it| self.allows_put(who, store, it))
-            && request.delete_range.as_ref().is_none_or(|it| self.allows_delete(who, it))
-            && request.txn.as_ref().is_none_or(|it| self.allows_txn(who, store, it))
-            && request.lease_revoke.as_ref().is_none_or(|it| self.allows_lease(who, store, it.id))
+        let caller = request.header.as_ref().unwrap_or(&unnamed);
+        request.put.as_ref().is_none_or(|put| self.allows_put(caller, store, put))
+            && request.delete_range.as_ref().is_none_or(|delete| self.allows_delete(caller, delete))
+            && request.txn.as_ref().is_none_or(|txn| self.allows_txn(caller, store, txn))
+            && request
+                .lease_revoke
+                .as_ref()
+                .is_none_or(|revoke| self.allows_lease(caller, store, revoke.id))
     }
 
-    /// Carries out what a request changes about users and roles; what cannot be done is left.
+    /// Applies a request's change to users and roles, if it has one. A change that etcd refused is
+    /// skipped.
     pub(crate) fn apply(&mut self, request: &Request, salt: impl FnOnce() -> Salt) {
         if !self.is_admin(request.header.as_ref().unwrap_or(&RequestHeader::default())) {
             return;
         }
-        if self.change(request, salt).is_some() {
+        if request.auth_enable.is_some() {
+            // Without a root user that has the root role, etcd refuses. Enabling does not raise the
+            // revision.
+            self.enabled |= self.has_root_role(ROOT);
+            return;
+        }
+        if request.auth_disable.is_some() {
+            if self.enabled {
+                self.enabled = false;
+                self.revision += 1;
+            }
+            return;
+        }
+        let mut has_changed = self.change_users(request, salt);
+        if !has_changed {
+            has_changed = self.change_roles(request);
+        }
+        if has_changed {
             self.revision += 1;
         }
     }
 
-    /// Nothing when nothing has changed that counts.
-    fn change(&mut self, request: &Request, salt: impl FnOnce() -> Salt) -> Option<()> {
-        if request.auth_enable.is_some() {
-            // This alone does not raise the revision.
-            self.enabled |= self.has_root_role(ROOT);
-            return None;
+    /// Applies a request that concerns a user. Like the functions that it calls, it returns whether
+    /// the request took effect.
+    fn change_users(&mut self, request: &Request, salt: impl FnOnce() -> Salt) -> bool {
+        if let Some(add) = &request.user_add {
+            self.add_user(add, salt)
+        } else if let Some(delete) = &request.user_delete {
+            self.delete_user(&delete.name)
+        } else if let Some(change) = &request.user_change_password {
+            self.change_password(change, salt)
+        } else if let Some(grant) = &request.user_grant_role {
+            self.grant_role(grant)
+        } else if let Some(revoke) = &request.user_revoke_role {
+            self.revoke_role(revoke)
+        } else {
+            false
         }
-        if request.auth_disable.is_some() {
-            return std::mem::take(&mut self.enabled).then_some(());
-        }
-        self.change_users(request, salt).or_else(|| self.change_roles(request))
     }
 
-    fn change_users(&mut self, request: &Request, salt: impl FnOnce() -> Salt) -> Option<()> {
-        if let Some(it) = &request.user_add {
-            if it.name.is_empty() || self.users.contains_key(&it.name) {
-                return None;
-            }
-            let options = it.options.unwrap_or(UserAddOptions { no_password: false });
-            let password = if options.no_password {
-                Bytes::new()
-            } else {
-                hashed(&it.password, &it.hashed_password, salt())?
-            };
-            let name = Bytes::copy_from_slice(it.name.as_bytes());
-            let user = User { name, password, roles: Vec::new(), options: Some(options) };
-            self.users.insert(it.name.clone(), user);
-            return Some(());
+    fn add_user(&mut self, add: &pb::AuthUserAddRequest, salt: impl FnOnce() -> Salt) -> bool {
+        if add.name.is_empty() || self.users.contains_key(&add.name) {
+            return false;
         }
-        if let Some(it) = &request.user_delete {
-            return if self.enabled && it.name == ROOT {
-                None
-            } else {
-                self.users.remove(&it.name).map(drop)
-            };
-        }
-        if let Some(it) = &request.user_change_password {
-            let user = self.users.get_mut(&it.name)?;
-            user.password = match user.options {
-                Some(UserAddOptions { no_password: true }) => Bytes::new(),
-                _ => hashed(&it.password, &it.hashed_password, salt())?,
-            };
-            return Some(());
-        }
-        if let Some(it) = &request.user_grant_role {
-            let user = self.users.get_mut(&it.user)?;
-            if it.role != ROOT && !self.roles.contains_key(&it.role) {
-                return None;
-            }
-            let place = user.roles.binary_search(&it.role).err()?;
-            user.roles.insert(place, it.role.clone());
-            return Some(());
-        }
-        let it = request.user_revoke_role.as_ref()?;
-        if self.enabled && it.name == ROOT && it.role == ROOT {
-            return None;
-        }
-        let roles = &mut self.users.get_mut(&it.name)?.roles;
-        let before = roles.len();
-        roles.retain(|role| *role != it.role);
-        (roles.len() < before).then_some(())
+        let options = add.options.unwrap_or(UserAddOptions { no_password: false });
+        let password = if options.no_password {
+            Some(Bytes::new())
+        } else {
+            password_hash(&add.password, &add.hashed_password, salt())
+        };
+        let Some(password) = password else { return false };
+        let name = Bytes::copy_from_slice(add.name.as_bytes());
+        let user = User { name, password, roles: Vec::new(), options: Some(options) };
+        self.users.insert(add.name.clone(), user);
+        true
     }
 
-    fn change_roles(&mut self, request: &Request) -> Option<()> {
-        if let Some(it) = &request.role_add {
-            if it.name.is_empty() || self.roles.contains_key(&it.name) {
-                return None;
-            }
-            let name = Bytes::copy_from_slice(it.name.as_bytes());
-            self.roles.insert(it.name.clone(), Role { name, key_permission: Vec::new() });
-            return Some(());
+    /// Whether this user or role must stay, so that somebody can still administer the cluster.
+    fn is_protected(&self, name: &str) -> bool {
+        self.enabled && name == ROOT
+    }
+
+    fn delete_user(&mut self, name: &str) -> bool {
+        if self.is_protected(name) {
+            return false;
         }
-        if let Some(it) = &request.role_delete {
-            if self.enabled && it.role == ROOT {
-                return None;
-            }
-            self.roles.remove(&it.role)?;
-            self.users.values_mut().for_each(|user| user.roles.retain(|role| *role != it.role));
-            return Some(());
+        self.users.remove(name).is_some()
+    }
+
+    fn change_password(
+        &mut self,
+        change: &pb::AuthUserChangePasswordRequest,
+        salt: impl FnOnce() -> Salt,
+    ) -> bool {
+        let Some(user) = self.users.get_mut(&change.name) else { return false };
+        let password = match user.options {
+            Some(UserAddOptions { no_password: true }) => Some(Bytes::new()),
+            _ => password_hash(&change.password, &change.hashed_password, salt()),
+        };
+        let Some(password) = password else { return false };
+        user.password = password;
+        true
+    }
+
+    fn grant_role(&mut self, grant: &pb::AuthUserGrantRoleRequest) -> bool {
+        let Some(user) = self.users.get_mut(&grant.user) else { return false };
+        // Only the root role can be granted without having been created.
+        if grant.role != ROOT && !self.roles.contains_key(&grant.role) {
+            return false;
         }
-        if let Some(it) = &request.role_grant_permission {
-            let permission = it.perm.as_ref().filter(|permission| is_valid(permission))?;
-            let held = &mut self.roles.get_mut(&it.name)?.key_permission;
-            let place = held.partition_point(|one| one.key < permission.key);
-            match held.get_mut(place) {
-                Some(one) if one.key == permission.key && one.range_end == permission.range_end => {
-                    one.perm_type = permission.perm_type;
-                }
-                _ => held.insert(place, permission.clone()),
-            }
-            return Some(());
+        let Err(position) = user.roles.binary_search(&grant.role) else { return false };
+        user.roles.insert(position, grant.role.clone());
+        true
+    }
+
+    fn revoke_role(&mut self, revoke: &pb::AuthUserRevokeRoleRequest) -> bool {
+        if self.is_protected(&revoke.name) && revoke.role == ROOT {
+            return false;
         }
-        let it = request.role_revoke_permission.as_ref()?;
-        let held = &mut self.roles.get_mut(&it.role)?.key_permission;
-        let before = held.len();
-        held.retain(|one| one.key != it.key || one.range_end != it.range_end);
-        (held.len() < before).then_some(())
+        let Some(user) = self.users.get_mut(&revoke.name) else { return false };
+        let before = user.roles.len();
+        user.roles.retain(|role| *role != revoke.role);
+        user.roles.len() < before
+    }
+
+    /// Applies a request that concerns a role. Like the functions that it calls, it returns whether
+    /// the request took effect.
+    fn change_roles(&mut self, request: &Request) -> bool {
+        if let Some(add) = &request.role_add {
+            self.add_role(&add.name)
+        } else if let Some(delete) = &request.role_delete {
+            self.delete_role(&delete.role)
+        } else if let Some(grant) = &request.role_grant_permission {
+            self.grant_permission(grant)
+        } else if let Some(revoke) = &request.role_revoke_permission {
+            self.revoke_permission(revoke)
+        } else {
+            false
+        }
+    }
+
+    fn add_role(&mut self, name: &str) -> bool {
+        if name.is_empty() || self.roles.contains_key(name) {
+            return false;
+        }
+        let role =
+            Role { name: Bytes::copy_from_slice(name.as_bytes()), key_permission: Vec::new() };
+        self.roles.insert(name.to_owned(), role);
+        true
+    }
+
+    fn delete_role(&mut self, name: &str) -> bool {
+        if self.is_protected(name) || !self.roles.contains_key(name) {
+            return false;
+        }
+        self.roles.remove(name);
+        for user in self.users.values_mut() {
+            user.roles.retain(|role| role != name);
+        }
+        true
+    }
+
+    fn grant_permission(&mut self, grant: &pb::AuthRoleGrantPermissionRequest) -> bool {
+        let Some(permission) = &grant.perm else { return false };
+        if !is_valid(permission) {
+            return false;
+        }
+        let Some(role) = self.roles.get_mut(&grant.name) else { return false };
+        // Permissions are sorted by key. Only the first one with this key can be replaced.
+        let granted = &mut role.key_permission;
+        let position = granted.partition_point(|old| old.key < permission.key);
+        match granted.get_mut(position) {
+            Some(old) if old.key == permission.key && old.range_end == permission.range_end => {
+                old.perm_type = permission.perm_type;
+            }
+            _ => granted.insert(position, permission.clone()),
+        }
+        true
+    }
+
+    fn revoke_permission(&mut self, revoke: &pb::AuthRoleRevokePermissionRequest) -> bool {
+        let Some(role) = self.roles.get_mut(&revoke.role) else { return false };
+        let granted = &mut role.key_permission;
+        let before = granted.len();
+        granted.retain(|old| old.key != revoke.key || old.range_end != revoke.range_end);
+        granted.len() < before
     }
 }
 
-/// Whether the interval has anything in it.
+/// Whether a permission names a key, and its range is not empty.
 fn is_valid(permission: &Permission) -> bool {
-    let (key, end) = (&permission.key[..], &permission.range_end[..]);
-    !key.is_empty() && (end.is_empty() || end == b"\0" || key < end)
+    let key = &permission.key[..];
+    let end = &permission.range_end[..];
+    let covers_a_key = end.is_empty() || end == b"\0" || key < end;
+    !key.is_empty() && covers_a_key
 }
 
 /// The password's hash. Up to 3.4 the log has the password itself, and each member hashed it with a
 /// salt of its own. Here the salt follows from the entry: a new cluster begins with the same state
 /// on all its members.
-fn hashed(password: &str, hash: &str, salt: Salt) -> Option<Bytes> {
+fn password_hash(password: &str, hash: &str, salt: Salt) -> Option<Bytes> {
     if password.is_empty() || !hash.is_empty() {
         return STANDARD.decode(hash).ok().map(Bytes::from);
     }

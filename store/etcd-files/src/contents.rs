@@ -1,4 +1,4 @@
-//! What a member of etcd knows apart from its versions, in plain terms.
+//! The state of an etcd member apart from the versions of its keys.
 //!
 //! Versions are [`synod_kv::history::Written`], one after the other, by ascending revision: neither
 //! side has to hold them all. Everything else is small, and is here. Users, roles and members are
@@ -18,18 +18,18 @@ use synod_kv::quota::QuotaTable;
 /// versions do not look. An etcd that is older than what it finds here would not start.
 const STORAGE_VERSION: &str = "3.6.0";
 
-/// Everything but the versions.
+/// Everything in a storage file except the versions of keys.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Contents {
     /// The revision of the store.
     pub revision: i64,
     /// The revision that was compacted last; 0: none.
     pub compacted: i64,
-    /// By their name.
+    /// The leases, by ID.
     pub leases: BTreeMap<i64, Lease>,
-    /// Those that are up.
+    /// The active alarms.
     pub alarms: BTreeSet<Alarm>,
-    /// Who may do what.
+    /// The users and roles.
     pub auth: Auth,
     /// The quotas of prefixes, which etcd ignores.
     pub quotas: Option<QuotaTable>,
@@ -37,7 +37,7 @@ pub struct Contents {
     pub members: BTreeMap<u64, Member>,
     /// Ids that no member may have again.
     pub removed: BTreeSet<u64>,
-    /// The log's entries up to this one are contained.
+    /// The index of the last applied log entry: etcd's consistent index.
     pub index: u64,
     /// The term of that entry; 0: not known (etcd 3.4).
     pub term: u64,
@@ -63,23 +63,24 @@ pub struct Lease {
 pub struct Auth {
     /// Whether requests are checked.
     pub enabled: bool,
-    /// Counts the changes.
+    /// The auth revision, which each change of users or roles raises.
     pub revision: u64,
-    /// By their name; passwords as bcrypt hashes.
+    /// The users, by name. Passwords are bcrypt hashes.
     pub users: BTreeMap<String, User>,
-    /// By their name.
+    /// The roles, by name.
     pub roles: BTreeMap<String, Role>,
 }
 
 impl Contents {
-    /// What a store knows of it. Learners and the place in a log are known elsewhere.
+    /// Collects the contents of a store. The log position stays 0, and no member is marked as a
+    /// learner.
     #[must_use]
     pub fn of(store: &Store) -> Contents {
         let (_, rest, members) = store.freeze().into_parts();
         Contents::from_parts(rest, members)
     }
 
-    /// The same of a store that was taken apart.
+    /// As [`Contents::of`], from the parts of a frozen store.
     pub(crate) fn from_parts(rest: Rest, members: BTreeMap<u64, MemberAttributes>) -> Contents {
         let member = |(id, attributes): (u64, MemberAttributes)| {
             let MemberAttributes { name, client_urls, peer_urls } = attributes;
@@ -106,7 +107,7 @@ impl Contents {
         }
     }
 
-    /// What a store takes over with its versions.
+    /// The part of the contents that a store is built from, together with the versions.
     #[must_use]
     pub fn rest(&self) -> Rest {
         Rest {

@@ -67,7 +67,7 @@ impl MemberDirectory {
         })
     }
 
-    /// The same with its log elsewhere (`--wal-dir`).
+    /// Sets the log's directory, for a member that ran with `--wal-dir`.
     #[must_use]
     pub fn with_wal(self, wal: &Path) -> MemberDirectory {
         MemberDirectory { wal: wal.to_owned(), ..self }
@@ -101,9 +101,12 @@ impl MemberDirectory {
     pub fn restored_members(&self) -> Result<Vec<Member>, Error> {
         let mut replay = Replay::new(Store::new(), Contents::default(), 0);
         if let Some(log) = Log::find(&self.wal)? {
-            entries_after(&log, 0)?.iter().try_for_each(|entry| replay.apply(entry))?;
+            for entry in entries_after(&log, 0)? {
+                replay.apply(&entry)?;
+            }
         }
-        Ok(replay.end().1.members.into_values().collect())
+        let (_, contents) = replay.end();
+        Ok(contents.members.into_values().collect())
     }
 
     /// Reads everything; nothing in the directory changes. The member must not run: what it writes
@@ -122,6 +125,7 @@ impl MemberDirectory {
         let base = contents.index;
         let entries = entries_after(&log, base)?;
         let end = base + entries.len() as u64;
+        // Importing a log that lacks committed entries would silently lose acknowledged writes.
         if state.commit > end {
             let what = format!(
                 "entries up to {} were committed, and the log ends with {end}",
@@ -131,20 +135,29 @@ impl MemberDirectory {
         }
         let mut replay = Replay::new(store, contents, metadata.cluster);
         let committed = entries.iter().take_while(|entry| entry.index <= state.commit).count();
-        let (committed, open) = entries.split_at(committed);
-        let apply = |replay: &mut Replay, entry: &Entry| {
-            replay.apply(entry).map_err(|error| error.within(&self.wal))
-        };
-        committed.iter().try_for_each(|entry| apply(&mut replay, entry))?;
+        let (committed, undecided) = entries.split_at(committed);
+        for entry in committed {
+            replay.apply(entry).map_err(|error| error.within(&self.wal))?;
+        }
         let mut replayed = committed.len();
+        // A sole voter is its own quorum, and would commit the rest at its next start. This is
+        // checked only now because the committed entries may have changed the membership.
         if until == Until::End || replay.contents.is_sole_voter(metadata.node) {
-            open.iter().try_for_each(|entry| apply(&mut replay, entry))?;
+            for entry in undecided {
+                replay.apply(entry).map_err(|error| error.within(&self.wal))?;
+            }
             replayed = entries.len();
         }
         let (store, contents) = replay.end();
         let beyond = (entries.len() - replayed) as u64;
-        let (member, cluster, replayed) = (metadata.node, metadata.cluster, replayed as u64);
-        Ok(MemberData { member, cluster, store, contents, replayed, beyond })
+        Ok(MemberData {
+            member: metadata.node,
+            cluster: metadata.cluster,
+            store,
+            contents,
+            replayed: replayed as u64,
+            beyond,
+        })
     }
 
     /// Reads the storage file, or the newer one that was to take its place.
@@ -154,10 +167,14 @@ impl MemberDirectory {
             image::read(&db).map_err(|error| error.within(path))
         };
         let db = self.snap.join("db");
-        let found = if db.is_file() { Some(read(&db)?) } else { None };
-        if let Some(found) = found.filter(|(_, contents)| contents.index >= saved.index) {
-            return Ok(found);
+        if db.is_file() {
+            let (store, contents) = read(&db)?;
+            if contents.index >= saved.index {
+                return Ok((store, contents));
+            }
         }
+        // The member may have crashed after it received a snapshot from the leader, and before it
+        // renamed that file to `db`.
         let newer = self.snap.join(format!("{:016x}.snap.db", saved.index));
         if !newer.is_file() {
             let what = format!(
@@ -178,45 +195,49 @@ impl Contents {
     }
 }
 
-/// What a log says apart from its entries.
+/// The records of a log apart from its entries.
 #[derive(Default)]
 struct LogSummary {
     metadata: Metadata,
     state: HardState,
-    /// The last snapshot that counts.
+    /// The last recorded snapshot at or below the commit index.
     saved: Saved,
 }
 
 impl LogSummary {
     fn read(log: &Log) -> Result<LogSummary, Error> {
-        let mut known = LogSummary::default();
+        let mut summary = LogSummary::default();
         let mut metadata: Option<Metadata> = None;
         let mut snapshots = Vec::new();
-        log.read(None, |said| {
-            match said {
-                LogItem::Metadata(it) if metadata.as_ref().is_some_and(|before| *before != it) => {
+        log.read(None, |item| {
+            match item {
+                LogItem::Metadata(found)
+                    if metadata.as_ref().is_some_and(|before| *before != found) =>
+                {
                     return Err(Error::unfit("the rest is another member's log"));
                 }
-                LogItem::Metadata(it) => metadata = Some(it),
-                LogItem::State(it) => known.state = it,
-                LogItem::Snapshot(it) => snapshots.push(it),
+                LogItem::Metadata(found) => metadata = Some(found),
+                LogItem::State(state) => summary.state = state,
+                LogItem::Snapshot(snapshot) => snapshots.push(snapshot),
                 LogItem::Entry(_) => {}
             }
             Ok(())
         })?;
-        known.metadata = metadata.unwrap_or_default();
-        // One beyond what is committed was written down before its state was there.
-        let commit = known.state.commit;
-        known.saved = snapshots.into_iter().rfind(|it| it.index <= commit).unwrap_or_default();
-        Ok(known)
+        summary.metadata = metadata.unwrap_or_default();
+        // A snapshot above the commit index does not count: the member stopped before it wrote the
+        // matching hard state.
+        let commit = summary.state.commit;
+        summary.saved =
+            snapshots.into_iter().rfind(|snapshot| snapshot.index <= commit).unwrap_or_default();
+        Ok(summary)
     }
 }
 
 /// The entries above `base`, each as it was written last.
 fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
     let mut entries: Vec<Entry> = Vec::new();
-    log.read(Some(base), |said| {
-        let LogItem::Entry(entry) = said else { return Ok(()) };
+    log.read(Some(base), |item| {
+        let LogItem::Entry(entry) = item else { return Ok(()) };
         if entry.index <= base {
             return Ok(());
         }
@@ -228,6 +249,8 @@ fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
                 entry.index
             )));
         }
+        // The file is append-only. A repeated index means that a new leader has replaced that entry
+        // and all later ones.
         entries.truncate(place as usize);
         entries.push(entry);
         Ok(())

@@ -6,10 +6,10 @@ use std::path::PathBuf;
 /// Why a file or directory cannot be used.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The system said no, or the file ended early.
+    /// A system call failed, or the file ended early.
     #[error("{0}")]
     Io(#[from] io::Error),
-    /// The file is something else, or not all of one.
+    /// The input is of another kind, incomplete or in use.
     #[error("{0}")]
     Unfit(String),
     /// The file's hash is not the one at its end. It begins as etcd's message.
@@ -30,7 +30,7 @@ pub enum Error {
         /// What is wrong with it.
         what: String,
     },
-    /// An entry is none that etcd writes.
+    /// An entry of the storage file is not in etcd's format.
     #[error("bucket {bucket}, key {key}: {what}")]
     Entry {
         /// The bucket that has it.
@@ -48,7 +48,7 @@ pub enum Error {
         /// What is wrong there.
         what: String,
     },
-    /// The same, in a file that has a name.
+    /// Another error, with the path of the file that caused it.
     #[error("{path}: {source}")]
     In {
         /// Which file.
@@ -78,7 +78,7 @@ impl Error {
         Error::Entry { bucket, key, what: what.into() }
     }
 
-    /// Names the file.
+    /// Adds the file's path to the error. An [`Error::In`] keeps the path that it has.
     #[must_use]
     pub fn within(self, path: impl Into<PathBuf>) -> Error {
         match self {

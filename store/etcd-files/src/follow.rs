@@ -9,8 +9,8 @@
 use std::collections::BTreeSet;
 use std::sync::Arc;
 
-use synod_api::mvccpb::Event;
 use synod_api::mvccpb::event::EventType;
+use synod_api::mvccpb::{self, Event};
 use synod_core::{Audience, Machine, NodeId};
 use synod_kv::Store;
 use synod_kv::history::{Builder, History, Written};
@@ -75,7 +75,9 @@ impl Follower {
             .iter()
             .filter(|(id, lease)| lease.keys.is_empty() && !alive.contains(id));
         let ended: Vec<i64> = ended.map(|(id, _)| id).collect();
-        ended.into_iter().for_each(|id| self.apply(Op::LeaseRevoke { id }));
+        for id in ended {
+            self.apply(Op::LeaseRevoke { id });
+        }
     }
 
     /// Applies the next events of a watch of all keys; those that the store contains already are
@@ -88,21 +90,11 @@ impl Follower {
             events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
         while let Some((kind, first)) = events.next() {
             let revision = first.mod_revision;
-            let step = |kind, pair: synod_api::mvccpb::KeyValue| match kind {
-                EventType::Put => TxnOp::Put(Put {
-                    key: pair.key,
-                    value: pair.value,
-                    lease: pair.lease,
-                    ..Put::default()
-                }),
-                EventType::Delete => {
-                    TxnOp::DeleteRange(DeleteRange { key: pair.key, ..DeleteRange::default() })
-                }
-            };
-            let mut steps = vec![step(kind, first)];
+            // Consecutive events with one revision come from one write.
+            let mut steps = vec![op_of_event(kind, first)];
             while let Some((kind, pair)) = events.next_if(|(_, pair)| pair.mod_revision == revision)
             {
-                steps.push(step(kind, pair));
+                steps.push(op_of_event(kind, pair));
             }
             if revision <= self.store.revision() {
                 continue;
@@ -125,7 +117,7 @@ impl Follower {
 
     /// Compacts as the source did, and gives the memory back.
     pub fn compact(&mut self, revision: i64) {
-        // 0 stands for never, too.
+        // A revision of 0 means that the source has never compacted.
         if revision > self.store.compacted().max(0) {
             self.apply(Op::Compact { revision });
             while self.store.scrub(SCRUB_KEYS) {}
@@ -140,8 +132,10 @@ impl Follower {
     /// If the history is inconsistent.
     pub fn drop_compacted_deletions(&mut self) -> Result<(), Error> {
         let (view, rest, _) = self.store.freeze().into_parts();
-        let (mut history, compacted) = (History::new(Arc::new(view)).measuring(), rest.compacted);
+        let mut history = History::new(Arc::new(view)).measuring();
+        let compacted = rest.compacted;
         let is_dropped = |written: &Written<'_>| written.tombstone && written.main == compacted;
+        // Rebuilding copies the whole store, so first check that there is such a deletion.
         loop {
             match history.advance()? {
                 Some(written) if is_dropped(&written) => break,
@@ -164,6 +158,7 @@ impl Follower {
     /// revision.
     #[must_use]
     pub fn finish(mut self) -> Store {
+        // Remaining times depend on when the snapshot was taken, so they are reset.
         let leases = self.store.leases().iter().map(|(id, _)| (id, 0)).collect();
         self.apply(Op::LeaseCheckpoint { remaining: leases });
         self.apply(Op::SetQuota { bytes: synod_kv::store::QUOTA_BYTES_DEFAULT });
@@ -174,6 +169,21 @@ impl Follower {
         let op = self.store.by_member(op);
         // What is refused changes nothing, and the revision shows that.
         let _ = self.store.apply_op(&op, NodeId(0), Audience::None);
+    }
+}
+
+/// The operation that repeats the change that a watch event reports.
+fn op_of_event(kind: EventType, pair: mvccpb::KeyValue) -> TxnOp {
+    match kind {
+        EventType::Put => TxnOp::Put(Put {
+            key: pair.key,
+            value: pair.value,
+            lease: pair.lease,
+            ..Put::default()
+        }),
+        EventType::Delete => {
+            TxnOp::DeleteRange(DeleteRange { key: pair.key, ..DeleteRange::default() })
+        }
     }
 }
 

@@ -47,14 +47,14 @@ pub fn is_etcd(first: &[u8]) -> bool {
 /// Opens a snapshot.
 ///
 /// # Errors
-/// When it cannot be read, is none, is in use or cut off, or its hash is missing or wrong. The file
-/// is named.
+/// If the file cannot be read, is not a snapshot, is in use or truncated, or its hash is missing or
+/// wrong. The error names the file.
 pub fn open(path: &Path, hash: Hash) -> Result<Db, Error> {
     let opened = File::open(path).map_err(Error::Io).and_then(|file| open_file(file, hash));
     opened.map_err(|error| error.within(path))
 }
 
-/// The same with a file that is open already.
+/// As [`open`], for a file that is open already.
 ///
 /// # Errors
 /// As [`open`].
@@ -69,7 +69,7 @@ pub fn open_file(file: File, hash: Hash) -> Result<Db, Error> {
     open_source(Arc::new(OnDisk(file)), length, hash)
 }
 
-/// Opens a snapshot of so many bytes that lies anywhere.
+/// Opens a snapshot of `length` bytes from any source.
 ///
 /// # Errors
 /// As [`open`].
@@ -86,6 +86,12 @@ pub fn open_source(source: Arc<dyn SnapshotSource>, length: u64, hash: Hash) -> 
              (then use --skip-hash-check)",
         ));
     }
+    check_hash(source.as_ref(), length)?;
+    Ok(db)
+}
+
+/// Compares the SHA-256 of the first `length` bytes with the hash that follows them.
+fn check_hash(source: &dyn SnapshotSource, length: u64) -> Result<(), Error> {
     let mut written = [0; HASH_BYTES as usize];
     source.read_at(length, &mut written)?;
     let mut found = Sha256::new();
@@ -101,7 +107,7 @@ pub fn open_source(source: Arc<dyn SnapshotSource>, length: u64, hash: Hash) -> 
     if found[..] != written {
         return Err(Error::hash("the snapshot", &written, &found));
     }
-    Ok(db)
+    Ok(())
 }
 
 /// A file that is read where it is.
@@ -211,8 +217,9 @@ impl Image {
     /// The storage file alone, made piece by piece.
     #[must_use]
     pub fn writer(&self) -> Writer {
-        let few = |(name, pairs)| Bucket { name, pairs: Box::new(Few { pairs, next: 0 }) };
-        let mut buckets: Vec<Bucket> = self.contents.buckets().into_iter().map(few).collect();
+        let in_memory =
+            |(name, pairs)| Bucket { name, pairs: Box::new(InMemoryPairs { pairs, next: 0 }) };
+        let mut buckets: Vec<Bucket> = self.contents.buckets().into_iter().map(in_memory).collect();
         let versions = Versions {
             history: History::new(self.view.clone()).measuring(),
             key: Default::default(),
@@ -228,10 +235,11 @@ impl Image {
         Saved { writer: self.writer(), hash: Some(Sha256::new()), rest: Bytes::new() }
     }
 
-    /// Writes that file. Only its owner can read it, and it gets its name only when it is complete.
+    /// Writes the snapshot to `path`. Only its owner can read the file, and it gets its name only
+    /// when it is complete.
     ///
     /// # Errors
-    /// What the system said.
+    /// If a value cannot be read, or the file cannot be written.
     pub fn save(&self, path: &Path) -> io::Result<()> {
         self.save_reporting(path, |_, _| {})
     }
@@ -248,7 +256,8 @@ impl Image {
         let _ = std::fs::remove_file(&part);
         let created = File::options().write(true).create_new(true).mode(0o600).open(&part);
         let written = created.and_then(|mut file| {
-            let (mut saved, mut done) = (self.saved(), 0);
+            let mut saved = self.saved();
+            let mut done = 0;
             let total = loop {
                 match saved.plan(100_000)? {
                     Some(total) => break total,
@@ -265,7 +274,7 @@ impl Image {
             rename_durably(&part, path)
         });
         if written.is_err() {
-            // Half of it is of no use to anybody.
+            // A partial snapshot cannot be restored, and only takes disk space.
             let _ = std::fs::remove_file(&part);
         }
         written
@@ -278,8 +287,9 @@ impl Image {
 /// If the disk fails.
 pub fn rename_durably(from: &Path, to: &Path) -> io::Result<()> {
     std::fs::rename(from, to)?;
-    let directory = to.parent().filter(|it| !it.as_os_str().is_empty()).unwrap_or(Path::new("."));
-    match std::fs::File::open(directory).and_then(|it| it.sync_all()) {
+    let directory =
+        to.parent().filter(|parent| !parent.as_os_str().is_empty()).unwrap_or(Path::new("."));
+    match std::fs::File::open(directory).and_then(|directory| directory.sync_all()) {
         // A write-only directory cannot be opened, and some network file systems cannot sync one.
         Err(error)
             if matches!(
@@ -304,17 +314,19 @@ impl Frozen for Image {
     }
 }
 
-/// A snapshot that is being made: pieces, or bytes to be read.
+/// A snapshot that is encoded on demand. Iterate over its pieces, or read it as bytes.
 pub struct Saved {
     writer: Writer,
-    /// Of all pieces so far; nothing when it was told.
+    /// The hash of all pieces so far; `None` after the last piece, which is this hash, or after an
+    /// error.
     hash: Option<Sha256>,
+    /// The part of the current piece that `read` has not returned yet.
     rest: Bytes,
 }
 
 impl Saved {
-    /// Looks at so many versions, to find out how long it will be; gives the length, hash included,
-    /// when it is known.
+    /// Measures at most `versions` more versions. Returns the snapshot's length in bytes, including
+    /// the hash, once all are measured.
     ///
     /// # Errors
     /// As [`Writer::plan`].
@@ -328,12 +340,15 @@ impl Iterator for Saved {
 
     fn next(&mut self) -> Option<io::Result<Bytes>> {
         let mut hash = self.hash.take()?;
-        Some(self.writer.piece().map(|piece| {
-            let Some(piece) = piece else { return Bytes::copy_from_slice(&hash.finalize()) };
-            hash.update(&piece);
-            self.hash = Some(hash);
-            piece
-        }))
+        match self.writer.piece() {
+            Ok(Some(piece)) => {
+                hash.update(&piece);
+                self.hash = Some(hash);
+                Some(Ok(piece))
+            }
+            Ok(None) => Some(Ok(Bytes::copy_from_slice(&hash.finalize()))),
+            Err(error) => Some(Err(error)),
+        }
     }
 }
 
@@ -348,13 +363,13 @@ impl Read for Saved {
     }
 }
 
-/// Entries that lie ready.
-struct Few {
+/// The entries of a bucket that is small enough to be encoded in advance.
+struct InMemoryPairs {
     pairs: schema::Entries,
     next: usize,
 }
 
-impl Pairs for Few {
+impl Pairs for InMemoryPairs {
     fn advance(&mut self) -> io::Result<Option<(&[u8], &[u8])>> {
         self.next += 1;
         Ok(self.pairs.get(self.next - 1).map(|(key, value)| (&key[..], &value[..])))

@@ -33,9 +33,9 @@ const LENGTH_BYTES: usize = 8;
 /// The largest record: no request is larger.
 const RECORD_BYTES_MAX: u64 = 2 << 30;
 
-/// What the log says at one place.
+/// A decoded record of the log.
 pub(crate) enum LogItem {
-    /// Whose log it is.
+    /// The member and cluster that the log belongs to.
     Metadata(Metadata),
     /// An entry; a later one of the same index takes its place and that of all behind it.
     Entry(Entry),
@@ -45,19 +45,21 @@ pub(crate) enum LogItem {
     Snapshot(Saved),
 }
 
-/// The files of a log, in order.
+/// The files of a log. Invariant: there is at least one, and their sequence numbers are
+/// consecutive.
 pub(crate) struct Log {
     files: Vec<Segment>,
 }
 
 struct Segment {
     path: PathBuf,
+    sequence: u64,
     /// The index of the first entry that was new in it.
     first: u64,
 }
 
 impl Log {
-    /// Finds the files; nothing when there is none.
+    /// Lists the log's files in `directory`. Returns `None` if there are none.
     pub(crate) fn find(directory: &Path) -> Result<Option<Log>, Error> {
         let entries = match std::fs::read_dir(directory) {
             Ok(entries) => entries,
@@ -68,23 +70,23 @@ impl Log {
         for entry in entries {
             let path = entry.map_err(|error| Error::Io(error).within(directory))?.path();
             if let Some((sequence, first)) =
-                path.file_name().and_then(|name| numbers_of(name.to_str()?))
+                path.file_name().and_then(|name| parse_file_name(name.to_str()?))
             {
-                files.push((sequence, Segment { path, first }));
+                files.push(Segment { path, sequence, first });
             }
         }
-        files.sort_by_key(|(sequence, _)| *sequence);
+        files.sort_by_key(|segment| segment.sequence);
         for pair in files.windows(2) {
-            if pair[0].0 + 1 != pair[1].0 {
+            if pair[0].sequence + 1 != pair[1].sequence {
                 return Err(Error::unfit("a file of the log is missing before this one")
-                    .within(&pair[1].1.path));
+                    .within(&pair[1].path));
             }
         }
-        let files: Vec<Segment> = files.into_iter().map(|(_, segment)| segment).collect();
         Ok((!files.is_empty()).then_some(Log { files }))
     }
 
-    /// Reads everything from the file on that has the entry `index`, or from the very beginning.
+    /// Calls `each` with every record, beginning with the file that has the entry `index`, or with
+    /// the first file.
     pub(crate) fn read(
         &self,
         index: Option<u64>,
@@ -113,12 +115,14 @@ impl Log {
     }
 }
 
-/// `SEQUENCE-INDEX.wal`, both in hexadecimal.
-fn numbers_of(name: &str) -> Option<(u64, u64)> {
+/// Parses the two hexadecimal numbers of `SEQUENCE-INDEX.wal`.
+fn parse_file_name(name: &str) -> Option<(u64, u64)> {
     let (sequence, first) = name.strip_suffix(".wal")?.split_once('-')?;
     Some((u64::from_str_radix(sequence, 16).ok()?, u64::from_str_radix(first, 16).ok()?))
 }
 
+/// Calls `each` with the records of one file. `crc` carries the running checksum from file to file,
+/// and is 0 before the first file that is read.
 fn read_file(
     path: &Path,
     is_last: bool,
@@ -127,12 +131,12 @@ fn read_file(
 ) -> Result<(), Error> {
     let file = File::open(path)?;
     let length = file.metadata()?.len();
-    let mut from = BufReader::with_capacity(1 << 20, file);
+    let mut reader = BufReader::with_capacity(1 << 20, file);
     let mut offset = 0;
     loop {
         let wrong = |what: String| Error::Log { offset, what };
         let left = length - offset;
-        // Whether this is the end that a crash may leave.
+        // A crash can cut only the last file short. In any other file, that is damage.
         let torn = |what: &str| if is_last { Ok(()) } else { Err(wrong(what.to_owned())) };
         if left == 0 {
             return Ok(());
@@ -141,8 +145,9 @@ fn read_file(
             return torn("the file ends within a record's length");
         }
         let mut field = [0; LENGTH_BYTES];
-        from.read_exact(&mut field)?;
+        reader.read_exact(&mut field)?;
         let field = u64::from_le_bytes(field);
+        // etcd preallocates its files, so zeros follow the last record.
         if field == 0 {
             return Ok(());
         }
@@ -155,7 +160,7 @@ fn read_file(
             return Err(wrong(format!("a record of {bytes} bytes, more than any request has")));
         }
         let mut frame = vec![0; (bytes + padding) as usize];
-        from.read_exact(&mut frame)?;
+        reader.read_exact(&mut frame)?;
         let frame = Bytes::from(frame);
         let is_torn = || is_last && has_empty_sector(&frame, offset as usize + LENGTH_BYTES);
         let record = match Record::decode(frame.slice(..bytes as usize)) {
@@ -164,6 +169,7 @@ fn read_file(
             Err(error) => return Err(wrong(format!("not a record: {error}"))),
         };
         if record.kind == CRC {
+            // The first file that is read has no predecessor to compare with.
             if *crc != 0 && *crc != record.crc {
                 return Err(wrong(
                     "it does not continue the file before it: the checksum differs".to_owned(),
@@ -179,16 +185,16 @@ fn read_file(
                     Err(wrong("a record's checksum is wrong".to_owned()))
                 };
             }
-            let said = match record.kind {
+            let item = match record.kind {
                 METADATA => Message::decode(record.data).map(LogItem::Metadata),
                 ENTRY => Message::decode(record.data).map(LogItem::Entry),
                 STATE => Message::decode(record.data).map(LogItem::State),
                 SNAPSHOT => Message::decode(record.data).map(LogItem::Snapshot),
                 other => return Err(wrong(format!("a record of unknown kind {other}"))),
             };
-            let said =
-                said.map_err(|error| wrong(format!("a record's data is corrupt: {error}")))?;
-            each(said).map_err(|error| match error {
+            let item =
+                item.map_err(|error| wrong(format!("a record's data is corrupt: {error}")))?;
+            each(item).map_err(|error| match error {
                 Error::Unfit(what) => wrong(what),
                 other => other,
             })?;
@@ -197,7 +203,8 @@ fn read_file(
     }
 }
 
-/// Whether a sector's part of what was written is still as it was before: all zeros.
+/// Whether the record at `offset` is all zeros within some sector. A crash leaves that when only
+/// some sectors of a write reach the disk.
 fn has_empty_sector(frame: &[u8], offset: usize) -> bool {
     let (first, rest) = frame.split_at((SECTOR_BYTES - offset % SECTOR_BYTES).min(frame.len()));
     let mut sectors = std::iter::once(first).chain(rest.chunks(SECTOR_BYTES));

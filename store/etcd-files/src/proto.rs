@@ -1,4 +1,4 @@
-//! etcd's messages that its interface does not have: those of its files.
+//! The protobuf messages of etcd's files that are not part of its public API.
 //!
 //! Only the fields that matter here. Upstream some are `optional` with presence; a missing one
 //! reads as zero either way.
@@ -29,7 +29,7 @@ pub(crate) struct Record {
     pub(crate) data: Bytes,
 }
 
-/// Whose log it is.
+/// The member and cluster that a log belongs to.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Metadata {
     #[prost(uint64, tag = "1")]
@@ -47,7 +47,7 @@ pub(crate) struct HardState {
     pub(crate) commit: u64,
 }
 
-/// A snapshot was saved.
+/// The log position of a snapshot that the member has saved.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Saved {
     #[prost(uint64, tag = "1")]
@@ -80,7 +80,7 @@ pub(crate) struct ConfChange {
     pub(crate) context: Bytes,
 }
 
-/// Who asks.
+/// The user who sent a request, and the auth revision at which it was authenticated.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct RequestHeader {
     #[prost(string, tag = "2")]
@@ -89,7 +89,7 @@ pub(crate) struct RequestHeader {
     pub(crate) auth_revision: u64,
 }
 
-/// A request of the old interface; members published themselves so up to 3.4.
+/// A request of the v2 API. Up to 3.4, members published their attributes with it.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct OldRequest {
     #[prost(string, tag = "2")]
@@ -100,7 +100,7 @@ pub(crate) struct OldRequest {
     pub(crate) value: String,
 }
 
-/// What an entry asks for: one of these.
+/// The request in a log entry. Apart from the header, one field is set.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Request {
     #[prost(message, optional, tag = "100")]

@@ -39,20 +39,22 @@ pub(crate) struct Replay {
 impl Replay {
     /// Begins with what the storage file holds.
     pub(crate) fn new(mut store: Store, contents: Contents, cluster: u64) -> Replay {
-        carry_out(&mut store, Op::SetQuota { bytes: 0 });
+        // etcd applies a write that exceeds its quota, so the replay runs without one.
+        apply_to_store(&mut store, Op::SetQuota { bytes: 0 });
         Replay { store, contents, cluster }
     }
 
-    /// What became of it.
+    /// Ends the replay, and returns the store and the contents, each updated from the other.
     pub(crate) fn end(self) -> (Store, Contents) {
         let Replay { mut store, contents, .. } = self;
-        carry_out(&mut store, Op::SetQuota { bytes: synod_kv::store::QUOTA_BYTES_DEFAULT });
+        apply_to_store(&mut store, Op::SetQuota { bytes: synod_kv::store::QUOTA_BYTES_DEFAULT });
         store.set_auth((&contents.auth).into());
         let of_store = Contents::of(&store);
         let Contents { revision, compacted, leases, alarms, .. } = of_store;
         (store, Contents { revision, compacted, leases, alarms, ..contents })
     }
 
+    /// Applies the next entry. It fails only if the entry cannot be decoded.
     pub(crate) fn apply(&mut self, entry: &Entry) -> Result<(), Error> {
         let wrong =
             |what: String| Error::unfit(format!("entry {} of the log: {what}", entry.index));
@@ -60,11 +62,11 @@ impl Replay {
             // A leader begins its term with an empty one.
             NORMAL if entry.data.is_empty() => {}
             NORMAL => match Request::decode(entry.data.clone()) {
-                Ok(Request { old: Some(old), .. }) => self.apply_old(&old),
+                Ok(Request { old: Some(old), .. }) => self.apply_v2(&old),
                 Ok(request) => self.apply_request(entry.index, &request),
-                // Up to 3.4 the old interface's requests stood there as they were.
+                // Up to 3.4, requests of the v2 API were logged without an envelope.
                 Err(error) => match OldRequest::decode(entry.data.clone()) {
-                    Ok(old) => self.apply_old(&old),
+                    Ok(old) => self.apply_v2(&old),
                     Err(_) => return Err(wrong(error.to_string())),
                 },
             },
@@ -75,11 +77,14 @@ impl Replay {
             }
             other => return Err(wrong(format!("it is of unknown kind {other}"))),
         }
-        (self.contents.index, self.contents.term) = (entry.index, entry.term);
+        self.contents.index = entry.index;
+        self.contents.term = entry.term;
         Ok(())
     }
 
     fn apply_request(&mut self, index: u64, request: &Request) {
+        // The salt is deterministic, so that all members that import this log get the same password
+        // hashes.
         let salt = || {
             let hash = Sha256::new()
                 .chain_update(self.cluster.to_be_bytes())
@@ -90,26 +95,36 @@ impl Replay {
         if !self.contents.auth.allows_request(&self.store, request) {
             return;
         }
-        let mut op = |op: Op| carry_out(&mut self.store, op);
-        if let Some(it) = &request.put {
-            op(Op::Put(request::put(it)));
-        } else if let Some(it) = &request.delete_range {
-            op(Op::DeleteRange(request::delete_range(it)));
-        } else if let Some(it) = &request.txn {
-            op(Op::Txn(request::txn(it)));
-        } else if let Some(it) = &request.compaction {
-            op(Op::Compact { revision: it.revision });
-        } else if let Some(it) = &request.lease_grant {
-            op(Op::LeaseGrant { id: it.id, ttl: it.ttl.max(LEASE_TTL_MIN) });
-        } else if let Some(it) = &request.lease_revoke {
-            op(Op::LeaseRevoke { id: it.id });
-        } else if let Some(it) = &request.lease_checkpoint {
+        self.change_store(request);
+        self.change_cluster(request);
+    }
+
+    /// Applies a request that concerns keys, leases or alarms.
+    fn change_store(&mut self, request: &Request) {
+        let mut op = |op: Op| apply_to_store(&mut self.store, op);
+        if let Some(put) = &request.put {
+            op(Op::Put(request::put(put)));
+        } else if let Some(delete) = &request.delete_range {
+            op(Op::DeleteRange(request::delete_range(delete)));
+        } else if let Some(txn) = &request.txn {
+            op(Op::Txn(request::txn(txn)));
+        } else if let Some(compaction) = &request.compaction {
+            op(Op::Compact { revision: compaction.revision });
+        } else if let Some(grant) = &request.lease_grant {
+            op(Op::LeaseGrant { id: grant.id, ttl: grant.ttl.max(LEASE_TTL_MIN) });
+        } else if let Some(revoke) = &request.lease_revoke {
+            op(Op::LeaseRevoke { id: revoke.id });
+        } else if let Some(batch) = &request.lease_checkpoint {
             op(Op::LeaseCheckpoint {
-                remaining: it.checkpoints.iter().map(|it| (it.id, it.remaining)).collect(),
+                remaining: batch
+                    .checkpoints
+                    .iter()
+                    .map(|lease| (lease.id, lease.remaining))
+                    .collect(),
             });
-        } else if let Some(it) = &request.alarm {
-            let alarm = kind_of(it.alarm).map(|kind| Alarm { member: it.member_id, kind });
-            match (alarm, Action::try_from(it.action)) {
+        } else if let Some(change) = &request.alarm {
+            let alarm = kind_of(change.alarm).map(|kind| Alarm { member: change.member_id, kind });
+            match (alarm, Action::try_from(change.action)) {
                 (Some(alarm), Ok(Action::Activate)) => op(Op::Alarm(AlarmAction::Activate(alarm))),
                 (Some(alarm), Ok(Action::Deactivate)) => {
                     op(Op::Alarm(AlarmAction::Deactivate(alarm)))
@@ -117,22 +132,28 @@ impl Replay {
                 _ => {}
             }
         }
-        if let Some(it) = &request.cluster_version {
-            self.contents.cluster_version.clone_from(&it.version);
+    }
+
+    /// Applies a request that concerns the cluster's version or a member's attributes.
+    fn change_cluster(&mut self, request: &Request) {
+        if let Some(update) = &request.cluster_version {
+            self.contents.cluster_version.clone_from(&update.version);
         }
-        if let Some(it) = &request.downgrade {
-            self.contents.downgrade = it.enabled.then(|| it.version.clone());
+        if let Some(downgrade) = &request.downgrade {
+            self.contents.downgrade = downgrade.enabled.then(|| downgrade.version.clone());
         }
-        if let Some(it) = &request.member_attributes
-            && let Some(member) = self.contents.members.get_mut(&it.member)
+        if let Some(update) = &request.member_attributes
+            && let Some(member) = self.contents.members.get_mut(&update.member)
         {
-            let attributes = it.attributes.clone().unwrap_or_default();
-            (member.name, member.client_urls) = (attributes.name, attributes.client_urls);
+            let attributes = update.attributes.clone().unwrap_or_default();
+            member.name = attributes.name;
+            member.client_urls = attributes.client_urls;
         }
     }
 
-    /// Of the old interface, members and their common version count; its keys were another store's.
-    fn apply_old(&mut self, old: &OldRequest) {
+    /// Applies a v2 request that sets the cluster's version or a member's attributes. Other v2 keys
+    /// belonged to a separate store, which is not imported.
+    fn apply_v2(&mut self, old: &OldRequest) {
         if old.method != "PUT" {
             return;
         }
@@ -146,11 +167,13 @@ impl Replay {
         if let Some(member) = id.and_then(|id| self.contents.members.get_mut(&id))
             && let Ok(attributes) = serde_json::from_str::<MemberJson>(&old.value)
         {
-            (member.name, member.client_urls) = (attributes.name, attributes.client_urls);
+            member.name = attributes.name;
+            member.client_urls = attributes.client_urls;
         }
     }
 
-    /// A change that does not fit the members has no effect, as there.
+    /// Applies a membership change. As in etcd, a change that does not fit the current members has
+    /// no effect.
     fn apply_change(&mut self, change: &ConfChange) -> Result<(), serde_json::Error> {
         let Contents { members, removed, .. } = &mut self.contents;
         let id = change.node;
@@ -176,9 +199,10 @@ impl Replay {
     }
 }
 
-/// An operation that is refused has no effect here either, and its proposer was told long ago.
-fn carry_out(store: &mut Store, op: Op) {
-    // Who asked was judged before, by the users and roles in `contents`.
+/// Applies an operation and ignores the result: an operation that fails here had no effect in etcd
+/// either.
+fn apply_to_store(store: &mut Store, op: Op) {
+    // Permissions were checked already, against the users and roles in `contents`.
     let op = store.by_member(op);
     let _ = store.apply_op(&op, NodeId(0), Audience::None);
 }

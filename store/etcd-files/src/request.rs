@@ -1,4 +1,4 @@
-//! Requests as etcd's log has them, in the store's own words.
+//! Converts the requests in etcd's log to the store's operations.
 //!
 //! They were checked before they were proposed. What a replay does not need is left out: the order
 //! and filters of reads, and earlier pairs.
@@ -37,14 +37,14 @@ pub(crate) fn txn(from: &pb::TxnRequest) -> Txn {
 fn op(from: &pb::RequestOp) -> TxnOp {
     use pb::request_op::Request;
     match &from.request {
-        Some(Request::RequestPut(it)) => TxnOp::Put(put(it)),
-        Some(Request::RequestDeleteRange(it)) => TxnOp::DeleteRange(delete_range(it)),
-        Some(Request::RequestTxn(it)) => TxnOp::Txn(txn(it)),
+        Some(Request::RequestPut(request)) => TxnOp::Put(put(request)),
+        Some(Request::RequestDeleteRange(request)) => TxnOp::DeleteRange(delete_range(request)),
+        Some(Request::RequestTxn(request)) => TxnOp::Txn(txn(request)),
         // A read of a revision that cannot be read makes the whole transaction fail.
-        Some(Request::RequestRange(it)) => TxnOp::Range(RangeRequest {
-            key: it.key.clone(),
-            range_end: it.range_end.clone(),
-            revision: it.revision,
+        Some(Request::RequestRange(request)) => TxnOp::Range(RangeRequest {
+            key: request.key.clone(),
+            range_end: request.range_end.clone(),
+            revision: request.revision,
             ..RangeRequest::default()
         }),
         None => TxnOp::Empty,
@@ -60,7 +60,7 @@ fn compare(from: &pb::Compare) -> Compare {
         Ok(Relation::NotEqual) => CompareResult::NotEqual,
         Err(_) => CompareResult::Unknown,
     };
-    // What was given for another target counts as nothing given.
+    // An operand that is missing, or meant for another target, counts as zero or empty.
     let given = from.target_union.as_ref();
     let target = match (Target::try_from(from.target), given) {
         (Ok(Target::Version), Some(Given::Version(number))) => CompareTarget::Version(*number),

@@ -55,7 +55,8 @@ pub(crate) fn revision_key(
     &key[..REVISION_BYTES + usize::from(tombstone)]
 }
 
-/// Main revision, sub revision, whether it is a tombstone's.
+/// Parses a key of the bucket `key` into its main revision, its sub revision, and whether it marks
+/// a deletion.
 pub(crate) fn revision_of(key: &[u8]) -> Option<(i64, u32, bool)> {
     let tombstone = match key.len().checked_sub(REVISION_BYTES)? {
         0 => false,
@@ -63,11 +64,13 @@ pub(crate) fn revision_of(key: &[u8]) -> Option<(i64, u32, bool)> {
         _ => return None,
     };
     let number = |at: usize| u64::from_be_bytes(key[at..at + 8].try_into().expect("eight bytes"));
-    let (main, sub) = (i64::try_from(number(0)).ok()?, u32::try_from(number(9)).ok()?);
+    let main = i64::try_from(number(0)).ok()?;
+    let sub = u32::try_from(number(9)).ok()?;
     (key[8] == b'_').then_some((main, sub, tombstone))
 }
 
-/// A pair as the store encodes it. etcd encodes it alike; another order of fields would be as good.
+/// Returns a key-value pair in the store's encoding. etcd's bytes normally have that form already.
+/// Protobuf allows any order of fields, so other forms are encoded again.
 pub(crate) fn pair_of(value: &Bytes) -> Result<Cow<'_, [u8]>, prost::DecodeError> {
     if KeyValue::parse(value).is_some() {
         return Ok(Cow::Borrowed(value));
@@ -132,7 +135,7 @@ struct DowngradeJson {
 /// away with and etcd has not removed yet.
 ///
 /// # Errors
-/// What is damaged or no storage of etcd; or what `each` said.
+/// If the file is damaged or not etcd's, or `each` fails.
 pub(crate) fn read(
     db: &Db,
     mut each: impl FnMut(Written<'_>) -> Result<(), Error>,
@@ -146,7 +149,7 @@ pub(crate) fn read(
         };
         let wrong = |what: &str| Error::entry(bucket, &entry.key, what);
         if bucket != KEY.as_bytes() {
-            return contents.take(bucket, entry);
+            return contents.read_entry(bucket, entry);
         }
         let (main, sub, tombstone) =
             revision_of(&entry.key).ok_or_else(|| wrong("not a revision"))?;
@@ -170,8 +173,8 @@ pub(crate) fn read(
 }
 
 impl Contents {
-    /// Takes over an entry of any bucket but `key`.
-    fn take(&mut self, bucket: &[u8], entry: &Entry) -> Result<(), Error> {
+    /// Decodes an entry of any bucket but `key` into its field.
+    fn read_entry(&mut self, bucket: &[u8], entry: &Entry) -> Result<(), Error> {
         let Entry { key, value, .. } = entry;
         let wrong = |what: &str| Error::entry(bucket, key, what);
         let garbled = |error: prost::DecodeError| wrong(&error.to_string());
@@ -195,9 +198,9 @@ impl Contents {
             }
             (b"cluster", b"clusterVersion") => self.cluster_version = text(value)?,
             (b"cluster", b"downgrade") => {
-                let it: DowngradeJson =
+                let downgrade: DowngradeJson =
                     serde_json::from_slice(value).map_err(|error| wrong(&error.to_string()))?;
-                self.downgrade = it.enabled.then_some(it.target);
+                self.downgrade = downgrade.enabled.then_some(downgrade.target);
             }
             (b"auth", b"authEnabled") => self.auth.enabled = value[..] == [1],
             (b"auth", b"authRevision") => self.auth.revision = number()?,
@@ -225,10 +228,10 @@ impl Contents {
                 );
             }
             (b"members", _) => {
-                let it: MemberJson =
+                let json: MemberJson =
                     serde_json::from_slice(value).map_err(|error| wrong(&error.to_string()))?;
                 let id = member()?;
-                self.members.insert(id, Member { id, ..it.member() });
+                self.members.insert(id, Member { id, ..json.member() });
             }
             (b"members_removed", _) => {
                 self.removed.insert(member()?);
@@ -239,24 +242,27 @@ impl Contents {
         Ok(())
     }
 
-    /// The entries of all buckets but `key`, each bucket in order.
-    pub(crate) fn buckets(&self) -> Vec<(&'static str, Entries)> {
-        let number = |number: u64| number.to_be_bytes().to_vec();
-        let json = |value: &serde_json::Value| value.to_string().into_bytes();
+    /// The entries of the bucket `meta`. Values that are unknown are left out.
+    fn meta_entries(&self) -> Vec<(&'static str, Vec<u8>)> {
         let mut meta = Vec::new();
         if !self.members.is_empty() {
-            let of = |learner| {
-                self.members.values().filter(move |it| it.is_learner == learner).map(|it| it.id)
-            };
-            let (voters, learners): (Vec<_>, Vec<_>) = (of(false).collect(), of(true).collect());
+            let mut voters: Vec<u64> = Vec::new();
+            let mut learners: Vec<u64> = Vec::new();
+            for member in self.members.values() {
+                if member.is_learner {
+                    learners.push(member.id);
+                } else {
+                    voters.push(member.id);
+                }
+            }
             let mut state = serde_json::json!({ "voters": voters, "auto_leave": false });
             if !learners.is_empty() {
                 state["learners"] = learners.into();
             }
-            meta.push(("confState", json(&state)));
+            meta.push(("confState", encode_json(&state)));
         }
         if self.index > 0 {
-            meta.push(("consistent_index", number(self.index)));
+            meta.push(("consistent_index", encode_u64(self.index)));
         }
         if self.compacted > 0 {
             let revision =
@@ -270,8 +276,13 @@ impl Contents {
             meta.push(("storageVersion", self.storage_version.clone().into_bytes()));
         }
         if self.term > 0 {
-            meta.push(("term", number(self.term)));
+            meta.push(("term", encode_u64(self.term)));
         }
+        meta
+    }
+
+    /// The entries of the bucket `cluster`.
+    fn cluster_entries(&self) -> Vec<(&'static str, Vec<u8>)> {
         let mut cluster = Vec::new();
         if !self.cluster_version.is_empty() {
             cluster.push(("clusterVersion", self.cluster_version.clone().into_bytes()));
@@ -279,12 +290,17 @@ impl Contents {
         if let Some(target) = &self.downgrade {
             cluster.push((
                 "downgrade",
-                json(&serde_json::json!({ "target-version": target, "enabled": true })),
+                encode_json(&serde_json::json!({ "target-version": target, "enabled": true })),
             ));
         }
+        cluster
+    }
+
+    /// The entries of all buckets but `key`, each bucket in order.
+    pub(crate) fn buckets(&self) -> Vec<(&'static str, Entries)> {
         let auth = vec![
             ("authEnabled", vec![u8::from(self.auth.enabled)]),
-            ("authRevision", number(self.auth.revision.max(1))),
+            ("authRevision", encode_u64(self.auth.revision.max(1))),
         ];
         let lease = |(id, lease): (&i64, &Lease)| {
             let message = proto::Lease { id: *id, ttl: lease.ttl, remaining: lease.remaining };
@@ -300,11 +316,11 @@ impl Contents {
                 Vec::new(),
             )
         };
-        let member = |it: &Member| {
-            let Member { id, name, peer_urls, client_urls, is_learner } = it.clone();
-            let it =
+        let member = |member: &Member| {
+            let Member { id, name, peer_urls, client_urls, is_learner } = member.clone();
+            let fields =
                 MemberJson { id, name, peer_urls, client_urls, is_learner, is_promotion: false };
-            (hex(id), serde_json::to_vec(&it).expect("texts and numbers are JSON"))
+            (hex(id), serde_json::to_vec(&fields).expect("texts and numbers are JSON"))
         };
         let named = |entries: Vec<(&str, Vec<u8>)>| {
             entries.into_iter().map(|(name, value)| (name.as_bytes().to_vec(), value)).collect()
@@ -320,31 +336,40 @@ impl Contents {
             ("auth", named(auth)),
             ("authRoles", self.auth.roles.iter().map(role).collect()),
             ("authUsers", self.auth.users.iter().map(user).collect()),
-            ("cluster", named(cluster)),
+            ("cluster", named(self.cluster_entries())),
             ("lease", self.leases.iter().map(lease).collect()),
             ("members", self.members.values().map(member).collect()),
             (
                 "members_removed",
                 self.removed.iter().map(|id| (hex(*id), b"removed".to_vec())).collect(),
             ),
-            ("meta", named(meta)),
+            ("meta", named(self.meta_entries())),
         ];
         if let Some(quotas) = &self.quotas {
             buckets.push(("synod", named(vec![("quotas", quotas.to_bytes().into())])));
         }
         for (_, entries) in &mut buckets {
-            // By their bytes, which is not how numbers below zero or of different lengths sort.
+            // bbolt orders keys by their bytes. For negative lease IDs, and for member IDs of
+            // different lengths, that is not the numeric order.
             entries.sort_unstable();
         }
         buckets
     }
 }
 
+fn encode_u64(number: u64) -> Vec<u8> {
+    number.to_be_bytes().to_vec()
+}
+
+fn encode_json(value: &serde_json::Value) -> Vec<u8> {
+    value.to_string().into_bytes()
+}
+
 fn hex(id: u64) -> Vec<u8> {
     format!("{id:x}").into_bytes()
 }
 
-/// An alarm's kind; nothing for none, and for kinds of later versions.
+/// Converts etcd's alarm type. Returns `None` for `NONE`, and for types of later versions.
 pub(crate) fn kind_of(alarm: i32) -> Option<AlarmKind> {
     match AlarmType::try_from(alarm) {
         Ok(AlarmType::Nospace) => Some(AlarmKind::NoSpace),

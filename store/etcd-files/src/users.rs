@@ -1,5 +1,4 @@
-//! Users and roles between the store, which judges by them, and etcd's messages, which its files
-//! hold.
+//! Converts users and roles between the store's types and the messages in etcd's files.
 
 use bytes::Bytes;
 use synod_api::authpb;
@@ -12,29 +11,29 @@ impl From<AuthState> for Auth {
     fn from(state: AuthState) -> Auth {
         let user = |(name, user): (String, User)| {
             let options = user.no_password.then_some(authpb::UserAddOptions { no_password: true });
-            let told = authpb::User {
+            let message = authpb::User {
                 name: Bytes::from(name.clone()),
                 password: user.password,
                 roles: user.roles,
                 options,
             };
-            (name, told)
+            (name, message)
         };
         let role = |(name, permissions): (String, Vec<Permission>)| {
-            let key_permission = permissions.into_iter().map(|it| authpb::Permission {
-                perm_type: match it.access {
+            let key_permission = permissions.into_iter().map(|permission| authpb::Permission {
+                perm_type: match permission.access {
                     Access::Read => Type::Read.into(),
                     Access::Write => Type::Write.into(),
                     Access::ReadWrite => Type::Readwrite.into(),
                 },
-                key: it.key,
-                range_end: it.range_end,
+                key: permission.key,
+                range_end: permission.range_end,
             });
-            let told = authpb::Role {
+            let message = authpb::Role {
                 name: Bytes::from(name.clone()),
                 key_permission: key_permission.collect(),
             };
-            (name, told)
+            (name, message)
         };
         Auth {
             enabled: state.enabled,
@@ -46,7 +45,7 @@ impl From<AuthState> for Auth {
 }
 
 impl From<&Auth> for AuthState {
-    fn from(told: &Auth) -> AuthState {
+    fn from(auth: &Auth) -> AuthState {
         let user = |(name, user): (&String, &authpb::User)| {
             let no_password = user.options.is_some_and(|options| options.no_password);
             (
@@ -55,23 +54,23 @@ impl From<&Auth> for AuthState {
             )
         };
         let role = |(name, role): (&String, &authpb::Role)| {
-            let permission = |it: &authpb::Permission| Permission {
-                access: match it.perm_type() {
+            let permission = |message: &authpb::Permission| Permission {
+                access: match message.perm_type() {
                     Type::Read => Access::Read,
                     Type::Write => Access::Write,
                     Type::Readwrite => Access::ReadWrite,
                 },
-                key: it.key.clone(),
-                range_end: it.range_end.clone(),
+                key: message.key.clone(),
+                range_end: message.range_end.clone(),
             };
             (name.clone(), role.key_permission.iter().map(permission).collect())
         };
         AuthState {
-            enabled: told.enabled,
+            enabled: auth.enabled,
             // A cluster that never had users stands at 1, whether its file says so or not.
-            revision: told.revision.max(1),
-            users: told.users.iter().map(user).collect(),
-            roles: told.roles.iter().map(role).collect(),
+            revision: auth.revision.max(1),
+            users: auth.users.iter().map(user).collect(),
+            roles: auth.roles.iter().map(role).collect(),
         }
     }
 }

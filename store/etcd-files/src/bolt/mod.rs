@@ -9,12 +9,12 @@
 //!
 //! ```text
 //! page: id 8 · kind 2 · count 2 · further pages 4 · elements · their keys and values
-//! branch element: place 4 · key's length 4 · page 8      leaf element: flags 4 · place 4 · key's length 4 · value's length 4
+//! branch element: offset 4 · key's length 4 · page 8      leaf element: flags 4 · offset 4 · key's length 4 · value's length 4
 //! bucket: root page 8 (0: it follows here) · sequence 8
 //! meta: magic 4 · version 4 · page size 4 · flags 4 · root bucket 16 · freelist 8 · pages in use 8 · transaction 8 · FNV-1a 8
 //! ```
-//! Numbers are little-endian, as the machines that etcd runs on write them. A place counts from the
-//! element's own first byte.
+//! Numbers are little-endian, as the machines that etcd runs on write them. An offset counts from
+//! the element's own first byte.
 
 mod read;
 mod write;
@@ -40,7 +40,7 @@ const FREELIST: u16 = 0x10;
 /// A leaf element's flag: its value is a bucket.
 const IS_BUCKET: u32 = 0x01;
 
-/// In a meta page's place of the freelist: there is none.
+/// The freelist's page number in a file that stores no freelist.
 const NO_FREELIST: u64 = u64::MAX;
 
 fn u16_at(bytes: &[u8], at: usize) -> u16 {
@@ -55,7 +55,7 @@ fn u64_at(bytes: &[u8], at: usize) -> u64 {
     u64::from_le_bytes(bytes[at..at + 8].try_into().expect("eight bytes"))
 }
 
-/// What a meta page says.
+/// The content of a meta page: the state of the file after one transaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Meta {
     page_bytes: u32,
@@ -67,7 +67,8 @@ struct Meta {
 }
 
 impl Meta {
-    /// The meta that follows a page's header; `None` when it is none, or not whole.
+    /// Parses the beginning of a meta page. Returns `None` if its magic number, version or checksum
+    /// is wrong.
     fn parse(bytes: &[u8]) -> Option<Meta> {
         let bytes = bytes.get(HEADER_BYTES..HEADER_BYTES + META_BYTES)?;
         let is_whole = u32_at(bytes, 0) == MAGIC
@@ -105,7 +106,7 @@ fn fnv(bytes: &[u8]) -> u64 {
     })
 }
 
-/// The first bytes of a page.
+/// Encodes the header of a page that has `count` elements and overflows into `further` pages.
 fn header(id: u64, kind: u16, count: usize, further: usize) -> [u8; HEADER_BYTES] {
     let mut bytes = [0; HEADER_BYTES];
     bytes[..8].copy_from_slice(&id.to_le_bytes());

@@ -1,7 +1,7 @@
-//! Reading a storage file that nothing is known about.
+//! Reads a storage file that may be damaged in any way.
 //!
 //! [`Db::walk`] goes through all entries of all buckets once, in order, and holds one page of each
-//! level at a time. No number in the file is believed: places and lengths must lie within their
+//! level at a time. No number in the file is believed: offsets and lengths must lie within their
 //! page, pages within the file, keys must ascend, and each page may be reached once, so that no
 //! file makes the walk longer than itself. At the end every page must have been met or be listed as
 //! free, which is what bbolt's own check asks for.
@@ -46,10 +46,10 @@ pub struct Entry {
 }
 
 impl Db {
-    /// Finds the last state of a file of so many bytes.
+    /// Opens a file of `length` bytes at its newest intact meta page.
     ///
     /// # Errors
-    /// When it cannot be read, is none, or ends before its last page.
+    /// If the file cannot be read, is not a storage file, or ends before its last page.
     pub fn open(source: Arc<dyn SnapshotSource>, length: u64) -> Result<Db, Error> {
         let meta_at = |offset: u64| -> Result<Option<Meta>, Error> {
             let mut bytes = [0; HEADER_BYTES + META_BYTES];
@@ -58,16 +58,18 @@ impl Db {
             }
             source.read_at(offset, &mut bytes)?;
             let fits = |meta: &Meta| {
+                let is_first_or_second_page = offset == 0 || offset == u64::from(meta.page_bytes);
                 PAGE_BYTES.contains(&meta.page_bytes)
                     && meta.page_bytes.is_power_of_two()
-                    && (offset == 0 || offset == u64::from(meta.page_bytes))
+                    && is_first_or_second_page
             };
             Ok(Meta::parse(&bytes).filter(fits))
         };
         let first = meta_at(0)?;
         let second = match first {
             Some(first) => meta_at(first.page_bytes.into())?,
-            // The size of pages is not known: the second may be anywhere.
+            // The first meta page is damaged, so the page size is unknown. Try each size to find
+            // the second.
             None => {
                 let sizes = (0..).map(|shift| u64::from(*PAGE_BYTES.start()) << shift);
                 let mut sizes = sizes.take_while(|size| *size <= u64::from(*PAGE_BYTES.end()));
@@ -76,11 +78,11 @@ impl Db {
         };
         let newest = first.into_iter().chain(second).max_by_key(|meta| meta.transaction);
         let meta = newest.ok_or_else(no_bolt)?;
-        let there = length / u64::from(meta.page_bytes);
-        if meta.pages > there {
+        let present = length / u64::from(meta.page_bytes);
+        if meta.pages > present {
             let pages = meta.pages;
             return Err(Error::unfit(format!(
-                "the file is truncated: it has {there} of its {pages} pages"
+                "the file is truncated: it has {present} of its {pages} pages"
             )));
         }
         Ok(Db { source, meta })
@@ -93,29 +95,30 @@ impl Db {
         self.meta.pages * u64::from(self.meta.page_bytes)
     }
 
-    /// Shows every entry with its bucket's name, in order, and checks the whole file on the way. A
-    /// bucket that is empty is shown by no entry.
+    /// Calls `each` with every entry and its bucket's name, in order, and checks the whole file on
+    /// the way. Each bucket, even an empty one, begins with a call without an entry.
     ///
     /// # Errors
-    /// What is damaged, with its page; or what `each` said.
+    /// If a page is damaged, or `each` fails.
     pub fn walk(
         &self,
         mut each: impl FnMut(&[u8], Option<&Entry>) -> Result<(), Error>,
     ) -> Result<(), Error> {
-        let mut met = VisitedPages::new(self.meta.pages);
-        let mut buckets = Tree::new(self, self.page(self.meta.root, &mut met)?);
-        while let Some((bucket, flags)) = buckets.next(&mut met)? {
+        let mut visited = VisitedPages::new(self.meta.pages);
+        let mut buckets = Cursor::new(self, self.page(self.meta.root, &mut visited)?);
+        while let Some((bucket, flags)) = buckets.next(&mut visited)? {
             if flags & IS_BUCKET == 0 {
                 return Err(Error::page(bucket.page, "an entry outside of all buckets"));
             }
             each(&bucket.key, None)?;
             let root = match bucket.value.get(..BUCKET_BYTES).map(|header| u64_at(header, 0)) {
                 None => return Err(Error::page(bucket.page, "a bucket without a root")),
+                // A small bucket has no root page: its only leaf follows inline.
                 Some(0) => Page::parse(bucket.page, bucket.value.slice(BUCKET_BYTES..))?,
-                Some(root) => self.page(root, &mut met)?,
+                Some(root) => self.page(root, &mut visited)?,
             };
-            let mut entries = Tree::new(self, root);
-            while let Some((entry, flags)) = entries.next(&mut met)? {
+            let mut entries = Cursor::new(self, root);
+            while let Some((entry, flags)) = entries.next(&mut visited)? {
                 if flags & IS_BUCKET != 0 {
                     return Err(Error::page(
                         entry.page,
@@ -125,12 +128,12 @@ impl Db {
                 each(&bucket.key, Some(&entry))?;
             }
         }
-        self.check_free(met)
+        self.check_free(visited)
     }
 
-    /// Reads a page, and those that belong to it.
-    fn page(&self, id: u64, met: &mut VisitedPages) -> Result<Page, Error> {
-        let page = Page::parse(id, self.run(id, met)?)?;
+    /// Reads a branch or leaf page, and checks that its header has the expected number.
+    fn page(&self, id: u64, visited: &mut VisitedPages) -> Result<Page, Error> {
+        let page = Page::parse(id, self.read_run(id, visited)?)?;
         if u64_at(&page.bytes, 0) == id {
             Ok(page)
         } else {
@@ -138,8 +141,9 @@ impl Db {
         }
     }
 
-    fn run(&self, id: u64, met: &mut VisitedPages) -> Result<Bytes, Error> {
-        met.meet(id)?;
+    /// Reads a page with its overflow pages, and marks them all as visited.
+    fn read_run(&self, id: u64, visited: &mut VisitedPages) -> Result<Bytes, Error> {
+        visited.visit(id)?;
         let size = u64::from(self.meta.page_bytes);
         let mut bytes = vec![0; size as usize];
         self.source.read_at(id * size, &mut bytes)?;
@@ -157,20 +161,23 @@ impl Db {
                     format!("it continues for {further} pages, more than any entry needs"),
                 ));
             }
-            (id + 1..=id + further).try_for_each(|id| met.meet(id))?;
+            for overflow in id + 1..=id + further {
+                visited.visit(overflow)?;
+            }
             bytes.resize(((further + 1) * size) as usize, 0);
             self.source.read_at((id + 1) * size, &mut bytes[size as usize..])?;
         }
         Ok(bytes.into())
     }
 
-    /// All pages that were not met must be free, and no others.
-    fn check_free(&self, mut met: VisitedPages) -> Result<(), Error> {
+    /// Checks that the freelist has exactly the pages that the walk did not visit. A page that is
+    /// in neither may hold entries that a damaged branch has lost.
+    fn check_free(&self, mut visited: VisitedPages) -> Result<(), Error> {
         let at = self.meta.freelist;
         if at == NO_FREELIST {
             return Ok(());
         }
-        let bytes = self.run(at, &mut met)?;
+        let bytes = self.read_run(at, &mut visited)?;
         if u64_at(&bytes, 0) != at || u16_at(&bytes, 8) != FREELIST {
             return Err(Error::page(at, "it should be the list of free pages"));
         }
@@ -185,37 +192,38 @@ impl Db {
             return Err(Error::page(at, format!("{count} free pages, more than it has room for")));
         }
         for element in rest.chunks_exact(8).take(count as usize) {
-            met.meet(u64_at(element, 0))?;
+            visited.visit(u64_at(element, 0))?;
         }
-        match met.missing() {
+        match visited.missing() {
             None => Ok(()),
             Some(page) => Err(Error::page(page, "it is neither in use nor free")),
         }
     }
 }
 
-/// Which pages were met: none may be met twice.
+/// A bitmap of the pages that a walk has reached. Refusing a second visit stops cycles.
 struct VisitedPages {
     words: Vec<u64>,
     pages: u64,
 }
 
 impl VisitedPages {
-    /// Knows the two meta pages. `pages` is bounded by the length of the file.
+    /// Starts with the two meta pages visited. `pages` is bounded by the length of the file.
     fn new(pages: u64) -> VisitedPages {
         let mut words = vec![0; (pages / 64 + 1) as usize];
         words[0] = 0b11;
         VisitedPages { words, pages }
     }
 
-    fn meet(&mut self, page: u64) -> Result<(), Error> {
+    fn visit(&mut self, page: u64) -> Result<(), Error> {
         if page >= self.pages {
             return Err(Error::page(
                 page,
                 format!("it is referenced, but the file has {} pages", self.pages),
             ));
         }
-        let (word, bit) = (&mut self.words[(page / 64) as usize], 1 << (page % 64));
+        let word = &mut self.words[(page / 64) as usize];
+        let bit = 1 << (page % 64);
         if *word & bit != 0 {
             return Err(Error::page(page, "it is referenced twice"));
         }
@@ -223,6 +231,7 @@ impl VisitedPages {
         Ok(())
     }
 
+    /// The first page that was not visited.
     fn missing(&self) -> Option<u64> {
         let word = self.words.iter().position(|word| *word != u64::MAX)?;
         let page = word as u64 * 64 + u64::from(self.words[word].trailing_ones());
@@ -230,7 +239,9 @@ impl VisitedPages {
     }
 }
 
-/// A branch or leaf page with everything that belongs to it.
+/// A branch or leaf page, including its overflow pages.
+///
+/// Invariant: `bytes` has room for `count` elements. The offsets in them are checked on use.
 struct Page {
     id: u64,
     is_branch: bool,
@@ -243,7 +254,8 @@ impl Page {
         if bytes.len() < HEADER_BYTES {
             return Err(Error::page(id, "a bucket within it ends early"));
         }
-        let (kind, count) = (u16_at(&bytes, 8), usize::from(u16_at(&bytes, 10)));
+        let kind = u16_at(&bytes, 8);
+        let count = usize::from(u16_at(&bytes, 10));
         if kind != BRANCH && kind != LEAF {
             return Err(Error::page(
                 id,
@@ -259,8 +271,9 @@ impl Page {
         Ok(Page { id, is_branch: kind == BRANCH, count, bytes })
     }
 
-    fn slice(&self, from: usize, place: u32, lengths: [u32; 2]) -> Result<[Bytes; 2], Error> {
-        let start = from as u64 + u64::from(place);
+    /// The key and value, of these `lengths`, that lie `offset` bytes after the element at `from`.
+    fn slice(&self, from: usize, offset: u32, lengths: [u32; 2]) -> Result<[Bytes; 2], Error> {
+        let start = from as u64 + u64::from(offset);
         let middle = start + u64::from(lengths[0]);
         let end = middle + u64::from(lengths[1]);
         if end > self.bytes.len() as u64 {
@@ -269,39 +282,43 @@ impl Page {
         if lengths[0] == 0 {
             return Err(Error::page(self.id, "an element without a key"));
         }
-        let [start, middle, end] = [start, middle, end].map(|place| place as usize);
+        let [start, middle, end] = [start, middle, end].map(|offset| offset as usize);
         Ok([self.bytes.slice(start..middle), self.bytes.slice(middle..end)])
     }
 
+    /// The page that an element of a branch points to. The element's key is only checked.
     fn child(&self, number: usize) -> Result<u64, Error> {
         let at = HEADER_BYTES + number * ELEMENT_BYTES;
         self.slice(at, u32_at(&self.bytes, at), [u32_at(&self.bytes, at + 4), 0])?;
         Ok(u64_at(&self.bytes, at + 8))
     }
 
+    /// An entry of a leaf, and its flags.
     fn entry(&self, number: usize) -> Result<(Entry, u32), Error> {
         let at = HEADER_BYTES + number * ELEMENT_BYTES;
-        let [flags, place, key, value] =
+        let [flags, offset, key, value] =
             [0, 4, 8, 12].map(|offset| u32_at(&self.bytes, at + offset));
-        let [key, value] = self.slice(at, place, [key, value])?;
+        let [key, value] = self.slice(at, offset, [key, value])?;
         Ok((Entry { key, value, page: self.id }, flags))
     }
 }
 
 /// Goes through a tree's entries in order.
-struct Tree<'a> {
+struct Cursor<'a> {
     db: &'a Db,
-    /// From the root down, each with the next element.
+    /// The pages from the root down, each with the number of its next element.
     path: Vec<(Page, usize)>,
+    /// The previous key, to check that keys ascend.
     last: Vec<u8>,
 }
 
-impl<'a> Tree<'a> {
-    fn new(db: &'a Db, root: Page) -> Tree<'a> {
-        Tree { db, path: vec![(root, 0)], last: Vec::new() }
+impl<'a> Cursor<'a> {
+    fn new(db: &'a Db, root: Page) -> Cursor<'a> {
+        Cursor { db, path: vec![(root, 0)], last: Vec::new() }
     }
 
-    fn next(&mut self, met: &mut VisitedPages) -> Result<Option<(Entry, u32)>, Error> {
+    /// The next entry and its flags, or `None` at the end of the tree.
+    fn next(&mut self, visited: &mut VisitedPages) -> Result<Option<(Entry, u32)>, Error> {
         while let Some((page, next)) = self.path.last_mut() {
             if *next == page.count {
                 self.path.pop();
@@ -310,11 +327,12 @@ impl<'a> Tree<'a> {
             let number = *next;
             *next += 1;
             if page.is_branch {
-                let (below, id) = (page.child(number)?, page.id);
+                let below = page.child(number)?;
+                let id = page.id;
                 if self.path.len() == DEPTH_MAX {
                     return Err(Error::page(id, "the tree is too deep to be valid"));
                 }
-                let below = self.db.page(below, met)?;
+                let below = self.db.page(below, visited)?;
                 self.path.push((below, 0));
                 continue;
             }

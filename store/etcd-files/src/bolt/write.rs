@@ -40,7 +40,7 @@ pub trait Pairs: Send {
     /// If it cannot be read.
     fn advance(&mut self) -> io::Result<Option<(&[u8], &[u8])>>;
 
-    /// Begins again.
+    /// Returns to the first entry, for the pass that writes the pages.
     fn rewind(&mut self);
 }
 
@@ -55,19 +55,28 @@ pub struct Bucket {
 /// A storage file that is being written.
 pub struct Writer {
     buckets: Vec<Bucket>,
-    /// Which bucket is next to give an entry.
+    /// The index of the bucket that is being laid out in `tree`.
     bucket: usize,
     tree: Tree,
     /// The root's entries so far.
     roots: Vec<(&'static str, Vec<u8>)>,
     pages: Pages,
-    /// The root and the number of pages, when they are known.
-    plan: Option<(u64, u64)>,
+    /// The result of the first pass, once that has finished.
+    plan: Option<Layout>,
     is_done: bool,
 }
 
+/// The values that the meta pages need before any other page is written.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+struct Layout {
+    /// The number of the root page.
+    root: u64,
+    /// The length of the file in pages.
+    pages: u64,
+}
+
 impl Writer {
-    /// Will write these buckets, whose names ascend.
+    /// Creates a writer for these buckets, which must be sorted by name.
     #[must_use]
     pub fn new(buckets: Vec<Bucket>) -> Writer {
         assert!(
@@ -79,13 +88,14 @@ impl Writer {
             bucket: 0,
             tree: Tree::default(),
             roots: Vec::new(),
-            pages: Pages { next: FIRST_PAGE, made: None },
+            pages: Pages { next: FIRST_PAGE, output: None },
             plan: None,
             is_done: false,
         }
     }
 
-    /// Plans on, and looks at so many entries for that; gives the file's length when it is known.
+    /// Continues the first pass for at most `entries` entries. Returns the file's length in bytes
+    /// once the pass has finished.
     ///
     /// # Errors
     /// If an entry cannot be read.
@@ -95,11 +105,11 @@ impl Writer {
                 break;
             }
             if let Some(root) = self.step()? {
-                self.plan = Some((root, self.pages.next));
+                self.plan = Some(Layout { root, pages: self.pages.next });
                 self.begin_writing(root);
             }
         }
-        Ok(self.plan.map(|(_, pages)| pages * PAGE_BYTES as u64))
+        Ok(self.plan.map(|layout| layout.pages * PAGE_BYTES as u64))
     }
 
     /// The next piece of the file, made now; `None` when there is no more. Plans everything at once
@@ -111,19 +121,23 @@ impl Writer {
         while self.plan(usize::MAX)?.is_none() {}
         while !self.is_done && self.pages.filled() < PIECE_BYTES {
             if let Some(root) = self.step()? {
-                assert_eq!(self.plan, Some((root, self.pages.next)), "the same entries both times");
+                let written = Layout { root, pages: self.pages.next };
+                assert_eq!(self.plan, Some(written), "the same entries both times");
                 self.is_done = true;
             }
         }
-        let piece = self.pages.made.as_mut().expect("it was planned").split();
+        let piece = self.pages.output.as_mut().expect("it was planned").split();
         Ok((!piece.is_empty()).then(|| piece.freeze()))
     }
 
+    /// Starts the second pass with the two meta pages and an empty freelist.
     fn begin_writing(&mut self, root: u64) {
         let pages = self.pages.next;
-        self.buckets.iter_mut().for_each(|bucket| bucket.pairs.rewind());
+        for bucket in &mut self.buckets {
+            bucket.pairs.rewind();
+        }
         self.bucket = 0;
-        let mut made = BytesMut::with_capacity(PIECE_BYTES * 2);
+        let mut output = BytesMut::with_capacity(PIECE_BYTES * 2);
         for transaction in 0..2 {
             let meta = Meta {
                 page_bytes: PAGE_BYTES as u32,
@@ -132,16 +146,17 @@ impl Writer {
                 pages,
                 transaction,
             };
-            made.extend_from_slice(&header(transaction, META, 0, 0));
-            made.extend_from_slice(&meta.encode());
-            made.resize(made.len().next_multiple_of(PAGE_BYTES), 0);
+            output.extend_from_slice(&header(transaction, META, 0, 0));
+            output.extend_from_slice(&meta.encode());
+            output.resize(output.len().next_multiple_of(PAGE_BYTES), 0);
         }
-        made.extend_from_slice(&header(FREELIST_PAGE, FREELIST, 0, 0));
-        made.resize(made.len().next_multiple_of(PAGE_BYTES), 0);
-        self.pages = Pages { next: FIRST_PAGE, made: Some(made) };
+        output.extend_from_slice(&header(FREELIST_PAGE, FREELIST, 0, 0));
+        output.resize(output.len().next_multiple_of(PAGE_BYTES), 0);
+        self.pages = Pages { next: FIRST_PAGE, output: Some(output) };
     }
 
-    /// Takes one entry in, or ends a bucket; gives the root at the very end.
+    /// Lays out one entry, or finishes a bucket. After the last bucket, it builds the tree of
+    /// buckets and returns its root page, which ends the pass.
     fn step(&mut self) -> io::Result<Option<u64>> {
         let Some(bucket) = self.buckets.get_mut(self.bucket) else {
             for (name, value) in std::mem::take(&mut self.roots) {
@@ -167,26 +182,29 @@ impl Writer {
     }
 }
 
-/// The pages that were laid out, and what was made of them.
+/// Allocates page numbers, and collects the encoded pages in the second pass.
 struct Pages {
+    /// The first unused page number.
     next: u64,
-    /// Nothing while only their number matters.
-    made: Option<BytesMut>,
+    /// The bytes that the caller has not taken yet; `None` in the first pass.
+    output: Option<BytesMut>,
 }
 
 impl Pages {
     fn filled(&self) -> usize {
-        self.made.as_ref().map_or(0, BytesMut::len)
+        self.output.as_ref().map_or(0, BytesMut::len)
     }
 
-    /// Gives a page its number, and as many of the following ones as it needs.
+    /// Allocates consecutive pages for `bytes` bytes, and returns the number of the first. In the
+    /// second pass, `write` gets that number and the count of overflow pages.
     fn put(&mut self, bytes: usize, write: impl FnOnce(u64, usize, &mut BytesMut)) -> u64 {
-        let (id, run) = (self.next, bytes.div_ceil(PAGE_BYTES));
+        let id = self.next;
+        let run = bytes.div_ceil(PAGE_BYTES);
         self.next += run as u64;
-        if let Some(made) = &mut self.made {
-            let end = made.len() + run * PAGE_BYTES;
-            write(id, run - 1, made);
-            made.resize(end, 0);
+        if let Some(output) = &mut self.output {
+            let end = output.len() + run * PAGE_BYTES;
+            write(id, run - 1, output);
+            output.resize(end, 0);
         }
         id
     }
@@ -206,50 +224,51 @@ impl Tree {
         if !self.leaf.elements.is_empty() && self.leaf.bytes() + more > PAGE_BYTES {
             self.end_leaf(pages);
         }
-        self.leaf.push(key, value, flags, pages.made.is_some());
+        self.leaf.push(key, value, flags, pages.output.is_some());
     }
 
     fn end_leaf(&mut self, pages: &mut Pages) {
         let leaf = &mut self.leaf;
-        let id = pages.put(leaf.bytes(), |id, further, made| leaf.write(id, further, made));
+        let id = pages.put(leaf.bytes(), |id, further, output| leaf.write(id, further, output));
         let first = std::mem::take(&mut leaf.first);
         leaf.elements.clear();
         leaf.data.clear();
         leaf.data_bytes = 0;
-        self.hang(0, first, id, pages);
+        self.add_child(0, first, id, pages);
     }
 
-    /// Enters a page that is done into the branch above it.
-    fn hang(&mut self, level: usize, first: Vec<u8>, id: u64, pages: &mut Pages) {
+    /// Adds the finished page `id`, whose first key is `first`, to the open branch at `level`.
+    fn add_child(&mut self, level: usize, first: Vec<u8>, id: u64, pages: &mut Pages) {
         if self.branches.len() == level {
             self.branches.push(Branch::default());
         }
         let branch = &mut self.branches[level];
-        // Two for the branch that is done, and one that stays.
+        // Every branch needs two children: two stay in the full branch, and the third moves to the
+        // next branch, where the new page joins it.
         if branch.below.len() >= 3 && branch.bytes() + ELEMENT_BYTES + first.len() > PAGE_BYTES {
-            let last = branch.pop().expect("there are three");
+            let (moved_key, moved_page) = branch.pop().expect("there are three");
             let (above, done) = branch.end(pages);
-            branch.push(last.0, last.1);
-            self.hang(level + 1, above, done, pages);
+            branch.push(moved_key, moved_page);
+            self.add_child(level + 1, above, done, pages);
         }
         self.branches[level].push(first, id);
     }
 
-    /// Ends all pages that are still open; gives the root.
+    /// Writes all pages that are still open, from the leaf up, and returns the root page.
     fn finish(mut self, pages: &mut Pages) -> u64 {
         if !self.leaf.elements.is_empty() || self.branches.is_empty() {
             self.end_leaf(pages);
         }
         let mut level = 0;
         loop {
-            if let ([.., highest], true) = (&self.branches[..], level + 1 == self.branches.len())
-                && let [(_, root)] = highest.below[..]
-            {
+            // A top branch with a single child is not written: that child is the root.
+            let is_top = level + 1 == self.branches.len();
+            if is_top && let [(_, root)] = self.branches[level].below[..] {
                 return root;
             }
             let (first, id) = self.branches[level].end(pages);
             level += 1;
-            self.hang(level, first, id, pages);
+            self.add_child(level, first, id, pages);
         }
     }
 }
@@ -259,8 +278,10 @@ impl Tree {
 struct Leaf {
     /// Flags, and the lengths of key and value.
     elements: Vec<[u32; 3]>,
+    /// The keys and values. In the first pass it is incomplete, and only `data_bytes` counts.
     data: Vec<u8>,
     data_bytes: usize,
+    /// The first key, for the branch above.
     first: Vec<u8>,
 }
 
@@ -277,7 +298,7 @@ impl Leaf {
             |bytes: &[u8]| u32::try_from(bytes.len()).expect("an entry of more than 4 GiB");
         self.elements.push([flags, length(key), length(value)]);
         self.data_bytes += key.len() + value.len();
-        // What lies within a bucket's entry is needed whole, to know its length.
+        // An inline bucket is encoded in the first pass too, to learn the length of its entry.
         if is_written || self.bytes() <= INLINE_BYTES_MAX {
             self.data.extend_from_slice(key);
             self.data.extend_from_slice(value);
@@ -286,16 +307,17 @@ impl Leaf {
 
     fn write(&self, id: u64, further: usize, out: &mut impl BufMut) {
         out.put_slice(&header(id, LEAF, self.elements.len(), further));
-        let mut place = self.elements.len() * ELEMENT_BYTES;
+        let mut offset = self.elements.len() * ELEMENT_BYTES;
         for [flags, key, value] in &self.elements {
-            // Only one element fits into a page with a value that large, so the place is always
+            // Only one element fits into a page with a value that large, so the offset is always
             // small.
-            let place_here =
-                u32::try_from(place).expect("what lies before an element fits its page");
-            [*flags, place_here, *key, *value]
-                .into_iter()
-                .for_each(|number| out.put_u32_le(number));
-            place = place + *key as usize + *value as usize - ELEMENT_BYTES;
+            let key_offset =
+                u32::try_from(offset).expect("what lies before an element fits its page");
+            for field in [*flags, key_offset, *key, *value] {
+                out.put_u32_le(field);
+            }
+            // An offset counts from its own element, and the next element is closer to the data.
+            offset = offset + *key as usize + *value as usize - ELEMENT_BYTES;
         }
         out.put_slice(&self.data);
     }
@@ -329,16 +351,18 @@ impl Branch {
     fn end(&mut self, pages: &mut Pages) -> (Vec<u8>, u64) {
         let bytes = self.bytes();
         let Branch { below, .. } = std::mem::take(self);
-        let id = pages.put(bytes, |id, further, made| {
-            made.put_slice(&header(id, BRANCH, below.len(), further));
-            let mut place = below.len() * ELEMENT_BYTES;
+        let id = pages.put(bytes, |id, further, output| {
+            output.put_slice(&header(id, BRANCH, below.len(), further));
+            let mut offset = below.len() * ELEMENT_BYTES;
             for (first, page) in &below {
-                made.put_u32_le(place as u32);
-                made.put_u32_le(first.len() as u32);
-                made.put_u64_le(*page);
-                place = place + first.len() - ELEMENT_BYTES;
+                output.put_u32_le(offset as u32);
+                output.put_u32_le(first.len() as u32);
+                output.put_u64_le(*page);
+                offset = offset + first.len() - ELEMENT_BYTES;
             }
-            below.iter().for_each(|(first, _)| made.put_slice(first));
+            for (first, _) in &below {
+                output.put_slice(first);
+            }
         });
         (below.into_iter().next().expect("a branch has pages below it").0, id)
     }
