@@ -239,6 +239,8 @@ fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
     log.read(Some(base), |item| {
         let LogItem::Entry(entry) = item else { return Ok(()) };
         if entry.index <= base {
+            // The storage file has this index already, but the entry still replaces all later ones.
+            entries.clear();
             return Ok(());
         }
         let place = entry.index - base - 1;
@@ -372,6 +374,18 @@ mod tests {
             assert_eq!(keys(&holding), expected, "{voters} voters, {until:?}");
             assert_eq!(holding.beyond, beyond);
             assert_eq!((holding.member, holding.cluster), (1, 9));
+        }
+    }
+
+    /// A new leader's entry discards the old leader's later entries, also once it has been applied.
+    #[test]
+    fn an_applied_entry_discards_the_entries_after_it() {
+        let log = [metadata(1), snapshot(0), put(1, 1), put(2, 1), put(3, 1), put(2, 2), state(2)];
+        for until in [Until::Committed, Until::End] {
+            let (_dir, directory) = directory(&storage(2, 3), &log);
+            let data = directory.read(until).expect("it is sound");
+            assert!(keys(&data).is_empty(), "{until:?}");
+            assert_eq!((data.replayed, data.beyond), (0, 0), "{until:?}");
         }
     }
 
