@@ -55,7 +55,7 @@ pub use erased::{
     ProtocolType,
 };
 pub use input::{Hint, Input, Pace};
-pub use lineage::{DigestAt, Head, Lineage, SavedLineage};
+pub use lineage::{DigestAt, Lineage, LineageHead, SavedLineage};
 pub use machine::{
     Audience, Frozen, Machine, MemorySnapshot, Merging, ReadJob, SnapshotRef, SnapshotSource,
     Tuning,

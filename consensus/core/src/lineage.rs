@@ -27,7 +27,7 @@ pub struct DigestAt {
 
 /// Where a state is in its history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Head {
+pub struct LineageHead {
     /// The first mark.
     pub identity: u64,
     /// The last mark.
@@ -55,7 +55,7 @@ pub struct SavedLineage {
 }
 
 wire_struct!(DigestAt { at, digest });
-wire_struct!(Head { identity, mark, last });
+wire_struct!(LineageHead { identity, mark, last });
 wire_struct!(Mark { number, at, previous });
 wire_struct!(SavedLineage { identity, marks, last });
 
@@ -124,9 +124,13 @@ impl Lineage {
 
     /// Where the state is; `None` before the first mark. Meaningful between two batches.
     #[must_use]
-    pub fn head(&self) -> Option<Head> {
+    pub fn head(&self) -> Option<LineageHead> {
         let saved = self.saved.as_ref()?;
-        Some(Head { identity: saved.identity, mark: saved.marks.last()?.number, last: saved.last })
+        Some(LineageHead {
+            identity: saved.identity,
+            mark: saved.marks.last()?.number,
+            last: saved.last,
+        })
     }
 
     /// Whether this mark was applied.
@@ -140,7 +144,7 @@ impl Lineage {
     /// Whether `other` is certainly on another history or another branch. Of two branches, the
     /// longer one can tell.
     #[must_use]
-    pub fn contradicts(&self, other: &Head) -> bool {
+    pub fn contradicts(&self, other: &LineageHead) -> bool {
         let Some(own) = &self.saved else { return false };
         if own.identity != other.identity {
             return true;
@@ -176,7 +180,11 @@ mod tests {
 
     /// Continues a history by random batches, some empty and some with a mark; returns the head
     /// after each.
-    fn extend(lineage: &mut Lineage, batches: std::ops::Range<u64>, rng: &mut Rng) -> Vec<Head> {
+    fn extend(
+        lineage: &mut Lineage,
+        batches: std::ops::Range<u64>,
+        rng: &mut Rng,
+    ) -> Vec<LineageHead> {
         let batch = |at| {
             for _ in 0..rng.below(3) {
                 let id = CommandId { origin: NodeId(1), number: rng.next_u64() };

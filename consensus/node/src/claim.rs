@@ -2,10 +2,10 @@
 
 use bytes::BytesMut;
 use synod_core::wire::Reader;
-use synod_core::{Head, Wire, WireError, wire_enum, wire_struct};
+use synod_core::{LineageHead, Wire, WireError, wire_enum, wire_struct};
 
 use crate::ExchangeCounts;
-use crate::runs::{Promise, RunId, Witnessed};
+use crate::runs::{PromisedPosition, RunId, Witnessed};
 
 /// What a process says of itself when it connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -49,13 +49,13 @@ pub struct Claim {
     /// The claim's number. It ascends within a run, because claims may overtake each other.
     pub(crate) sequence: u64,
     /// Where the sender's state is; `None` before its first mark.
-    pub(crate) head: Option<Head>,
+    pub(crate) head: Option<LineageHead>,
     /// Whether the sender's protocol never undoes what it has applied.
     pub(crate) is_final: bool,
     /// Whether a majority of the sender's voters is on its history.
     pub(crate) has_quorum: bool,
     /// What the sender has on its disk, for the receiver to remember.
-    pub(crate) promise: Promise,
+    pub(crate) promise: PromisedPosition,
     /// The receiver's process, for which alone this claim is valid.
     pub(crate) receiver: u64,
     /// The sender's verdict on the receiver's last claim.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_core::{
-    Head, Index, Level, Lineage, Lsn, MemberAttributes, Members, NodeCommand, NodeId, Peer,
+    Index, Level, Lineage, LineageHead, Lsn, MemberAttributes, Members, NodeCommand, NodeId, Peer,
     Properties, Role, Time,
 };
 use synod_protocols::raft::Raft;
@@ -13,7 +13,7 @@ use crate::disk_watch::DiskWatch;
 use crate::effects::Effects;
 use crate::roster::{Context, Roster};
 use crate::view::{ReplicaView, View};
-use crate::{KnownPeers, LinkEvent, NodeStatus, Promise, Settings};
+use crate::{KnownPeers, LinkEvent, NodeStatus, PromisedPosition, Settings};
 
 pub(crate) const A: NodeId = NodeId(1);
 pub(crate) const B: NodeId = NodeId(2);
@@ -159,8 +159,8 @@ impl ReplicaView for Fixture {
     fn has_durable_acknowledgements(&self) -> bool {
         true
     }
-    fn log_end(&self) -> Promise {
-        Promise { term: self.status.term, index: Index(self.last_index) }
+    fn log_end(&self) -> PromisedPosition {
+        PromisedPosition { term: self.status.term, index: Index(self.last_index) }
     }
     fn is_leader(&self) -> bool {
         self.status.is_led_by(self.me)
@@ -168,10 +168,10 @@ impl ReplicaView for Fixture {
     fn knows_leader(&self) -> bool {
         self.status.leader.is_some()
     }
-    fn head(&self) -> Option<Head> {
+    fn head(&self) -> Option<LineageHead> {
         self.lineage.head()
     }
-    fn contradicts(&self, other: &Head) -> bool {
+    fn contradicts(&self, other: &LineageHead) -> bool {
         self.lineage.contradicts(other)
     }
     fn lacks_mark(&self, number: u64) -> bool {

@@ -129,12 +129,12 @@ mod tests {
     use synod_wal::sim_disk::{Loss, SimDisk};
 
     use super::*;
-    use crate::runs::{Promise, RunId};
+    use crate::runs::{PromisedPosition, RunId};
 
     #[test]
     fn a_torn_write_keeps_what_was_synced() {
         let peers = |term| {
-            let promise = Promise { term, index: Index(term) };
+            let promise = PromisedPosition { term, index: Index(term) };
             BTreeMap::from([(
                 NodeId(2),
                 Witnessed { directory: 7, run: RunId { number: 1, process: 9 }, promise },

@@ -22,7 +22,7 @@ const RUNS_SKIPPED: u64 = 1 << 16;
 /// How far a member's disk has come: its term, and a committed index that its log has. It never
 /// decreases.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
-pub struct Promise {
+pub struct PromisedPosition {
     /// The term, under protocols that keep it on disk.
     pub term: u64,
     /// The index.
@@ -46,7 +46,7 @@ pub struct Witnessed {
     /// Its last run that the member has accepted.
     pub run: RunId,
     /// The most that it has promised in that run.
-    pub promise: Promise,
+    pub promise: PromisedPosition,
 }
 
 /// Whether a directory may be used.
@@ -74,10 +74,10 @@ pub(crate) struct Runs {
     pub(crate) is_restored: bool,
     pub(crate) usability: Usability,
     /// The runs, each with the end of the log that a later run has found on the disk.
-    runs: Vec<(RunId, Option<Promise>)>,
+    runs: Vec<(RunId, Option<PromisedPosition>)>,
 }
 
-wire_struct!(Promise { term, index });
+wire_struct!(PromisedPosition { term, index });
 wire_struct!(RunId { number in bounded, process });
 wire_struct!(Witnessed { directory, run, promise });
 wire_enum!(Usability { 0 Usable, 1 RolledBack, 2 Excluded(why), 3 Suspended(why) });
@@ -101,7 +101,7 @@ impl Runs {
     }
 
     /// Records what the earlier runs have left on the disk; returns whether that is new.
-    pub(crate) fn close_earlier(&mut self, found: Promise) -> bool {
+    pub(crate) fn close_earlier(&mut self, found: PromisedPosition) -> bool {
         let mut has_changed = false;
         for (_, end) in self.runs.iter_mut().rev().skip(1) {
             if end.is_none() {
@@ -139,8 +139,8 @@ impl Runs {
 mod tests {
     use super::*;
 
-    fn promise(index: u64) -> Promise {
-        Promise { term: 1, index: Index(index) }
+    fn promise(index: u64) -> PromisedPosition {
+        PromisedPosition { term: 1, index: Index(index) }
     }
 
     fn restarted(runs: &Runs, process: u64, found: u64) -> Runs {

@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_core::{Level, MemberAttributes, NodeId};
 use synod_replica::Limits;
 
-use crate::start::Run;
+use crate::start::StartedRun;
 
 /// Everything that a node is told apart from its protocol's options.
 #[derive(Clone, Debug)]
@@ -26,7 +26,7 @@ pub struct Settings {
     /// Whether this member gives up a repair that stays blocked, because its host has it replaced.
     pub replaces_itself: bool,
     /// This run of the member. Without it, the member does not compare its history with its peers'.
-    pub run: Option<Run>,
+    pub run: Option<StartedRun>,
     /// A digest of the founders' addresses, unless the cluster ID depends on them.
     pub founders_digest: u64,
     /// The operator's name for the cluster: a member of another cluster with the same token may be

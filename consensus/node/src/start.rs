@@ -47,12 +47,12 @@ pub enum RunError {
 
 /// A run that is recorded in its data directory, with what the member remembers of its peers.
 #[derive(Clone, Debug)]
-pub struct Run {
+pub struct StartedRun {
     pub(crate) runs: Runs,
     pub(crate) witnessed: BTreeMap<NodeId, Witnessed>,
 }
 
-impl Run {
+impl StartedRun {
     /// Records a new run on a disk whose log is in this condition. `entropy` must be random.
     ///
     /// # Errors
@@ -62,7 +62,7 @@ impl Run {
         state: DirectoryState,
         log: &Condition<R>,
         entropy: u64,
-    ) -> Result<Run, RunError> {
+    ) -> Result<StartedRun, RunError> {
         let mut rng = Rng::new(entropy);
         let mut runs = Runs::default();
         let mut witnessed = BTreeMap::new();
@@ -100,7 +100,7 @@ impl Run {
         }
         let written = RunWrite::of_runs(&runs).apply(disk);
         written.map_err(|source| RunError::Io { path: disk.path("runs"), source })?;
-        Ok(Run { runs, witnessed })
+        Ok(StartedRun { runs, witnessed })
     }
 }
 

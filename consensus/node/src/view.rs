@@ -6,11 +6,11 @@
 
 use std::time::Duration;
 
-use synod_core::{Head, Index, Lsn, NodeId, Peer, Properties, Time};
+use synod_core::{Index, LineageHead, Lsn, NodeId, Peer, Properties, Time};
 
 use crate::disk_watch::DiskWatch;
 use crate::roster::Roster;
-use crate::{NodeStatus, Promise, Quorum, Settings};
+use crate::{NodeStatus, PromisedPosition, Quorum, Settings};
 
 /// A node as its parts see it. It is built for every call, so it holds only references and flags.
 pub(crate) struct View<'a> {
@@ -96,7 +96,7 @@ pub(crate) trait ReplicaView {
     // These read the protocol's status, which allocates.
 
     /// The term and the last index of the log.
-    fn log_end(&self) -> Promise;
+    fn log_end(&self) -> PromisedPosition;
     /// Whether the replica is the leader.
     fn is_leader(&self) -> bool;
     /// Whether the replica knows a leader, possibly itself.
@@ -105,9 +105,9 @@ pub(crate) trait ReplicaView {
     // These lock the state machine.
 
     /// Where the state is in its history; `None` before the first mark.
-    fn head(&self) -> Option<Head>;
+    fn head(&self) -> Option<LineageHead>;
     /// Whether a state at `other` is certainly on another history or branch.
-    fn contradicts(&self, other: &Head) -> bool;
+    fn contradicts(&self, other: &LineageHead) -> bool;
     /// Whether the state keeps marks, and has not applied this mark.
     fn lacks_mark(&self, number: u64) -> bool;
     /// When the next lease expires or needs a checkpoint.

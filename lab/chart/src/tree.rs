@@ -11,7 +11,7 @@ use crate::text;
 const LINK_HEIGHT: f64 = 14.0;
 
 #[derive(Clone, Debug)]
-struct Node {
+struct TreeNode {
     parent: Option<usize>,
     depth: usize,
     column: usize,
@@ -23,7 +23,7 @@ struct Node {
 /// text is escaped.
 #[derive(Clone, Debug)]
 pub struct Tree {
-    nodes: Vec<Node>,
+    nodes: Vec<TreeNode>,
     columns: usize,
 }
 
@@ -31,7 +31,7 @@ impl Tree {
     /// A tree that has only its root.
     #[must_use]
     pub fn new(root: &str) -> Tree {
-        let root = Node {
+        let root = TreeNode {
             parent: None,
             depth: 0,
             column: 0,
@@ -50,13 +50,13 @@ impl Tree {
             self.columns += 1;
         }
         let depth = self.nodes[parent].depth + 1;
-        self.nodes.push(Node { parent: Some(parent), depth, column, color, lines });
+        self.nodes.push(TreeNode { parent: Some(parent), depth, column, color, lines });
         self.nodes.len() - 1
     }
 
     /// The nodes of each depth, from the root down.
-    fn levels(&self) -> Vec<Vec<&Node>> {
-        let mut levels: Vec<Vec<&Node>> = Vec::new();
+    fn levels(&self) -> Vec<Vec<&TreeNode>> {
+        let mut levels: Vec<Vec<&TreeNode>> = Vec::new();
         for node in &self.nodes {
             levels.resize(levels.len().max(node.depth + 1), Vec::new());
             levels[node.depth].push(node);
@@ -68,7 +68,7 @@ impl Tree {
     /// one.
     #[must_use]
     pub fn text(&self) -> String {
-        let label = |node: &Node| {
+        let label = |node: &TreeNode| {
             let link = match node.parent.map(|parent| &self.nodes[parent]) {
                 None => "",
                 Some(parent) if parent.column == node.column && parent.parent.is_some() => "|  ",
@@ -94,7 +94,7 @@ impl Tree {
     #[must_use]
     pub fn svg(&self) -> String {
         let column_width = WIDTH / self.columns as f64;
-        let x = |node: &Node| match node.parent {
+        let x = |node: &TreeNode| match node.parent {
             None => WIDTH / 2.0,
             Some(_) => (node.column as f64 + 0.5) * column_width,
         };

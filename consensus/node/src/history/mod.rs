@@ -34,7 +34,7 @@ mod verdict;
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use synod_core::{Head, NodeId, Time};
+use synod_core::{LineageHead, NodeId, Time};
 use synod_replica::Packet;
 
 use self::admission::RefusalPeriod;
@@ -48,8 +48,8 @@ use crate::claim::{Claim, ClaimVerdict, Credentials, LastField, RevertCheck};
 use crate::effects::{Effect, Effects};
 use crate::exchanges::Exchanges;
 use crate::run_files::RunWrite;
-use crate::runs::{Promise, Runs, Usability};
-use crate::start::Run;
+use crate::runs::{PromisedPosition, Runs, Usability};
+use crate::start::StartedRun;
 use crate::view::View;
 use crate::{Envelope, Stop};
 
@@ -101,8 +101,8 @@ impl Contact {
 /// What this member last claimed to all its peers at once, and when.
 #[derive(Default)]
 struct Announcement {
-    head: Option<Head>,
-    promise: Promise,
+    head: Option<LineageHead>,
+    promise: PromisedPosition,
     at: Time,
 }
 
@@ -147,7 +147,10 @@ pub(crate) struct HistoryGuard {
 
 impl HistoryGuard {
     /// Creates the guard of a run. The replica must be paused until the guard resumes it.
-    pub(crate) fn new(Run { runs, witnessed }: Run, listen_until: Time) -> HistoryGuard {
+    pub(crate) fn new(
+        StartedRun { runs, witnessed }: StartedRun,
+        listen_until: Time,
+    ) -> HistoryGuard {
         let process = runs.current().process;
         HistoryGuard {
             runs,

@@ -12,14 +12,14 @@ use crate::claim::ClaimVerdict;
 use crate::effects::{Effect, Effects};
 use crate::roster::Roster;
 use crate::run_files::{RunWrite, WriteKind};
-use crate::runs::{Promise, Witnessed};
+use crate::runs::{PromisedPosition, Witnessed};
 use crate::view::View;
 
 /// The promise in this member's claims.
 #[derive(Default)]
 pub(super) struct OwnPromise {
     /// The term and the committed index that are on this member's disk.
-    synced: Promise,
+    synced: PromisedPosition,
     unsynced: Option<UnsyncedPromise>,
 }
 
@@ -27,11 +27,11 @@ pub(super) struct OwnPromise {
 #[derive(Clone, Copy)]
 struct UnsyncedPromise {
     lsn: Lsn,
-    promise: Promise,
+    promise: PromisedPosition,
 }
 
 impl OwnPromise {
-    pub(super) fn synced(&self) -> Promise {
+    pub(super) fn synced(&self) -> PromisedPosition {
         self.synced
     }
 
@@ -45,7 +45,7 @@ impl OwnPromise {
         // An index can be promised only if neither a restart nor a failover can lower it.
         let keeps_index = view.protocol.recovers_last && !view.replica.may_lose_decisions();
         let index = if keeps_index { view.replica.applied() } else { Index::ZERO };
-        let present = Promise { term: view.replica.log_end().term, index };
+        let present = PromisedPosition { term: view.replica.log_end().term, index };
 
         let (written, durable) = view.replica.log_marks();
         if written == durable {
@@ -111,7 +111,7 @@ impl PeerRecords {
 
 impl HistoryGuard {
     /// Remembers that a peer has promised this much in its present run.
-    pub(super) fn note_promise(&mut self, peer: NodeId, promise: Promise) {
+    pub(super) fn note_promise(&mut self, peer: NodeId, promise: PromisedPosition) {
         let Some(contact) = self.contacts.get(&peer) else { return };
         // Until the peer is accepted, the old record may be the evidence against it.
         if contact.verdict() != ClaimVerdict::Accepted {
@@ -136,7 +136,7 @@ impl HistoryGuard {
             if promised_term == term || outlives_term {
                 // A later leader may delete entries that are not committed.
                 let index = follower.matched.min(Index(view.status.decided));
-                self.note_promise(follower.id, Promise { term: promised_term, index });
+                self.note_promise(follower.id, PromisedPosition { term: promised_term, index });
             }
         }
     }

@@ -8,7 +8,7 @@ use super::HistoryGuard;
 use crate::effects::{Effect, Effects};
 use crate::fixture::{A, B, C, ELECTION, Fixture, HEARTBEAT, urls};
 use crate::runs::Runs;
-use crate::{Beat, Envelope, Exclusion, Greeting, LinkEvent, Rejection, Run, Stop};
+use crate::{Beat, Envelope, Exclusion, Greeting, LinkEvent, Rejection, StartedRun, Stop};
 
 /// A process of a member.
 struct Process {
@@ -23,7 +23,7 @@ impl Process {
         node.last_index = entries;
         node.status.applied = entries;
         runs.begin(process);
-        let guard = HistoryGuard::new(Run { runs, witnessed: BTreeMap::new() }, node.now);
+        let guard = HistoryGuard::new(StartedRun { runs, witnessed: BTreeMap::new() }, node.now);
         let started = Process { node, guard };
         if entries == 0 { started } else { started.on_history(7) }
     }

@@ -1,13 +1,15 @@
 //! Drives the [comparison of histories](crate::history).
 
-use synod_core::{Head, Managed as _, NodeId, Time};
+use synod_core::{LineageHead, Managed as _, NodeId, Time};
 
 use super::Node;
 use super::parts::log_end;
 use crate::effects::Effects;
 use crate::history::{HistoryGuard, ROLLED_BACK};
 use crate::view::View;
-use crate::{Application, Caller, Credentials, Envelope, Host, Promise, Rejection, Report, Stop};
+use crate::{
+    Application, Caller, Credentials, Envelope, Host, PromisedPosition, Rejection, Report, Stop,
+};
 
 impl<M: Application, H: Host<M>> Node<M, H> {
     /// Whether this message of a peer may have an effect.
@@ -17,12 +19,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     }
 
     /// Where this member's state is in its history; `None` until that has an identity.
-    pub fn head(&mut self) -> Option<Head> {
+    pub fn head(&mut self) -> Option<LineageHead> {
         self.with_state(|state| state.lineage()?.head())
     }
 
     /// The end of the log, in the form in which peers remember it.
-    pub fn log_end(&self) -> Promise {
+    pub fn log_end(&self) -> PromisedPosition {
         log_end(&self.replica)
     }
 

@@ -4,7 +4,7 @@ use std::cell::{Ref, RefCell};
 use std::time::Duration;
 
 use synod_core::outline::Layout;
-use synod_core::{Head, Index, Lsn, Managed as _, Role, Time};
+use synod_core::{Index, LineageHead, Lsn, Managed as _, Role, Time};
 use synod_replica::{Opening, Replica};
 
 use super::Node;
@@ -17,7 +17,7 @@ use crate::placement::Placement;
 use crate::succession::Succession;
 use crate::view::{ReplicaView, View};
 use crate::waiters::Reader;
-use crate::{Application, Envelope, Host, Promise};
+use crate::{Application, Envelope, Host, PromisedPosition};
 
 /// The state machines that make a node's decisions.
 #[derive(Default)]
@@ -121,11 +121,11 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 }
 
 /// The end of a replica's log, in the form in which peers remember it.
-pub(super) fn log_end<M: Application>(replica: &Replica<M>) -> Promise {
+pub(super) fn log_end<M: Application>(replica: &Replica<M>) -> PromisedPosition {
     let status = replica.status();
     // The protocols that can be repaired are those whose term is a promise.
     let term = if replica.properties().is_repairable { status.term } else { 0 };
-    Promise { term, index: status.last }
+    PromisedPosition { term, index: status.last }
 }
 
 /// Answers a part's questions, and changes nothing. It has a cell only because
@@ -185,7 +185,7 @@ impl<M: Application> ReplicaView for ReplicaReader<'_, M> {
         repair.is_some_and(|repair| !matches!(repair.rules.layout, Layout::Slots))
     }
 
-    fn log_end(&self) -> Promise {
+    fn log_end(&self) -> PromisedPosition {
         log_end(&self.replica())
     }
 
@@ -197,11 +197,11 @@ impl<M: Application> ReplicaView for ReplicaReader<'_, M> {
         self.replica().status().leader.is_some()
     }
 
-    fn head(&self) -> Option<Head> {
+    fn head(&self) -> Option<LineageHead> {
         self.read_state(|state| state.lineage()?.head())
     }
 
-    fn contradicts(&self, other: &Head) -> bool {
+    fn contradicts(&self, other: &LineageHead) -> bool {
         self.read_state(|state| state.lineage().is_some_and(|own| own.contradicts(other)))
     }
 

@@ -184,7 +184,8 @@ impl<M: Machine> Replica<M> {
     }
 
     /// Queues a command that must only be ordered while this replica leads: see
-    /// [`Protocol::propose_as_leader`]. The next flush refuses it if the replica no longer leads.
+    /// [`synod_core::Protocol::propose_as_leader`]. The next flush refuses it if the replica no
+    /// longer leads.
     ///
     /// # Errors
     /// [`Refusal::Busy`] if too many are waiting; nothing was queued.

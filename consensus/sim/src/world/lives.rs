@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Protocol, Time};
 use synod_node::{
-    Detection, DirectoryState, Exclusion, Run, RunError, Settings, first_command_number,
+    Detection, DirectoryState, Exclusion, RunError, Settings, StartedRun, first_command_number,
 };
 use synod_replica::{CompactionPolicy, Halt, Limits, TransferLimits};
 
@@ -160,27 +160,28 @@ impl<S: Subject> World<S> {
             } else {
                 DirectoryState::New
             };
-            settings.run = match Run::begin(&node.disk, state, &found.recovered.condition, seed) {
-                Ok(run) => Some(run),
-                Err(RunError::Io { source, .. })
-                    if source.kind() == std::io::ErrorKind::StorageFull =>
-                {
-                    self.events.push(now + self.plan.election / 4, Event::Start { node: id });
-                    return;
-                }
-                Err(RunError::Excluded(Exclusion::Removed(_))) => {
-                    self.depart(id);
-                    return;
-                }
-                Err(RunError::Excluded(why)) => {
-                    self.stop_for_directory(id, &why.into());
-                    return;
-                }
-                Err(error) => {
-                    self.disk_failed_with(id, &error.to_string());
-                    return;
-                }
-            };
+            settings.run =
+                match StartedRun::begin(&node.disk, state, &found.recovered.condition, seed) {
+                    Ok(run) => Some(run),
+                    Err(RunError::Io { source, .. })
+                        if source.kind() == std::io::ErrorKind::StorageFull =>
+                    {
+                        self.events.push(now + self.plan.election / 4, Event::Start { node: id });
+                        return;
+                    }
+                    Err(RunError::Excluded(Exclusion::Removed(_))) => {
+                        self.depart(id);
+                        return;
+                    }
+                    Err(RunError::Excluded(why)) => {
+                        self.stop_for_directory(id, &why.into());
+                        return;
+                    }
+                    Err(error) => {
+                        self.disk_failed_with(id, &error.to_string());
+                        return;
+                    }
+                };
         }
         // An older directory must not reuse command numbers, so runs with accidents choose them as
         // the server does. Other runs count upwards, which makes traces easier to read.

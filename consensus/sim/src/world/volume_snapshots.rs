@@ -4,7 +4,7 @@
 //! The writes after the newest copy are lost, so the ledger ends. All members must continue from
 //! the newest copy by themselves, and the loss must be reported.
 
-use synod_core::{Head, Managed, NodeId};
+use synod_core::{LineageHead, Managed, NodeId};
 use synod_node::Application;
 
 use super::World;
@@ -101,7 +101,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Checks that all members commit new writes on top of the newest copy.
-    fn expect_newest_copy(&mut self, voters: &[NodeId], newest: &Head) {
+    fn expect_newest_copy(&mut self, voters: &[NodeId], newest: &LineageHead) {
         let has_passed = |world: &mut Self, id: &NodeId| {
             let head = world.node(*id).running.as_mut().and_then(|running| running.member.head());
             head.is_some_and(|head| head.last.at > newest.last.at)
@@ -139,7 +139,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Whether a member's history has other commands than the one that ends at `head`.
-    fn contradicts(&mut self, id: NodeId, head: &Head) -> bool {
+    fn contradicts(&mut self, id: NodeId, head: &LineageHead) -> bool {
         let Some(running) = &mut self.node(id).running else { return false };
         let machine = running.member.machine_mut();
         machine.with_state(|state| state.lineage().is_some_and(|lineage| lineage.contradicts(head)))

@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use synod_core::{AnyOptions, AnyRecord, Config, Members, NodeId, ProtocolType, Recovered};
-use synod_node::{DirectoryState, Run, RunError};
+use synod_node::{DirectoryState, RunError, StartedRun};
 use synod_wal::{Disk, Identity, Log, LogError, LogOptions, OnDamage, SnapshotFile};
 
 use super::{AppliedFile, recovered};
@@ -38,7 +38,7 @@ pub struct OpenedDirectory {
     /// The content of the log.
     pub found: Recovered<AnyRecord>,
     /// The run that has just begun, for [`Settings::run`](super::Settings::run).
-    pub run: Run,
+    pub run: StartedRun,
 }
 
 /// Why a data directory does not open.
@@ -112,7 +112,7 @@ impl Directory<'_> {
         let (applied, applied_index) =
             AppliedFile::open(path, log.next_sequence()).map_err(inaccessible)?;
         let found = recovered(protocol, recovery, applied_index)?;
-        let run = Run::begin(&*disk, state, &found.condition, entropy())?;
+        let run = StartedRun::begin(&*disk, state, &found.condition, entropy())?;
         Ok(OpenedDirectory { log, applied, found, run })
     }
 }
