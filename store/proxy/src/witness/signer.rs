@@ -20,7 +20,8 @@ use super::messages::{Item, Testimony, encode_items, statement};
 /// Results kept for one proxy.
 const ANSWERS_MAX: usize = 8192;
 const ANSWER_BYTES_MAX: usize = 32 << 20;
-/// Proxies for which results are kept; the one that was silent for longest is dropped first.
+/// Proxies for which results are kept, unless more are connected; the disconnected one that was
+/// silent for longest is dropped first.
 const PROXIES_MAX: usize = 32;
 /// Results for proxies that wait for values on disk; a member with more leaves further ones to the
 /// other members.
@@ -54,6 +55,11 @@ struct AnswerCache {
 }
 
 impl AnswerCache {
+    /// Whether an [`AnswerStream`] reads this cache. Each one shares the notifier.
+    fn has_listener(&self) -> bool {
+        Arc::strong_count(&self.changed) > 1
+    }
+
     /// Whether the oldest result must be dropped. A single result may have any size, or it could
     /// never be sent.
     fn is_over_limit(&self) -> bool {
@@ -72,6 +78,18 @@ impl AnswerCache {
             }
         }
     }
+}
+
+/// Returns a proxy's cache. For a new proxy, it first makes room within [`PROXIES_MAX`].
+fn cache_for(proxies: &mut HashMap<ClientId, AnswerCache>, client: ClientId) -> &mut AnswerCache {
+    while proxies.len() >= PROXIES_MAX && !proxies.contains_key(&client) {
+        // A connected proxy keeps its cache, or its stream would not be woken for later results.
+        let disconnected = proxies.iter().filter(|(_, cache)| !cache.has_listener());
+        let least_recent = disconnected.min_by_key(|(_, cache)| cache.last_used).map(|(id, _)| *id);
+        let Some(evicted) = least_recent else { break };
+        proxies.remove(&evicted);
+    }
+    proxies.entry(client).or_default()
 }
 
 /// A connection's position in the results for its proxy.
@@ -138,14 +156,7 @@ impl WitnessSigner {
         let bytes = answered.reply.to_bytes();
         let mut proxies = self.proxies.lock();
         let newest = proxies.values().map(|cache| cache.last_used).max().unwrap_or_default();
-        if !proxies.contains_key(&answered.client) && proxies.len() >= PROXIES_MAX {
-            let least_recent =
-                proxies.iter().min_by_key(|(_, cache)| cache.last_used).map(|(client, _)| *client);
-            if let Some(client) = least_recent {
-                proxies.remove(&client);
-            }
-        }
-        let cache = proxies.entry(answered.client).or_default();
+        let cache = cache_for(&mut proxies, answered.client);
         cache.last_used = newest + 1;
         cache.keep(answered.number, bytes);
         // The first call wakes the streams that wait now. The second leaves a permit for a stream
@@ -157,7 +168,7 @@ impl WitnessSigner {
     /// Subscribes to further results for this proxy.
     pub fn listen(&self, client: ClientId) -> AnswerStream {
         let mut proxies = self.proxies.lock();
-        let cache = proxies.entry(client).or_default();
+        let cache = cache_for(&mut proxies, client);
         AnswerStream { client, next_unread: cache.next, changed: cache.changed.clone() }
     }
 
@@ -175,8 +186,6 @@ impl WitnessSigner {
             cache.answers.iter().skip(cache.answers.len() - fresh).map(|(_, item)| item.clone()),
         );
         answers.next_unread = cache.next;
-        // A proxy that was dropped and has returned has another notifier.
-        answers.changed = cache.changed.clone();
     }
 
     /// The result of a command, if it is still stored.
@@ -193,5 +202,22 @@ impl WitnessSigner {
         let items = encode_items(items);
         let signature = (self.signing)(statement(client, nonce, place, &items));
         Testimony { name: self.name.clone(), cluster: self.cluster, place, items, signature }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_disconnected_proxies_make_room_for_new_ones() {
+        let signer = WitnessSigner::new("n1".to_owned(), 1, Arc::new(|_: [u8; 32]| [0u8; 64]));
+        let connected = signer.listen(ClientId(0));
+        for id in 1..10 * PROXIES_MAX {
+            drop(signer.listen(ClientId(id as u128)));
+        }
+        let proxies = signer.proxies.lock();
+        assert_eq!(proxies.len(), PROXIES_MAX);
+        assert!(proxies.contains_key(&connected.client));
     }
 }
