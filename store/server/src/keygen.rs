@@ -47,8 +47,22 @@ pub fn run(options: &Options) -> ExitCode {
 const PUBLIC: &str = "pbft.keys";
 
 /// Writes a secret key for each name, and adds the public keys to those that the directory already
-/// has.
+/// has. After a failure it removes the new secret keys: they are useless without their public keys,
+/// and would block the next attempt.
 fn create_keys(names: &[String], directory: &Path) -> Result<()> {
+    let mut created = Vec::new();
+    let outcome = write_keys(names, directory, &mut created);
+    if outcome.is_err() {
+        for path in created {
+            // The first error is the one to report.
+            let _ = fs::remove_file(path);
+        }
+    }
+    outcome
+}
+
+/// Writes the key files, and adds the path of each new secret key to `created`.
+fn write_keys(names: &[String], directory: &Path, created: &mut Vec<PathBuf>) -> Result<()> {
     fs::create_dir_all(directory)
         .with_context(|| format!("cannot create the directory {}", directory.display()))?;
     let public = directory.join(PUBLIC);
@@ -61,6 +75,7 @@ fn create_keys(names: &[String], directory: &Path) -> Result<()> {
         let path = directory.join(format!("{name}.key"));
         let (secret, key) = generate().context("cannot get random bytes")?;
         write_secret(&path, &secret).with_context(|| format!("cannot write {}", path.display()))?;
+        created.push(path);
         keys.insert(name.clone(), key);
     }
     fs::write(&public, public_text(&keys))
@@ -81,4 +96,23 @@ pub(crate) fn flags_for(
         ("pbft-key", text(directory.join(format!("{name}.key")))),
         ("pbft-peers-keys", text(directory.join(PUBLIC))),
     ])
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failed_run_removes_only_its_own_keys() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let create = |names: [&str; 2]| create_keys(&names.map(String::from), directory.path());
+        create(["a", "b"]).expect("the names are new");
+        for refused in ["a", "c", "not valid"] {
+            assert!(create(["c", refused]).is_err());
+            assert!(!directory.path().join("c.key").exists());
+            assert!(directory.path().join("a.key").exists());
+        }
+        create(["c", "d"]).expect("nothing is in the way");
+        assert_eq!(read_public(&directory.path().join(PUBLIC)).expect("it is valid").len(), 4);
+    }
 }
