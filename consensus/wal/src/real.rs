@@ -54,17 +54,19 @@ impl RealDisk {
             return Err(LogError::NotAFile { file: shown, what: "not a directory" });
         }
         if !existed {
+            let parents = parents_of_missing(&folder);
             fs::DirBuilder::new()
                 .recursive(true)
                 .mode(0o700)
                 .create(&folder)
                 .map_err(failed("creating the data directory"))?;
-            // The directory's own name must be durable, too. Otherwise a power failure could remove
-            // the directory with all its synced files.
-            let parent = folder.parent().filter(|parent| !parent.as_os_str().is_empty());
-            File::open(parent.unwrap_or(Path::new(".")))
-                .and_then(|parent| parent.sync_all())
-                .map_err(failed("syncing the parent directory"))?;
+            // The name of each new directory must be durable, too. Otherwise a power failure could
+            // remove the directory with all its synced files.
+            for parent in parents {
+                File::open(parent)
+                    .and_then(|parent| parent.sync_all())
+                    .map_err(failed("syncing the parent directory"))?;
+            }
         }
         let handle = File::open(&folder).map_err(failed("opening the data directory"))?;
         let lock = lock(&folder, &shown)?;
@@ -445,5 +447,33 @@ impl DiskFile for RealFile {
             rustix::fs::Advice::DontNeed,
         )?;
         Ok(())
+    }
+}
+
+/// The directories that gain an entry when `folder` is created with its missing ancestors.
+fn parents_of_missing(folder: &Path) -> Vec<&Path> {
+    folder
+        .ancestors()
+        .take_while(|directory| !directory.exists())
+        .filter_map(Path::parent)
+        .map(|parent| if parent.as_os_str().is_empty() { Path::new(".") } else { parent })
+        .collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn each_new_directory_has_a_parent_to_sync() {
+        let root = tempfile::tempdir().expect("a directory");
+        let outer = root.path().join("outer");
+        let inner = outer.join("inner");
+        assert_eq!(parents_of_missing(&inner), [outer.as_path(), root.path()]);
+        assert_eq!(
+            parents_of_missing(Path::new("absent/data")),
+            [Path::new("absent"), Path::new(".")]
+        );
+        assert!(RealDisk::open(inner).is_ok());
     }
 }
