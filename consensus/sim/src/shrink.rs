@@ -93,7 +93,7 @@ pub fn shrink<S: Subject>(
 
     // Leave out ever smaller chunks of the remaining faults.
     let fault_count = swarm::draw::<S>(family, seed, &best.wishes)?.planned.len();
-    let mut kept: Vec<usize> = (0..fault_count).collect();
+    let mut kept = fault_numbers(best.wishes.keep.as_deref(), fault_count);
     let mut chunk = kept.len().div_ceil(2);
     while chunk > 0 {
         let mut start = 0;
@@ -112,4 +112,27 @@ pub fn shrink<S: Subject>(
     }
     best.faults = kept.len();
     Ok(best)
+}
+
+/// The numbers of the `count` faults that `keep` has left in a plan. They are positions in the
+/// whole plan, so they have gaps if it was shrunk before.
+fn fault_numbers(keep: Option<&[usize]>, count: usize) -> Vec<usize> {
+    let Some(keep) = keep else { return (0..count).collect() };
+    let mut numbers = keep.to_vec();
+    numbers.sort_unstable();
+    numbers.dedup();
+    // Any further numbers are beyond the end of the plan.
+    numbers.truncate(count);
+    numbers
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn faults_keep_their_numbers_in_a_shrunk_plan() {
+        assert_eq!(fault_numbers(None, 3), [0, 1, 2]);
+        assert_eq!(fault_numbers(Some(&[900, 7, 4, 4]), 2), [4, 7]);
+    }
 }
