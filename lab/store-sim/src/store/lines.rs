@@ -49,6 +49,10 @@ fn frame(record: &Record, mut line: Value) -> Value {
 
 /// Returns the lines of a record in the model of registers.
 fn registers(record: &Record) -> Vec<Value> {
+    // A register has no error replies, so a write that the store has refused counts as failed.
+    if matches!(record.ended, Ended::Said(Said { answer: Answer::Error(_), .. })) {
+        return registers(&Record { ended: Ended::Refused, ..*record });
+    }
     match record.ask {
         Ask::Put { key, .. } | Ask::Delete { key } if key >= SCRAP_KEYS => Vec::new(),
         Ask::Get { key: of } => {
@@ -165,4 +169,25 @@ fn reply(ask: Ask, said: Said) -> Option<Value> {
         }
         Answer::Error(_) => return None,
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::{NodeId, Time};
+
+    use super::*;
+
+    #[test]
+    fn a_write_with_an_error_reply_has_failed() {
+        let record = Record {
+            process: 0,
+            node: NodeId(1),
+            ask: Ask::Put { key: 0, value: 1, lease: 7 },
+            ended: Ended::Said(Said { revision: 1, answer: Answer::Error(OpError::LeaseNotFound) }),
+            invoked: Time::ZERO,
+            completed: Time::ZERO,
+            floor: 0,
+        };
+        assert_eq!(registers(&record)[0]["type"], "fail");
+    }
 }
