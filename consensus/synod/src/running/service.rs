@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{Level, NodeId, Time};
+use synod_node::Quorum;
 
 use super::application::Application;
 use super::message::{Message, Readings};
@@ -173,7 +174,7 @@ impl Library {
         if self.congested.keys().all(|id| *id == me) {
             return false;
         }
-        let voters = self.shared.engine.members().voters;
+        let members = self.shared.engine.members();
         let peers = self.shared.engine.peer_numbers();
         let is_connected = |id: &NodeId| {
             peers.iter().any(|(peer, link)| peer == id && link.connected.load(Relaxed))
@@ -181,7 +182,7 @@ impl Library {
         let peer_keeps_up = |id: &NodeId| is_connected(id) && !self.congested.contains_key(id);
         let keeps_up = |id: &NodeId| *id == me || peer_keeps_up(id);
         let leader_lags = status.leader.is_some_and(|leader| !keeps_up(&leader));
-        let majority_keeps_up = voters.iter().filter(|id| keeps_up(id)).count() * 2 > voters.len();
+        let majority_keeps_up = Quorum::majority(&members).is_met_by(|id| keeps_up(&id));
         leader_lags || !majority_keeps_up
     }
 
