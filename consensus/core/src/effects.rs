@@ -1,4 +1,4 @@
-//! The effects of a protocol, as they wait in the lanes of an [`Output`](crate::Output): messages,
+//! The effects of a protocol, as they wait in the queues of an [`Output`](crate::Output): messages,
 //! deliveries and answers.
 
 use crate::command::Batch;
@@ -21,15 +21,15 @@ pub struct Outbound<M> {
 /// What must happen before a message is sent.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum SendCondition {
-    /// Nothing: the message promises nothing that the disk does not hold yet.
+    /// The message may be sent at once: it promises nothing that the disk does not hold yet.
     Early,
-    /// Nothing, and it may be delayed until another message goes to the same peer, or the sender is
-    /// idle.
+    /// The message needs no sync, but may be delayed until another message goes to the same peer,
+    /// or the sender is idle.
     LowPriority,
     /// Every record up to this one must be durable.
     Durable(Lsn),
-    /// The transfer of this replica's newest saved snapshot. The receiver's protocol gets the
-    /// message only with the whole, verified snapshot, and may then
+    /// The message is sent with this replica's newest saved snapshot. The receiver's protocol gets
+    /// the message only with the whole, verified snapshot, and may then
     /// [`Output::restore`](crate::Output::restore) it.
     Snapshot,
 }

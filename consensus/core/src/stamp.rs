@@ -22,7 +22,8 @@ pub struct Vector(BTreeMap<NodeId, u64>);
 /// Members in one vector clock; more are malformed input.
 const ORIGINS_MAX: u64 = 4096;
 
-/// Counts and clocks; larger ones are malformed input, so no sum of them can overflow.
+/// The largest entry of a vector clock; larger ones are malformed input, so the sum of a decoded
+/// vector cannot overflow.
 const NUMBER_MAX: u64 = 1 << 48;
 
 impl Vector {
@@ -141,7 +142,7 @@ pub struct Stamp {
     /// use the same clock; the higher origin then counts as later.
     pub clock: u64,
     /// Every future delivery here has a higher clock than this. Metadata kept to resolve conflicts
-    /// with older ones can be discarded.
+    /// with deliveries at or below this clock can be discarded.
     pub floor: u64,
 }
 

@@ -27,7 +27,7 @@ pub struct Status {
 /// A leader's view of one other replica.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Peer {
-    /// Which one.
+    /// The other replica's ID.
     pub id: NodeId,
     /// The last position known to be durable there (Raft's match index).
     pub matched: Index,
@@ -44,9 +44,9 @@ pub enum Role {
     Leader,
     /// Raft and Multi-Paxos: follows a leader.
     Follower,
-    /// Raft: asks for votes.
+    /// Raft and Multi-Paxos (a scout in phase 1): asks for votes.
     Candidate,
-    /// Raft: asks whether votes would be given.
+    /// Raft and Multi-Paxos: asks whether votes would be given.
     PreCandidate,
     /// Receives everything, has no vote.
     Learner,

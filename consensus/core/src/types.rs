@@ -103,6 +103,7 @@ impl Sub<Duration> for Time {
     }
 }
 
+/// Implements `Debug` with a prefix that shows the type, as in `@7`, and `Display` without it.
 macro_rules! shown_as {
     ($name:ident, $prefix:literal, $format:literal) => {
         impl fmt::Debug for $name {

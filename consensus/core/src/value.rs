@@ -20,7 +20,7 @@ pub enum Value {
 wire_enum!(Value { 0 Batch(batch), 1 Members(members) });
 
 impl Value {
-    /// Its rough size.
+    /// The value's rough size in bytes, for budgets.
     #[must_use]
     pub fn bytes(&self) -> usize {
         match self {

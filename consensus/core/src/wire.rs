@@ -92,7 +92,8 @@ pub enum WireError {
     },
 }
 
-/// What [`WireError::Invalid`] allows for a count or a depth.
+/// The `allowed` text of a [`WireError::Invalid`] for a count or a depth above its limit.
+/// [`WireError::is_over_limit`] recognizes the error by this text.
 pub const WITHIN_LIMIT: &str = "no more elements than the limit";
 
 impl WireError {
@@ -109,6 +110,8 @@ pub fn put_u64(out: &mut impl BufMut, mut value: u64) {
     // Every command and every answer has IDs, which are this long: their first eight bytes are
     // written in one step.
     if value >> 56 != 0 {
+        // Spreads the low 56 bits over eight bytes: into groups of 28 bits, then 14, then 7. The
+        // top bit of each byte then says that more bytes follow.
         let halves = value & 0x0fff_ffff | (value << 4) & 0x0fff_ffff_0000_0000;
         let quarters = halves & 0x0000_3fff_0000_3fff | (halves << 2) & 0x3fff_0000_3fff_0000;
         let eighths = quarters & 0x007f_007f_007f_007f | (quarters << 1) & 0x7f00_7f00_7f00_7f00;
@@ -129,7 +132,8 @@ pub fn put_bytes(out: &mut BytesMut, bytes: &[u8]) {
     out.extend_from_slice(bytes);
 }
 
-/// Reads values from the front of a buffer; byte strings come out as slices of it.
+/// Reads values from the front of a buffer; byte strings come out as slices of it. Each method's
+/// `what` names the value in errors.
 pub struct Reader {
     bytes: Bytes,
 }
@@ -176,6 +180,7 @@ impl Reader {
     fn long_u64(&mut self, what: &'static str) -> Result<u64, WireError> {
         let mut value = 0u64;
         for (i, &byte) in self.bytes.iter().enumerate().take(10) {
+            // Nine bytes hold 63 bits, so the tenth may add only one.
             if i == 9 && byte > 1 {
                 break;
             }

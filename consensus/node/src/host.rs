@@ -12,9 +12,9 @@ use crate::{Envelope, Failure, KnownPeers, MemberReply};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
-    /// Sends a request, a response or a beat to a peer; it may be lost. Beats should not wait
-    /// behind other messages, and a host may repeat the last one for two election timeouts while
-    /// the node's thread is busy.
+    /// Sends a request, a response or a beat (the failure detector's heartbeat) to a peer; it may
+    /// be lost. Beats should not wait behind other messages, and a host may repeat the last one for
+    /// two election timeouts while the node's thread is busy.
     fn post(&mut self, to: NodeId, envelope: Envelope);
 
     /// Stores `peers` for the next start, and keeps connections with exactly those that are not

@@ -5,10 +5,11 @@
 //! magic and version "SYNODRN1" · CRC-32C of the body u32 · its length u32 · the body, in the wire encoding
 //! ```
 //!
-//! `runs` is replaced in one durable step. `peers` is overwritten, and synced only when a peer has
-//! restarted or is gone: an old one detects less, and accuses nobody falsely. A loss of power may
-//! tear such a write, so the synced ones also put a copy at offset 4096. A damaged file counts as
-//! missing. Older releases ignore both.
+//! `runs` is replaced in one durable step. `peers` is overwritten, and synced when this member
+//! stops or a peer is new, has restarted or is gone, but not each time a peer's promise rises: an
+//! outdated file detects fewer rollbacks, and accuses nobody falsely. A loss of power may tear a
+//! write, so synced writes also put a copy at offset 4096, unless the content is longer than that.
+//! A damaged file counts as missing. Older releases ignore both files.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -51,7 +52,8 @@ impl RunWrite {
         RunWrite { kind, body: Vec::from_iter(peers.clone()).to_bytes() }
     }
 
-    /// Makes the write. After a failure the member detects less, and nothing else is lost.
+    /// Makes the write. After a failure the member detects fewer rollbacks, and nothing else is
+    /// lost.
     pub fn apply_or_log(&self, disk: &dyn Disk) {
         match self.apply(disk) {
             // The frequent write would flood the log.

@@ -32,7 +32,7 @@ use crate::{Config, Error, Position, backup};
 /// body must never change.
 const STARTED_PAGE: &str = "/synod/started";
 
-/// How long a node without data waits for the founders to say that.
+/// How long a node waits for its peers' answers before a first start or `force_new_cluster`.
 const ASK_MAX: Duration = Duration::from_secs(2);
 
 /// Applying that blocks the node for longer is logged.
@@ -59,6 +59,7 @@ pub(crate) async fn open(
         }
     }
     if application.storage == Storage::Files {
+        // A state in files can be very large, and the log must not grow in proportion to it.
         settings.limits.compaction.per_snapshot_byte = 0;
     }
     let members = Members::of(founders.keys().copied().map(NodeId));
@@ -196,7 +197,8 @@ async fn check_first_start(
 ) -> Result<(), Error> {
     let is_only_founder = founders.keys().eq([&config.id]);
     let reports: Vec<PeerReport> = if is_only_founder {
-        // There is nobody to ask. But if the cluster has grown, its other nodes dial this one.
+        // There is nobody to ask. But if the cluster has grown, its other nodes dial this one. The
+        // name digest 0 stands for a node without a name.
         let founder =
             LoneFounder { id: identity.me, cluster: identity.cluster, founders_digest, name: 0 };
         ArrivalPort::listen(identity.clone(), vec![listen(config, own)?], founder).await
@@ -344,6 +346,8 @@ fn options_of(protocol: &'static ProtocolType, settings: &Settings) -> AnyOption
     for (name, duration) in durations {
         protocol.set_option(&mut options, name, &format!("{}us", duration.as_micros()));
     }
+    // `eager_start` shortens the first election. With `seals`, Multi-Paxos proves a proposal lost
+    // after a failover, instead of leaving its outcome unknown.
     for name in ["eager_start", "seals"] {
         protocol.set_option(&mut options, name, "on");
     }

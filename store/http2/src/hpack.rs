@@ -44,7 +44,7 @@ pub enum HpackError {
     /// An index is not in the table.
     #[error("a header block names an entry that the table does not have")]
     Index,
-    /// A table size exceeds the agreed one.
+    /// A table size update exceeds the agreed size, or follows a field of its block.
     #[error("a header block makes the table larger than agreed, or says so too late")]
     TableSize,
     /// A string has an invalid Huffman code.
@@ -253,8 +253,8 @@ pub fn put_remembered(out: &mut BytesMut, name: &[u8], value: &[u8]) {
     put_string(out, value);
 }
 
-/// Appends a table size update that empties the peer's table; valid only before the first field of
-/// a block.
+/// Appends a table size update that sets the capacity of the peer's table to 0, so that the table
+/// is emptied and takes no new entries. It is valid only before the first field of a block.
 pub fn put_table_emptied(out: &mut BytesMut) {
     out.put_u8(0x20);
 }

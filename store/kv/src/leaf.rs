@@ -76,7 +76,8 @@ impl HintSearch<'_> {
 }
 
 impl Leaf {
-    /// Begins the search for a slot whose hint equals that of `key`.
+    /// Begins the search for a slot whose hint equals the hint of `key`. The search compares
+    /// neither the prefix nor records, so the slot may hold another key; [`Leaf::find`] is exact.
     pub(crate) fn search(&self, key: &[u8]) -> HintSearch<'_> {
         let wanted = hint(key, self.prefix.len().min(key.len()));
         HintSearch { hints: &self.hints, wanted, from: 0, length: self.hints.len() }
@@ -131,6 +132,7 @@ impl Leaf {
     }
 
     /// Updates the summary for a version of the revision `main` that has become its key's newest.
+    /// The caller must first subtract the key's previous version from `live`.
     #[inline]
     pub(crate) fn count_head(&mut self, arena: &Arena, main: i64, at: RecordRef) {
         self.newest = self.newest.max(main);

@@ -112,6 +112,8 @@ impl Entry {
     }
 }
 
+/// The sections for the protocol named `only`, or for all protocols: one for each variant, or one
+/// with the default flags if a protocol has no variants.
 fn entries(only: Option<&str>) -> Vec<Entry> {
     let mut entries = Vec::new();
     for served in PROTOCOLS.iter().filter(|served| only.is_none_or(|only| only == served.row.name))
@@ -156,12 +158,14 @@ fn pad(columns: &[&str]) -> String {
     line.trim_end().to_owned()
 }
 
+/// Joins the columns into a row of a Markdown table.
 fn pipes(columns: &[&str]) -> String {
     format!("| {} |", columns.join(" | "))
 }
 
 /// One protocol: a row for each call, a column for each level, and the notes that the numbers refer
-/// to.
+/// to. `heading` is the Markdown prefix of the title, or empty for a terminal; `line` formats a
+/// row.
 fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> String {
     let mut text = format!("{heading}{}\n\n{}.\n\n", entry.title, entry.about);
     let mut head = vec!["call"];
@@ -176,6 +180,7 @@ fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> Stri
         let mut columns = vec![shown.name.to_owned()];
         for level in Level::ALL {
             let (word, note) = entry.answer(shown.call, level);
+            // Equal notes share one number.
             let number = note.map(|note| {
                 let at = notes.iter().position(|known| *known == note).unwrap_or_else(|| {
                     notes.push(note);
@@ -289,8 +294,9 @@ mod tests {
                 || *method == Method::Testify
                 // It changes nothing.
                 || *method == Method::Downgrade
-// The store itself refuses them without a total order, see docs/reference/overload.md.
-|| matches!(method, Method::QuotaSet | Method::QuotaRemove)
+                // The store itself refuses them without a total order, see
+                // docs/reference/overload.md.
+                || matches!(method, Method::QuotaSet | Method::QuotaRemove)
             {
                 continue;
             }

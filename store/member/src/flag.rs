@@ -3,7 +3,7 @@
 /// A flag of the command line and its `ETCD_*` variable.
 #[derive(Clone, Copy, Debug)]
 pub struct Flag {
-    /// The name without dashes.
+    /// The name without the leading dashes.
     pub name: &'static str,
     /// The syntax of its value.
     pub kind: Kind,
@@ -33,13 +33,13 @@ pub enum Support {
     Only {
         /// The accepted values; the first is etcd's default.
         values: &'static [&'static str],
-        /// What the other values would need.
+        /// The reason in the error for any other value.
         lacks: &'static str,
     },
-    /// Accepted at any value, with a remark in the log: common start scripts set it although they
-    /// use the v3 API only.
+    /// Accepted at any value and ignored, so that start scripts for etcd keep working. The text is
+    /// logged if the value differs from the default.
     Told(&'static str),
-    /// An older name of an honoured flag.
+    /// Another name of the honoured flag that the text names.
     Twin(&'static str),
 }
 

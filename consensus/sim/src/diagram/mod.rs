@@ -33,7 +33,7 @@ pub struct RecordedRun<'a> {
     pub protocol: &'a str,
     /// The command that repeats the run.
     pub command: &'a str,
-    /// How the protocol calls a term.
+    /// Formats a term, ballot or view in the protocol's words, such as "term 3".
     pub term: fn(u64) -> String,
     /// The violated property, if any.
     pub violation: Option<&'a Violation>,
@@ -207,6 +207,8 @@ fn events(run: &RecordedRun<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Even
         is_shown: bool,
     }
     let mut flights: BTreeMap<u64, Flight> = BTreeMap::new();
+    // Each event, and whether it is shown. A hidden message stays in the list, because its arrival
+    // or loss may yet pass the filter.
     let mut events: Vec<(Event, bool)> = Vec::with_capacity(run.happenings.len() / 2);
     for happening in run.happenings {
         let at = happening.at.0;
@@ -233,7 +235,8 @@ fn events(run: &RecordedRun<'_>, filter: &Filter, book: &Phrasebook) -> Vec<Even
                 flight.is_shown |= shows;
                 let mut place = flight.place;
                 if flight.is_over {
-                    // The network delivers some messages twice.
+                    // The network delivers some messages twice. Each copy gets its own arrow, whose
+                    // kind and flight time are set below.
                     let (first, _) = &events[place];
                     let text = first.text.split(" (lost: ").next().unwrap_or_default().to_owned();
                     let again = Event { text, kind: 0, took: 0, ..*first };

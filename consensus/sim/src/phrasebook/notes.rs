@@ -3,7 +3,9 @@
 
 use super::Phrase;
 
-/// The replica of the event is the subject of each phrase.
+/// Pairs of a recorded text's pattern and the words that replace it; [`Phrase`] has the syntax. The
+/// first match is used, so a specific pattern must precede a general one. A sentence without a
+/// subject is about the event's replica.
 pub(super) const NOTES: &[Phrase] = &[
     // The log and snapshots.
     ("applies <command> at @<at>", "applies command <command> at position <at>"),

@@ -28,11 +28,14 @@ pub(super) struct ElectionClients {
     reads_left: u32,
 }
 
-/// The number of requests after each election.
+/// The number of writes after each election.
 const WRITES_MAX: u32 = 3;
+/// The number of reads after each election.
 const READS_MAX: u32 = 8;
 
 impl ElectionClients {
+    /// Adds the writer and the reader to `clients`. Replica 1 is a placeholder: each request
+    /// chooses its own replica.
     pub(super) fn hired<S: Subject>(clients: &mut Clients<S>) -> ElectionClients {
         ElectionClients {
             places: Some((clients.hire(NodeId(1)), clients.hire(NodeId(1)))),
@@ -136,7 +139,8 @@ impl<S: Subject> World<S> {
         };
         let probes_paused_node = self.calling == Calling::Probing && self.paused(node).is_some();
         if !self.is_open(node) || probes_paused_node {
-            // Connection refused: the client tries another replica after a while.
+            // Connection refused: the client chooses a replica again after a while. ID 0 stands for
+            // no replica.
             self.clients.clients[client].node = NodeId(0);
             let at = self.now + self.think_time(client);
             self.events.push(at, Event::Call { client });
@@ -166,7 +170,8 @@ impl<S: Subject> World<S> {
             && self.ledger.judging() == Judging::Places
     }
 
-    /// What a replica has applied, without a total order.
+    /// The vector clock of what a replica has applied; `None` if the replica is down, or the
+    /// protocol has a total order.
     pub(super) fn vector_of(&self, id: NodeId) -> Option<&Vector> {
         self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner.vector()
     }
@@ -218,6 +223,8 @@ impl<S: Subject> World<S> {
 
     /// Gives a command to a running member.
     pub(super) fn propose(&mut self, id: NodeId, payload: Bytes, ticket: super::outside::Ticket) {
+        // The member numbers its commands consecutively, so this is the command's ID if the member
+        // proposes it at once.
         let command = CommandId { origin: id, number: self.node(id).commands + 1 };
         let seen = self.vector_of(id).cloned();
         self.with_member(id, |member, now| member.propose(now, payload, (ticket, Some(command))));

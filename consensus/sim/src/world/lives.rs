@@ -29,8 +29,9 @@ use crate::trace::{FaultDuration, TraceKind};
 /// Small, so that logs often start new segments.
 const SEGMENT_BYTES: u64 = 16 << 10;
 
-/// On narrow links: the size that a snapshot has at least, and that of its chunks.
+/// The padding of each snapshot in runs with limited bandwidth, so that its transfer takes time.
 pub(super) const BALLAST_BYTES: u64 = 16 << 10;
+/// The size of a snapshot's chunks in those runs.
 const NARROW_CHUNK_BYTES: usize = 2 << 10;
 
 /// The number of versions that lagging watchers catch up with in each flush.
@@ -218,7 +219,7 @@ impl<S: Subject> World<S> {
         }
         node.kept = found_kept;
 
-        // A monotonic clock has a meaning only within one incarnation.
+        // The process sees only its machine's clock, which may differ from the simulator's time.
         let now_own = node.clock.shows(now);
         let records = found.recovered.records.len();
         let from = found.recovered.snapshot.as_ref().map(|snapshot| snapshot.at);
@@ -264,6 +265,7 @@ impl<S: Subject> World<S> {
             .iter()
             .find_map(|promised| self.plan.family.forgot(promised, replica.protocol()));
         let is_repairing = replica.repair_status().is_some();
+        // Injected damage counts as repaired once the replica starts without needing a repair.
         node.is_decayed &= is_repairing;
         // Corruption can destroy a promise. A replica in repair is checked when the repair ends.
         if !node.harmed
@@ -323,7 +325,9 @@ impl<S: Subject> World<S> {
         let node = self.node(id);
         let kept = node.kept;
         let confirmed = kept.records;
-        // A sector may contain several small batches, including the last ones; a bit is in one.
+        // How many records can be missing without a trace? A flipped bit can hide only the last
+        // batch. A lost sector may hold several small batches: all after the log's last mark. A
+        // second lost sector may have held the mark that proves earlier batches.
         let undecidable = match node.sectors_lost {
             0 if node.harmed => kept.last,
             0 => 0,
@@ -369,8 +373,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Where positions have no meaning: checks that a restarted replica has everything that it ever
-    /// showed to a client.
+    /// For protocols without a total order: checks that a restarted replica has everything that it
+    /// ever showed to a client.
     pub(super) fn compare_with_before(&mut self, id: NodeId) {
         let node = &self.nodes[id.0 as usize - 1];
         let Some(vector) = self.vector_of(id) else { return };

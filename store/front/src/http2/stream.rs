@@ -1,4 +1,7 @@
 //! The state of a stream: the request received and the response to send.
+//!
+//! Most unary calls take the *fast path*, which collects their one message here. Other requests
+//! take the *general path*: a future reads the request's body, and returns a response body to poll.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -44,7 +47,8 @@ pub(super) struct SendState {
     pub is_queued: bool,
 }
 
-/// The times from which a stream's timeouts are counted.
+/// The times from which a stream's timeouts are counted. A *tick* is one of the connection's
+/// periodic checks of its timeouts.
 pub(super) struct Activity {
     /// The tick at which the stream was opened.
     pub opened: u32,
@@ -63,7 +67,7 @@ pub(super) struct ResponseSource {
     pub abort: Option<AbortHandle>,
     /// A watch stream that has more events, to be read once nothing is pending.
     pub watch: Option<StreamId>,
-    /// The lane in which the body is polled.
+    /// The request's class, which selects the queue from which the body is polled.
     pub urgency: Urgency,
 }
 
@@ -110,6 +114,7 @@ impl Message {
 /// A unary call's message that arrives in several frames.
 pub(super) struct PartialMessage {
     pub deframer: Deframer,
+    /// The part of the server's memory budget that this message holds.
     pub share: Share,
     /// The complete message, until the client closes the stream.
     pub message: Option<Bytes>,

@@ -17,8 +17,8 @@ use crate::mutants::Mutant;
 use crate::op::{Alarm, AlarmAction, AlarmKind, ClientRequest, Op, OpReply, Reply};
 use crate::op_wire::MARK;
 
-/// A write that may use the reserve of a nearly full volume, as the quota counts it. Kubernetes
-/// needs one to compact.
+/// The largest write, as the quota counts it, that may use the reserve of a nearly full volume.
+/// Kubernetes makes a small write before each compaction.
 const RESERVE_WRITE_BYTES_MAX: u64 = 512;
 
 impl Store {

@@ -105,7 +105,7 @@ pub struct Store {
     /// The progress of freeing the memory of compacted versions.
     pub(crate) scrub: Scrub,
     deferred: DeferredWork,
-    /// The progress of freeing their disk space.
+    /// The progress of freeing the disk space of compacted versions.
     upkeep: Upkeep,
     /// The values that the current batch compares or keeps, if any; another thread may set them.
     prefetched: Option<Arc<OnceLock<PrefetchedValues>>>,
@@ -193,7 +193,8 @@ impl Store {
             Err(error) => return self.reply(Err(error)),
         };
         // Commands in the log are not trusted: those that would break the store's invariants are
-        // refused here again.
+        // refused here again. The limit of operations in a transaction is each server's own
+        // setting, so it must not apply here.
         if let Err(error) = op.validate(usize::MAX).and_then(|()| self.admit(op, origin)) {
             return self.reply(Err(error));
         }
@@ -259,6 +260,8 @@ impl Store {
         if self.is_over_quota(op) {
             let alarm = Alarm { member: origin.0, kind: AlarmKind::NoSpace };
             self.alarms.insert(alarm);
+            // The alarm is needless if the operation fails for another reason too, or if the branch
+            // of a transaction that would run fits.
             let is_needless = self.try_without_effect(op).is_err();
             self.needless_alarm = is_needless.then_some(alarm);
             return Err(OpError::NoSpace);
@@ -312,8 +315,8 @@ impl Store {
         cost > 0 && self.quota > 0 && self.size().saturating_add(cost) >= self.quota
     }
 
-    /// An early check before the server proposes an operation: refuses what applying would refuse
-    /// now. Applying checks again.
+    /// An early check before the server proposes an operation: refuses what the active alarms
+    /// forbid. Applying checks again.
     ///
     /// # Errors
     /// [`OpError::Corrupt`] or [`OpError::NoSpace`] while their alarms are active. A write that
@@ -535,8 +538,8 @@ impl Store {
         }
     }
 
-    /// The hash of a revision from before its compaction; `None` if it was not compacted, or long
-    /// ago.
+    /// The hash of a revision from before its compaction; `None` unless a recent compaction was at
+    /// exactly this revision, and [`Store::keep_compaction_hashes`] was called before.
     #[must_use]
     pub fn compaction_hash(&self, revision: i64) -> Option<CompactionHash> {
         self.compaction_hashes.as_ref()?.get(revision)

@@ -71,6 +71,7 @@ impl InitialCluster {
     pub fn member_id(&self, name: &str) -> Option<NodeId> {
         let mut hash = Sha1::new();
         let mut urls: Vec<_> = self.members.get(name)?.iter().map(Address::to_string).collect();
+        // etcd sorts the URLs as text, which may differ from the order of `Address`.
         urls.sort();
         hash.update(urls.concat());
         hash.update(&self.token);
@@ -129,7 +130,7 @@ impl InitialCluster {
     }
 }
 
-/// Members of a new cluster: every write goes to each of them.
+/// The most members of a new cluster, limited because every write goes to each of them.
 const MEMBERS_MAX: usize = 31;
 
 #[cfg(test)]

@@ -2,7 +2,8 @@
 
 use crate::flag::{Flag, Kind, Support};
 
-/// Flags that are accepted at any value: above them, what is logged if it is not the default.
+/// Declares groups of flags that are accepted at any value, each as `"name" = "default"`. The `///`
+/// text above a group is a message: it is logged if one of these flags differs from its default.
 macro_rules! told {
     ($( $(#[doc = $instead:literal])+ $($name:literal = $default:literal,)+ )*) => {
         &[$({
@@ -18,6 +19,8 @@ macro_rules! told {
     };
 }
 
+/// A flag that accepts only `values`, of which the first is its default. `lacks` is the reason in
+/// the error for any other value.
 const fn only(name: &'static str, values: &'static [&'static str], lacks: &'static str) -> Flag {
     Flag {
         name,
@@ -28,13 +31,14 @@ const fn only(name: &'static str, values: &'static [&'static str], lacks: &'stat
     }
 }
 
+/// A switch that cannot be turned off.
 const fn always(name: &'static str, lacks: &'static str) -> Flag {
     Flag { kind: Kind::Switch, ..only(name, &["true"], lacks) }
 }
 
 const DISCOVERY: &str = "version 2 of the discovery service is not supported: use --discovery-token, --discovery-srv or --initial-cluster";
 
-/// The flags that are refused at other values.
+/// The flags that are accepted only at the listed values.
 const REFUSED: &[Flag] = &[
     only(
         "experimental-txn-mode-write-with-shared-buffer",
@@ -121,7 +125,7 @@ const TOLD: &[&[Flag]] = told! {
     "v2-deprecation" = "write-only",
 };
 
-/// The flags without an effect.
+/// All flags that Synod does not implement, whether it refuses or ignores their values.
 pub(super) fn unsupported() -> impl Iterator<Item = &'static Flag> {
     REFUSED.iter().chain(TOLD.iter().copied().flatten())
 }

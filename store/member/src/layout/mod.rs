@@ -10,6 +10,8 @@
 //!
 //! As with etcd, `member/` is the member: operators move it, swap it and delete it. So it appears
 //! in one rename, from a staging directory that is complete once it has the file `identity`.
+//!
+//! In the older *flat* layout, all files lay directly in `DATA`; the module `flat` upgrades it.
 
 pub(crate) mod files;
 mod flat;
@@ -177,7 +179,8 @@ impl Staging {
     pub(crate) fn begin(data_dir: &Path, _: &LayoutLock) -> Result<Staging, DataDirError> {
         let paths = Paths::within(data_dir.join(RESTORING));
         if paths.state.exists() {
-            // Without this file, nothing mistakes a half-removed directory for a complete one.
+            // The identity file goes first. Otherwise, after a crash, `settle` could mistake the
+            // half-removed directory for a complete one.
             let _ = fs::remove_file(&paths.identity);
             fs::remove_dir_all(&paths.state).map_err(failed("removing", &paths.state))?;
         }
