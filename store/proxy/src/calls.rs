@@ -362,15 +362,9 @@ impl WatchStream<'_> {
         }
         self.progress = None;
         // The notification promises that the client has all events up to its revision, so the
-        // queued events go first.
+        // queued events go first. So does a compaction, which ends a watch that lacks events.
         while let Some(event) = events.try_next() {
-            let event = event?;
-            if let News::Events(revision, bytes) = event.news
-                && self.watches.contains_key(&event.local)
-            {
-                let watched = Watched { watch_id: event.local, ..Watched::default() };
-                self.respond(revision, watched, vec![bytes]).await;
-            }
+            self.on_event(event?).await;
         }
         let watch_ids: Vec<i64> = if is_periodic {
             self.watches.iter().filter(|(_, open)| open.notify).map(|(id, _)| *id).collect()
@@ -405,4 +399,56 @@ fn release_id(ids: &HubStream, watch: i64) {
     let mut store = ids.store().write();
     store.hub().cancel(ids.id, watch);
     while store.hub().poll(ids.id).is_some() {}
+}
+
+#[cfg(test)]
+mod tests {
+    use parking_lot::RwLock;
+    use synod_kv::Store;
+    use synod_kv::once::ClientId;
+    use synod_protocols::pbft::Keys;
+
+    use super::*;
+    use crate::settings::Settings;
+
+    fn unconnected_proxy() -> Arc<Proxy> {
+        let keys: BTreeMap<_, _> =
+            (1..=4u8).map(|n| (format!("n{n}"), Keys::public_of([n; 32]))).collect();
+        let settings = Settings {
+            endpoints: Vec::new(),
+            members_tls: None,
+            keys: "pbft.keys".into(),
+            listen: Vec::new(),
+            clients_tls: None,
+            patience: Duration::ZERO,
+            retry: Duration::ZERO,
+            interceptor: None,
+        };
+        Proxy::new(ClientId(1), &keys, &settings).expect("the keys are valid")
+    }
+
+    #[tokio::test]
+    async fn a_queued_compaction_goes_before_progress() {
+        let proxy = unconnected_proxy();
+        let store: SharedStore = Arc::new(RwLock::new(Store::new()));
+        let outbox = Outbox::default();
+        let (sender, mut events) = event_queue();
+        let create = pb::WatchCreateRequest { start_revision: 2, ..Default::default() };
+        let watch = proxy.watch(0, watch_request(create), sender.clone()).expect("there is room");
+        sender.send(WatchEvent { local: 0, news: News::Compacted(9) }).expect("there is room");
+        let mut stream = WatchStream {
+            proxy: &proxy,
+            outbox: &outbox,
+            sender,
+            watches: BTreeMap::from([(0, ClientWatch { watch, notify: true })]),
+            ids: HubStream::open(&store),
+            progress: Some(PendingProgress { revision: 1, is_periodic: true }),
+        };
+        assert!(stream.send_progress_if_reached(&mut events).await.is_ok());
+        let sent = outbox.take().expect("a response").message();
+        let response: pb::WatchResponse = decode(sent).expect("it is valid");
+        assert!(response.canceled);
+        assert_eq!(response.compact_revision, 9);
+        assert!(outbox.is_empty(), "an ended watch makes no progress");
+    }
 }
