@@ -25,11 +25,9 @@ pub(crate) fn create_data_dir(data_dir: &Path) -> Result<(), DataDirError> {
             }
             Ok(())
         }
-        Err(error) if error.kind() == io::ErrorKind::NotFound => DirBuilder::new()
-            .recursive(true)
-            .mode(0o700)
-            .create(data_dir)
-            .map_err(failed("creating the data directory", data_dir)),
+        Err(error) if error.kind() == io::ErrorKind::NotFound => {
+            create_with_ancestors(data_dir, "creating the data directory")
+        }
         Err(error) => Err(failed("inspecting the data directory", data_dir)(error)),
     }
 }
@@ -74,8 +72,16 @@ pub(super) fn create_dir(dir: &Path) -> Result<(), DataDirError> {
     if dir.is_dir() {
         return Ok(());
     }
-    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed("creating", dir))?;
-    sync_parent(dir)
+    create_with_ancestors(dir, "creating")
+}
+
+/// Creates a private directory and its missing ancestors. Each new name is synced, or a power
+/// failure could remove it with all that is below it.
+fn create_with_ancestors(dir: &Path, action: &'static str) -> Result<(), DataDirError> {
+    let missing: Vec<&Path> =
+        dir.ancestors().take_while(|path| !path.as_os_str().is_empty() && !path.exists()).collect();
+    DirBuilder::new().recursive(true).mode(0o700).create(dir).map_err(failed(action, dir))?;
+    missing.into_iter().try_for_each(sync_parent)
 }
 
 /// Renames durably.
