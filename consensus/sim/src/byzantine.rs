@@ -20,7 +20,7 @@ use synod_replica::{Chunk, Packet};
 const MEMORY_MAX: usize = 64;
 
 /// A liar's earlier messages.
-#[derive(Default, Default)]
+#[derive(Default)]
 pub struct Memory {
     /// A random sample of the true packets, each with its receiver.
     sent: Vec<(NodeId, Packet)>,
@@ -30,7 +30,7 @@ pub struct Memory {
 const HEARD_MAX: usize = 64;
 
 /// The messages that all liars together have received, by sender.
-#[derive(Default, Default)]
+#[derive(Default)]
 pub struct SharedInbox {
     by_sender: BTreeMap<NodeId, VecDeque<AnyMessage>>,
 }

@@ -12,7 +12,7 @@ use std::time::Duration;
 use aws_lc_rs::aead::{Aad, NONCE_LEN, Nonce};
 use bytes::Bytes;
 use synod_core::wire::Reader;
-use synod_core::{Head, Lineage, Managed, SavedLineage, Wire, WireError, wire_struct};
+use synod_core::{Lineage, LineageHead, Managed, SavedLineage, Wire, WireError, wire_struct};
 use synod_kv::Store;
 
 use crate::names::Object;
@@ -41,7 +41,7 @@ wire_struct!(Links { changes, base });
 pub(crate) struct Metadata {
     pub(crate) links: Links,
     /// Where the object's last state is in the store's lineage, if the cluster has an identity.
-    pub(crate) head: Option<Head>,
+    pub(crate) head: Option<LineageHead>,
     /// Only for a base: the store's lineage, against which other objects' heads are compared.
     pub(crate) lineage: Option<SavedLineage>,
     /// Only for a base: the time for which the cluster had had an uploader, in milliseconds.

@@ -18,8 +18,8 @@ use bytes::{BufMut, Bytes, BytesMut};
 use parking_lot::Mutex;
 use synod_core::wire::{Reader, put_bytes};
 use synod_core::{
-    Audience, Command, CommandId, Head, Index, Lineage, Machine, Managed, NodeId, Wire, WireError,
-    mutant,
+    Audience, Command, CommandId, Index, Lineage, LineageHead, Machine, Managed, NodeId, Wire,
+    WireError, mutant,
 };
 use synod_kv::Store;
 use synod_kv::op::Reply;
@@ -50,7 +50,7 @@ const LATE_END: u8 = 3;
 pub(crate) struct Cut {
     pub(crate) at: Position,
     /// Where that state is in the store's lineage, which tells copies of a cluster apart.
-    pub(crate) head: Option<Head>,
+    pub(crate) head: Option<LineageHead>,
 }
 
 impl Cut {
@@ -87,7 +87,7 @@ struct RecentBatches {
 struct Chunk {
     from: Position,
     to: Position,
-    head: Option<Head>,
+    head: Option<LineageHead>,
     bytes: Bytes,
 }
 

@@ -9,7 +9,7 @@ use synod_core::{
     Machine, Members, NodeId, Protocol, ProtocolType, ReadId, Recovered, Refusal, SnapshotRef,
     Time, Vector,
 };
-use synod_protocols::causal::{Causal, Membership, Message, Options, Record};
+use synod_protocols::causal::{Causal, Membership, Message, Options};
 use synod_replica::{Chunk, CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};
 
 /// A state machine without state: only the positions of snapshots matter here.

@@ -10,7 +10,7 @@ use std::time::Duration;
 use synod_core::{Described, Index, Managed, Members, NodeId, Protocol};
 use synod_node::{
     Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerReport,
-    Promise, Stop, Witnessed, read_witnessed,
+    PromisedPosition, Stop, Witnessed, read_witnessed,
 };
 use synod_wal::sim_disk::{Loss, SimDisk};
 
@@ -28,7 +28,7 @@ pub(super) struct VolumeCopy {
     /// The ID of the process that ran when the copy was taken.
     pub(super) process: u64,
     /// The end of the member's log at that time. The copy holds no more than this.
-    pub(super) end: Promise,
+    pub(super) end: PromisedPosition,
     pub(super) voters: Vec<NodeId>,
 }
 

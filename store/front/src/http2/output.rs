@@ -459,14 +459,14 @@ pub(super) fn put_server_preface(out: &mut BytesMut, settings: &[(u16, u32)], wi
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::http2::stream::Request;
+    use crate::http2::stream::RequestState;
     use bytes::Buf;
     use synod_http2::frame::FrameHeader;
     use synod_http2::hpack::Decoder;
     use tokio::io::AsyncReadExt;
 
     fn stream(window: i64) -> Stream {
-        Stream::new(Request::Done { closed: true }, window, 0)
+        Stream::new(RequestState::Done { closed: true }, window, 0)
     }
 
     /// The written frames as a client decodes them: type, flags, payload or fields.

@@ -77,7 +77,7 @@ mod tests {
     /// On Linux all metrics exist and are plausible.
     #[test]
     fn figures_are_plausible() {
-        let (resident, start, _) = stat().unwrap();
+        let ProcessStat { resident_bytes: resident, start_seconds: start, .. } = stat().unwrap();
         assert!(resident > 100_000);
         assert!(start > 1e9);
         assert!(open_files_max().unwrap() > 3);
