@@ -434,6 +434,7 @@ impl Pow {
         let height = root.height;
         let blocks = self.tree.blocks();
         self.tree = Tree::new(root);
+        self.pool.snapshot_adopted(&self.tree, self.id);
         self.floor = height;
         self.delivered.clear();
         self.delivered_from = height;

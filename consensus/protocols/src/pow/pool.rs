@@ -99,6 +99,13 @@ impl Pool {
         }
     }
 
+    /// Stops waiting for own commands that a peer's snapshot contains, or has made too old. They
+    /// are never delivered here, so they would hold back new commands for ever. `tree` must have
+    /// only the snapshot's block.
+    pub(super) fn snapshot_adopted(&mut self, tree: &Tree, me: NodeId) {
+        self.own.retain(|number| is_minable(CommandId { origin: me, number: *number }, tree));
+    }
+
     /// Chooses the oldest commands that make a valid next block, and drops those that cannot be
     /// mined any more.
     pub(super) fn choose(&mut self, tree: &Tree, bytes_max: usize) -> Batch {

@@ -322,3 +322,37 @@ fn another_chain_is_another_chain() {
     open(&theirs, Recovered::default(), &mut out).checkpoint(&mut root);
     assert_eq!(check_chain_of(&ours, &root), Err(wrong));
 }
+
+/// An own command stops holding back much newer ones when it arrives inside a peer's snapshot.
+#[test]
+fn a_command_in_a_snapshot_holds_nothing_back() {
+    let (options, now) = (options(), Time(1));
+    let mut out = Output::default();
+    let mut peer = open(&options, Recovered::default(), &mut out);
+    let mut before = options.genesis();
+    for height in 1..=6 {
+        let block = Block::on(&before, height, NodeId(2), Batch::from([command(1, height)]));
+        before = block.header;
+        hear(&mut peer, now, Message::Block(Arc::new(block)), &mut out);
+    }
+    let snapshot = SnapshotRef::in_memory(Index(2), Bytes::from_static(b"state"));
+    peer.step(now, Input::Freezing(snapshot.at), &mut out);
+    peer.step(now, Input::Snapshot(snapshot.clone()), &mut out);
+    let mut records = Vec::new();
+    peer.checkpoint(&mut records);
+    let Record::Root(root) = records.remove(0) else { panic!("the root comes first") };
+
+    let is_accepted = |pow: &mut Pow, number: u64, out: &mut Output<Pow>| {
+        out.answers.clear();
+        pow.step(now, Input::Propose(Batch::from([command(1, number)])), out);
+        out.answers.is_empty()
+    };
+    let mut out = Output::default();
+    let mut pow = open(&options, Recovered::default(), &mut out);
+    assert!(is_accepted(&mut pow, 1, &mut out));
+    assert!(!is_accepted(&mut pow, 40_000, &mut out));
+    let message = Message::Root(root);
+    pow.step(now, Input::Installed { from: NodeId(2), message, snapshot }, &mut out);
+    assert_eq!(pow.tip().0, 2);
+    assert!(is_accepted(&mut pow, 40_001, &mut out));
+}
