@@ -92,6 +92,15 @@ impl Pbft {
                 self.selection.clear();
             }
             Record::NewView(new_view) => {
+                // The view's checkpoint is in the next record. `synod-wal` keeps both or neither,
+                // but another log may end between them. Without the checkpoint, this replica would
+                // accept new proposals for decided sequence numbers.
+                let checkpoints = new_view.view_changes.iter().map(|report| &report.stable);
+                if let Some(stable) = checkpoints.max_by_key(|stable| stable.point.at)
+                    && stable.point.at > self.stable.point.at
+                {
+                    self.adopt_stable(Arc::new(stable.clone()));
+                }
                 self.view = new_view.view;
                 self.phase = Phase::Active;
                 self.new_view = Some(new_view);

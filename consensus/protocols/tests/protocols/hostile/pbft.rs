@@ -588,3 +588,28 @@ fn hostile_inputs_never_panic() {
         assert_eq!(delivered, Index::ZERO, "seed {seed}: one liar alone decides nothing");
     }
 }
+
+/// A backup whose log ends right after a NewView accepts nothing up to that view's checkpoint.
+#[test]
+fn a_recovered_view_keeps_its_checkpoint() {
+    let (view, signature) = (View(2), Signature([0; 64]));
+    let report = |id: u64| {
+        Arc::new(ViewChange {
+            view,
+            replica: NodeId(id),
+            stable: certificate(4, &[1, 3, 4]),
+            prepared: Vec::new(),
+            pre_prepared: Vec::new(),
+            signature,
+        })
+    };
+    let view_changes = vec![report(1), report(3), report(4)];
+    let new_view = NewView { view, view_changes, selection: Vec::new(), signature };
+    let records = vec![Record::Life(1), Record::NewView(Arc::new(new_view))];
+    let mut n2 = Node::found(2, 4, Recovered { records, ..Recovered::default() });
+    n2.settle();
+    n2.hears(3, pre_prepare(2, 4, &proposal(1, 1)));
+    assert!(!agrees(&n2.said()));
+    n2.hears(3, pre_prepare(2, 5, &proposal(1, 2)));
+    assert!(agrees(&n2.said()));
+}
