@@ -324,6 +324,9 @@ impl MultiPaxos {
     /// Stops leading or campaigning within the ballot.
     pub(super) fn step_down(&mut self, out: &mut Output<Self>) {
         if let Part::Leader(leading) = std::mem::replace(&mut self.part, Part::Follower) {
+            // A queued configuration is dropped without an answer, like a proposed one that is
+            // never decided: its caller sees the loss of leadership. `decline` refers to the latest
+            // request, which may be another one by now.
             for batch in leading.unproposed() {
                 // No acceptor has seen this batch, so its client can safely propose it again.
                 self.clients.proposals.withdraw(&batch);
