@@ -41,7 +41,7 @@
 //!
 //! - Replicas can restart, because their votes are on disk before they are sent.
 //! - Messages can be lost, so a replica that waits too long asks for them again.
-//! - A replica without a client's proposal begins with the first report of round 1 that it gets.
+//! - A replica without a client's proposal begins round 1 with the first reported value it gets.
 //!
 //! Left out: Byzantine faults, for which the paper has a second protocol, and a log. There is one
 //! decision, which is delivered at index 1.

@@ -128,8 +128,10 @@ impl BenOr {
         }
         match message {
             Message::Report { round, value } => {
-                if self.round == 0 && round == 1 {
+                if self.round == 0 && round > 0 {
                     // No client has proposed here. Join with a value that some client has proposed.
+                    // A later round must do too, because peers repeat only their present round. Its
+                    // value may come from a coin, but only if clients have proposed both values.
                     self.report(1, value, out);
                 }
                 self.count(from, round, Vote::Report(value));

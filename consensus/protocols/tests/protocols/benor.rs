@@ -199,6 +199,24 @@ fn unanimity_decides_at_once() {
     }
 }
 
+/// n1 and n2 end round 1 unheard by n3, which has no client. Then n2 stops: n1 and n3 still decide.
+#[test]
+fn a_replica_that_missed_the_first_round_joins() {
+    let mut network = Network::new(3, 1, &Options::default());
+    let disk = vec![
+        Record::Reported { round: 1, value: true },
+        Record::Proposed { round: 1, value: None },
+        Record::Reported { round: 2, value: true },
+    ];
+    network.replicas[0] = network.open(NodeId(1), disk);
+    for _ in 0..20_000 {
+        network.step(0.0);
+        network.flying.retain(|(_, to, _)| *to != NodeId(2));
+    }
+    assert!(network.replicas[0].delivered.is_some());
+    assert_eq!(network.replicas[0].delivered, network.replicas[2].delivered);
+}
+
 /// Messages that no correct replica would send cause no panic, and take back no decision.
 #[test]
 fn hostile_messages_never_panic() {
