@@ -157,9 +157,11 @@ impl Scrub {
             if end == start + 1 && nothing_dead {
                 continue;
             }
+            let successors = arena.sealed() - end;
             self.move_run(mvcc, start, end);
+            // Continue with the run's first successor, which is at `start` if nothing was live.
             // The new chunk may be merged with its successors, but only at the next compaction.
-            return Some(start + 1);
+            return Some(mvcc.view.arena.sealed() - successors);
         }
         None
     }
@@ -218,4 +220,29 @@ fn add_dead_bytes(dead: &mut Vec<usize>, arena: &Arena, at: RecordRef) {
         dead.resize(chunk + 1, 0);
     }
     dead[chunk] += arena.record(at).raw_len();
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::arena::Rev;
+    use crate::record::KeyValue;
+
+    /// One scrub frees all dead chunks, also those that follow a run without live records.
+    #[test]
+    fn no_dead_chunk_is_skipped() {
+        let mut mvcc = Mvcc::new();
+        let value = vec![0u8; CHUNK_BYTES * 3 / 4];
+        for main in 2..=21 {
+            let pair = KeyValue { key: b"k", value: &value, ..KeyValue::default() };
+            mvcc.put(Rev { main, sub: 0 }, pair);
+            mvcc.view.revision = main;
+        }
+        assert!(mvcc.view.arena.sealed() > RUN_MAX);
+        mvcc.compact(21);
+        let mut scrub = Scrub::default();
+        scrub.begin();
+        while scrub.step(&mut mvcc, 100) {}
+        assert_eq!(mvcc.view.arena.sealed(), 0);
+    }
 }
