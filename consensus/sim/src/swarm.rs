@@ -470,6 +470,10 @@ pub fn long_life<S: Subject>(
     ];
     plan.faults =
         for_short_runs.into_iter().chain(ACCIDENTS).fold(FaultSet::all(), FaultSet::without);
+    if family.clocks(&plan.options) != Clocks::Free {
+        // As in `draw`: a jump would break the bound on clocks that the protocol assumes.
+        plan.faults = plan.faults.without(FaultKind::Jump);
+    }
     plan.changes = Changes::Direct;
     plan.is_automatic = manages_members(&family.protocol().properties)
         && family.finality(&plan.options) == Finality::Certain;

@@ -182,3 +182,22 @@ macro_rules! list_simulators {
 }
 
 synod_protocols::each_protocol!(list_simulators);
+
+#[cfg(test)]
+mod tests {
+    use synod_sim::family::Clocks;
+    use synod_sim::faults::FaultKind;
+
+    use super::{ALL, Duration};
+
+    /// Clocks jump in a long run only if the protocol assumes nothing about them.
+    #[test]
+    fn bounded_clocks_do_not_jump_in_long_runs() {
+        let day = Duration::from_secs(86_400);
+        for simulator in ALL {
+            let plan = simulator.draw_long(1, day, day).expect("the options exist");
+            let is_free = simulator.family().clocks(&plan.options) == Clocks::Free;
+            assert_eq!(plan.faults.has(FaultKind::Jump), is_free, "{}", simulator.name());
+        }
+    }
+}
