@@ -392,13 +392,14 @@ impl<S: Subject> World<S> {
     }
 
     /// Once idle, all replicas of the core must have the same state. A lease may expire at this
-    /// moment, so replicas with different numbers of commands get a little more time.
+    /// moment, so replicas with different numbers of commands get time to catch up.
     fn compare(&mut self, core: &[NodeId]) {
         if self.ledger.judging() == Judging::Sets {
             self.compare_sets(core);
             return;
         }
-        for _ in 0..QUIET_TRIES_MAX {
+        let highest = self.states(core).iter().map(|(_, count, _)| *count).max().unwrap_or(0);
+        for _ in 0..CATCH_UP_TRIES {
             let states = self.states(core);
             let Some((first, count, state)) = states.first().copied() else { return };
             if states.iter().all(|(_, other, _)| *other == count) {
@@ -412,15 +413,22 @@ impl<S: Subject> World<S> {
             }
             self.run_until(self.now + self.plan.answer / 2);
         }
+        // The numbers may differ at every try while leases keep expiring. But by now each replica
+        // must have the commands that another had at the first try.
+        let behind = self.states(core).into_iter().find(|(_, count, _)| *count < highest);
+        if let Some((id, count, _)) = behind {
+            self.report_violation((
+                "convergence",
+                format!("{id:?} has only {count} of {highest} commands in the end"),
+            ));
+        }
     }
 
     /// Once idle, all replicas of the core must have the same commands and values, and every
     /// acknowledged command, unless the protocol may undo it: then it is counted.
     fn compare_sets(&mut self, core: &[NodeId]) {
         let mut differ = None;
-        // Half an election timeout each, after three of quiet: as long as any replica may take to
-        // catch up.
-        for tried in 1..=(LIVENESS_ELECTIONS_MAX - 3) * 2 {
+        for tried in 1..=CATCH_UP_TRIES {
             // Computed each time: there may have been no primary a moment ago.
             let voters = self.voters();
             let has_primary = self.primary_members().is_some();
@@ -514,7 +522,11 @@ impl<S: Subject> World<S> {
     }
 }
 
-/// The number of waits for replicas that are a command behind.
+/// The number of waits for idle replicas to agree. Each is half an election timeout, after three of
+/// quiet: as long as any replica may take to catch up.
+const CATCH_UP_TRIES: u32 = (LIVENESS_ELECTIONS_MAX - 3) * 2;
+
+/// The number of waits for an acknowledged command to be mined again.
 const QUIET_TRIES_MAX: u32 = 12;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
