@@ -5,7 +5,6 @@
 //! share that one copy, because the protocol is a value and not a type parameter.
 
 use std::any::Any;
-use std::marker::PhantomData;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
@@ -13,7 +12,7 @@ use synod_core::{Described as _, Order, Protocol, Rng};
 use synod_sim::any_family::{AnyFamily, erase};
 use synod_sim::endurance::{LongRun, LongRunResult};
 use synod_sim::families::{self, Simulated};
-use synod_sim::family::{Family, Finality, Reads};
+use synod_sim::family::{Family, Reads};
 use synod_sim::mutants::{self, Mutant};
 use synod_sim::report::Report;
 use synod_sim::swarm::{self, RunOptions, RunOptionsError};

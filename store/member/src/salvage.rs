@@ -10,7 +10,6 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use synod_core::outline::{Entry, Fact, Layout};
-use synod_core::repair::Repairable;
 use synod_core::{AnyRecord, AnyRepairable, Audience, Index, Machine, Value};
 use synod_kv::Store;
 use synod_kv::salvage::SalvagedStore;

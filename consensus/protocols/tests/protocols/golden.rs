@@ -6,10 +6,10 @@
 use std::path::Path;
 
 use synod_core::{Described, ProtocolType};
-use synod_protocols::backup::{self, PrimaryBackup};
-use synod_protocols::causal::{self, Causal};
-use synod_protocols::pbft::{self, Pbft};
-use synod_protocols::raft::{Options, Raft};
+use synod_protocols::backup::PrimaryBackup;
+use synod_protocols::causal::Causal;
+use synod_protocols::pbft::Pbft;
+use synod_protocols::raft::Raft;
 use synod_protocols::{multipaxos, paxos, pow};
 use synod_sim::script::{Order, check_folder};
 

@@ -1,6 +1,6 @@
 //! The script language: what its commands do to packets, links and time.
 
-use synod_core::{Described as _, Order, ProtocolType};
+use synod_core::{Order, ProtocolType};
 use synod_protocols::raft::Raft;
 use synod_sim::script::{plain, replay, replay_with_hash};
 

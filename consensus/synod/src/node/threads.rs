@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
-use synod_core::{Described, ProtocolType};
+use synod_core::ProtocolType;
 
 use crate::engine::{self, Stop};
 use crate::error::panic_message;

@@ -105,7 +105,7 @@ fn draw(recording: &Recording) -> Result<Tree> {
     let mut tree = Tree::new("last common block");
     let mut nodes = BTreeMap::from([(chain.options().genesis().hash(), 0)]);
     for record in &recording.cluster()?.nodes[&HONEST].disk.records {
-        let Record::Block(block) = record else { continue };
+        let Record::Block(block) = record.typed() else { continue };
         let hash = block.header.hash();
         let parent = *nodes.get(&block.header.previous).context("a block has no parent")?;
         let miner = if block.miner == HONEST { "honest" } else { "attacker" };

@@ -3,7 +3,7 @@
 
 use anyhow::{Context as _, Result};
 use synod_chart::{Axis, Chart, Color, page};
-use synod_core::{Described, Index, NodeId};
+use synod_core::{Index, NodeId};
 use synod_protocols::{multipaxos, paxos};
 use synod_sim::families::{MultiPaxosFamily, PaxosFamily};
 use synod_simulate::messages::one_at_a_time;
@@ -204,7 +204,7 @@ fn count_messages(
         recording.note(NodeId(1), Color::Gray, &format!("proposes {value}"));
         let before = recording.events.len();
         recording.run_and_settle(&format!("submit n1 {value}"))?;
-        messages = recording.events[before..].iter().filter_map(Event::message).count();
+        messages = recording.events[before..].iter().filter(|event| event.is_message()).count();
     }
     let name = recording.cluster()?.protocol.properties.name;
     let syncs = one_at_a_time(name, 3).with_context(|| format!("{} did not commit", name))?.syncs;

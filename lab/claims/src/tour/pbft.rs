@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use anyhow::{Result, bail};
 use synod_chart::Color;
 use synod_core::{Index, NodeId};
-use synod_protocols::pbft::{Digest, Message, Pbft, Proposal, Sealed, View};
+use synod_protocols::pbft::{Digest, Message, Proposal, Sealed, View};
 use synod_sim::families::PbftFamily;
 
 use super::answer::{Answer, counted};
@@ -63,7 +63,7 @@ fn equivocate(seed: u64) -> Result<Recording> {
 /// The different proposals that the first primary has sent for the first sequence number.
 fn first_proposals(recording: &Recording) -> Vec<(Digest, String)> {
     let mut proposals = Vec::new();
-    for sealed in recording.events.iter().filter_map(Event::message) {
+    for sealed in recording.events.iter().filter_map(Event::message::<Sealed>) {
         if let Message::PrePrepare { view: FIRST_VIEW, at: FIRST, proposal } = &sealed.message {
             let named = (proposal.digest(), proposal_words(proposal));
             if !proposals.contains(&named) {

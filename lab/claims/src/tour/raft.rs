@@ -2,7 +2,7 @@
 
 use anyhow::Result;
 use synod_chart::Color;
-use synod_core::{Described, NodeId};
+use synod_core::NodeId;
 use synod_protocols::multipaxos;
 use synod_protocols::raft::{Entry, Message, Raft};
 use synod_replica::Packet;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
 use synod_chart::{Color, Delivery, Sequence};
-use synod_core::{Command, Described, Index, NodeId, Protocol};
+use synod_core::{Command, Index, NodeId, Protocol};
 use synod_replica::{Packet, Replica};
 use synod_sim::Tally;
 use synod_sim::family::Family;
@@ -28,6 +28,11 @@ pub(super) enum Event {
 }
 
 impl Event {
+    /// Whether the event is a message of the protocol.
+    pub(super) fn is_message(&self) -> bool {
+        matches!(self, Event::Packet { packet: Packet::Protocol(_), .. })
+    }
+
     /// The protocol's message, if the event is one.
     pub(super) fn message<M: 'static>(&self) -> Option<&M> {
         match self {

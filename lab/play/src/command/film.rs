@@ -183,7 +183,7 @@ fn node<S: Shown>(still: &MachineView<'_, StoreSubject>) -> ReplicaView {
     }
 }
 
-fn packet<M: std::fmt::Debug>(packet: &PacketInFlight<M>) -> Packet {
+fn packet(packet: &PacketInFlight) -> Packet {
     let text = packet.packet.as_ref().map_or_else(|| "Damaged".to_owned(), show_envelope);
     Packet::new(packet.flight, [packet.from, packet.to], &text)
 }

@@ -23,8 +23,7 @@ fn quiet_world(nodes: u64) -> World {
     };
     let mut plan = CAUSAL.draw(1, &wishes).expect("so many replicas are possible");
     plan.snapshot_every = 10;
-    plan.options.downcast_mut::<causal::Options>().expect("its own options").retain_bytes_max =
-        2_000;
+    plan.options.typed_mut::<causal::Options>().retain_bytes_max = 2_000;
     let mut world = CAUSAL.world(1, plan, Recorder::default());
     world.hush();
     world.run_for(Duration::from_secs(1));

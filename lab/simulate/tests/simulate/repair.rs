@@ -18,7 +18,7 @@ fn with_four_entries(sim: &Simulator) -> (World, Duration) {
     let mut plans =
         (1..).map(|seed| sim.draw(seed, &options).expect("three replicas are possible"));
     let mut plan =
-        plans.find(|plan| sim.finality(plan) == Finality::Certain).expect("there is no end");
+        plans.find(|plan| plan.finality() == Finality::Certain).expect("there is no end");
     (plan.watchers, plan.passers, plan.preferred) = (0, false, Vec::new());
     let election = plan.election;
     let mut world = sim.world(1, plan, Recorder::default());
