@@ -112,6 +112,9 @@ struct Outgoing {
     held: u64,
     /// Everything before this offset was sent at least once since the last retry.
     sent: u64,
+    /// Whether a chunk was sent since the last retry. `sent` cannot show that for an empty
+    /// snapshot.
+    has_sent_chunk: bool,
     /// The CRC-32C of everything before `summed`.
     sum: u32,
     summed: u64,
@@ -170,6 +173,7 @@ impl Transfers {
             message,
             held: 0,
             sent: 0,
+            has_sent_chunk: false,
             sum: 0,
             summed: 0,
             begun_at: now,
@@ -345,6 +349,7 @@ impl Outgoing {
             }
             self.retry_at = now + self.patience;
             self.sent = self.held;
+            self.has_sent_chunk = false;
             if self.sent == self.snapshot.bytes && self.sent > 0 {
                 // The receiver has everything, but its `Arrived` was lost: sending the last chunk
                 // again makes it repeat that.
@@ -356,8 +361,7 @@ impl Outgoing {
         // A read is of no use if a timeout or the receiver has moved the window meanwhile.
         self.reading.take_if(|(offset, _)| *offset != self.sent || self.sent >= self.held + window);
         // An empty snapshot still needs one chunk, for the checksum and the message.
-        let needs_empty_chunk =
-            self.snapshot.bytes == 0 && self.sent == 0 && self.held == 0 && self.summed == 0;
+        let needs_empty_chunk = self.snapshot.bytes == 0 && !self.has_sent_chunk;
         let window_end = self.snapshot.bytes.min(self.held + window);
         while self.sent < window_end || needs_empty_chunk {
             let Some(data) = self.next_chunk(chunk_bytes, emit) else { break };
@@ -395,6 +399,7 @@ impl Outgoing {
         };
         emit(Effect::Send(to, Packet::Chunk(chunk)));
         self.sent = after;
+        self.has_sent_chunk = true;
     }
 }
 
@@ -497,6 +502,16 @@ mod tests {
             Effect::Unreadable(error) => panic!("{error}"),
         });
         assert!(matches!(lengths[..], [(..100), (9000..)]), "{lengths:?}");
+    }
+
+    /// The only chunk of an empty snapshot is sent again only after a timeout.
+    #[test]
+    fn an_empty_snapshot_is_sent_once_per_timeout() {
+        let mut transfers = transfers();
+        let own = SnapshotRef::in_memory(Index(9), Bytes::new());
+        transfers.start(at(0), PEER, &own.clone(), || Box::new(|| Ok(own)), AnyMessage::new(0u64));
+        let sent = [0, 0, 1, 1].map(|second| pump(&mut transfers, at(second)).0.len());
+        assert_eq!(sent, [1, 0, 1, 0]);
     }
 
     /// A peer that answers without progress is waited for, but not for ever.
