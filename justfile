@@ -5,7 +5,7 @@ _default:
 
 # Three members on loopback, ready for etcdctl.
 demo:
-    cargo run --release
+    cargo run
 
 # The whole ordinary test suite.
 test:

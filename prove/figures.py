@@ -181,7 +181,7 @@ class Figures:
         """The generated figures within sentences of the README, by the name in their markers."""
         return {
             "memory": f"{self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB",
-            "build-minutes": self.build_minutes("release"),
+            "build-minutes": self.build_minutes("first"),
             "test-minutes": self.build_minutes("test"),
         }
 
