@@ -43,7 +43,7 @@ pub struct HashKv {
     selection: EndpointSelection,
 }
 
-/// Prints each endpoint's hash of its key history, and fails if one differs from the first. Under
+/// Prints each endpoint's hash of its key history, and fails if two comparable hashes differ. Under
 /// the name etcdctl the hashes are only printed, as etcdctl does.
 pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<ExitCode> {
     let endpoints = hash.selection.endpoints(connection).await?;
@@ -80,19 +80,27 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
     let request = pb::HashKvRequest { revision };
     let (answers, _) = ask_each(connection, &responsive, Method::HashKv, &request).await;
     print_hashes(connection, &answers, "up to revision", |_| revision)?;
-    // Compacted revisions are not in the hash, so only hashes with the same compact revision are
-    // comparable.
-    let differ = |a: &pb::HashKvResponse, b: &pb::HashKvResponse| {
-        a.compact_revision == b.compact_revision && a.hash != b.hash
-    };
-    if let Some((endpoint, _)) = answers.iter().find(|(_, answer)| differ(answer, &answers[0].1)) {
+    if let Some((first, second)) = find_mismatch(&answers) {
         bail!(
-            "{} and {endpoint} have different histories up to revision {revision}: one of them is damaged; compare with the others, \
-            remove it and add it again with an empty data directory",
-            answers[0].0
+            "{first} and {second} have different histories up to revision {revision}: one of them is damaged; compare with the others, \
+            remove it and add it again with an empty data directory"
         );
     }
     Ok(all_of(answers.len(), &endpoints))
+}
+
+/// Returns two endpoints whose hashes prove that their histories differ.
+fn find_mismatch(answers: &[(String, pb::HashKvResponse)]) -> Option<(&str, &str)> {
+    for (index, (first, a)) in answers.iter().enumerate() {
+        for (second, b) in &answers[index + 1..] {
+            // Compacted revisions are not in the hash, so only hashes with the same compact
+            // revision are comparable.
+            if a.compact_revision == b.compact_revision && a.hash != b.hash {
+                return Some((first.as_str(), second.as_str()));
+            }
+        }
+    }
+    None
 }
 
 fn print_hashes(
@@ -326,4 +334,21 @@ fn initial_cluster(members: &[pb::Member], new: u64, name: &str) -> String {
         member.peer_urls.iter().map(move |url| format!("{name}={url}"))
     });
     each.collect::<Vec<_>>().join(",")
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A first endpoint with another compact revision does not hide a mismatch between the others.
+    #[test]
+    fn all_comparable_hashes_are_compared() {
+        let answer = |name: &str, compact_revision, hash| {
+            (name.to_owned(), pb::HashKvResponse { compact_revision, hash, ..Default::default() })
+        };
+        let answers = [answer("a", 5, 1), answer("b", 7, 2), answer("c", 7, 2), answer("d", 7, 3)];
+        assert_eq!(find_mismatch(&answers), Some(("b", "d")));
+        assert_eq!(find_mismatch(&answers[..3]), None);
+        assert_eq!(find_mismatch(&[]), None);
+    }
 }
