@@ -295,6 +295,8 @@ impl Migration<'_> {
                 ours.hash, theirs.hash, ours.compact_revision, theirs.compact_revision
             )));
         }
+        // Nothing is awaited after this, so a signal cannot roll back a committed migration.
+        self.destination.commit()?;
         say(&format!(
             "changed over at revision {last}: {keys} keys, {leases} leases; HashKV is {} on both sides",
             ours.hash

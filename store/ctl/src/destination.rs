@@ -8,7 +8,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result, ensure};
 use synod_api::etcdserverpb as pb;
 use synod_core::Machine;
-use synod_etcd_files::image::Image;
+use synod_etcd_files::image::{Image, rename_durably};
 use synod_kv::Store;
 use synod_member::config::{Invocation, Settings};
 use synod_member::restore;
@@ -94,15 +94,16 @@ impl Destination {
     }
 
     /// Writes the store to each output, and records the new paths so that they can be removed
-    /// again.
+    /// again. The snapshot has a temporary name until [`Destination::commit`].
     pub(super) fn fill(&self, store: Store) -> Result<()> {
         // The lock is held throughout, so that `abandon` waits and then sees every new path.
         let mut created = self.created();
         let created = created.as_mut().context("the migration was interrupted")?;
         if let Some(file) = &self.file {
-            let saved = Image::of(store.freeze(), 0).save(file);
+            let staged = staging_path(file);
+            let saved = Image::of(store.freeze(), 0).save(&staged);
             saved.with_context(|| format!("cannot write {}", file.display()))?;
-            created.push(file.clone());
+            created.push(staged);
         }
         let Some(settings) = &self.member else { return Ok(()) };
         let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
@@ -120,6 +121,14 @@ impl Destination {
             }
         }
         Ok(founded?)
+    }
+
+    /// Gives the snapshot its final name, replacing any earlier file. This is the last step of a
+    /// migration, so that a failure of another step leaves the earlier file intact.
+    pub(super) fn commit(&self) -> Result<()> {
+        let Some(file) = &self.file else { return Ok(()) };
+        rename_durably(&staging_path(file), file)
+            .with_context(|| format!("cannot write {}", file.display()))
     }
 
     /// Removes what [`Destination::fill`] wrote. A data directory that existed before keeps its
@@ -148,6 +157,13 @@ impl Destination {
     }
 }
 
+/// Returns the path at which the snapshot for `file` is kept until the migration has succeeded.
+fn staging_path(file: &Path) -> PathBuf {
+    let mut path = file.as_os_str().to_owned();
+    path.push(".part");
+    PathBuf::from(path)
+}
+
 /// Creates a private temporary file in `directory`, or else in the working directory. The file is
 /// unlinked at once, so a later crash cannot leave it behind.
 fn scratch_in(directory: Option<&Path>) -> Result<File> {
@@ -166,5 +182,30 @@ fn entries(directory: &Path) -> Option<Vec<PathBuf>> {
 fn remove(paths: Option<Vec<PathBuf>>) {
     for path in paths.into_iter().flatten() {
         let _ = fs::remove_file(&path).or_else(|_| fs::remove_dir_all(&path));
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A retry or a failure leaves an earlier file as it was, and a success replaces it.
+    #[test]
+    fn only_a_success_replaces_an_earlier_file() {
+        let directory = tempfile::tempdir().expect("a directory");
+        let file = directory.path().join("saved.db");
+        fs::write(&file, "earlier").expect("a file");
+        let migrate = |finish: fn(&Destination)| {
+            let destination = Destination::new(Some(file.as_path()), &[], FewerMembers::Refused)
+                .expect("a writable directory")
+                .expect("a destination");
+            destination.fill(Store::new()).expect("a snapshot");
+            finish(&destination);
+            assert_eq!(entries(directory.path()), Some(vec![file.clone()]));
+            fs::read(&file).expect("the file")
+        };
+        assert_eq!(migrate(Destination::clear), b"earlier");
+        assert_eq!(migrate(Destination::abandon), b"earlier");
+        assert_ne!(migrate(|destination| destination.commit().expect("a rename")), b"earlier");
     }
 }

@@ -121,6 +121,7 @@ fn migrate_directory(migrate: &Migrate, path: &Path, destination: &Destination) 
     }
     destination.check_members(&Vec::from_iter(contents.members.into_values()))?;
     destination.fill(store).inspect_err(|_| destination.clear())?;
+    destination.commit().inspect_err(|_| destination.clear())?;
     say(&format!("next: {}", destination.next_step()));
     Ok(())
 }
