@@ -3,7 +3,7 @@
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, anyhow};
+use anyhow::{Context, Result, anyhow, bail};
 use clap::{Args, Subcommand, ValueEnum};
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
@@ -16,6 +16,8 @@ use super::style::Style;
 use super::usage::{etcdctl_status, with_status};
 use super::{kv, poll, print};
 
+/// The default of `--prefix`.
+const DEFAULT_PREFIX: &str = "/etcdctl-check/";
 /// How long `perf` takes.
 const PERF_TIME: Duration = Duration::from_secs(60);
 /// Bytes of each value.
@@ -43,7 +45,7 @@ pub struct Load {
     #[arg(long, value_enum, default_value = "s", ignore_case = true)]
     load: Size,
     /// Prefix of the keys; they are deleted at the end
-    #[arg(long, default_value = "/etcdctl-check/")]
+    #[arg(long, default_value = DEFAULT_PREFIX)]
     prefix: String,
     /// Compact the history at the end
     #[arg(long)]
@@ -103,7 +105,7 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
         !load.prefix.is_empty(),
         "--prefix: it must not be empty, because all keys with it are deleted at the end"
     );
-    if Style::get().is_etcdctl {
+    if must_be_unused(&load.prefix, Style::get().is_etcdctl) {
         refuse_used_prefix(connection, &load.prefix, matches!(check, Check::Perf(_))).await?;
     }
     let mut verdicts = Vec::new();
@@ -118,7 +120,13 @@ pub(super) async fn run(connection: &Connection, check: &Check) -> Result<ExitCo
     Ok(if is_good? { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// Fails as etcdctl does if keys with the prefix exist, because the clean-up would delete them.
+/// Returns whether existing keys under `prefix` prevent a check. Keys under the default prefix are
+/// leftovers of an interrupted check, which only etcdctl refuses to delete.
+fn must_be_unused(prefix: &str, is_etcdctl: bool) -> bool {
+    is_etcdctl || prefix != DEFAULT_PREFIX
+}
+
+/// Fails if keys with the prefix exist, because the clean-up would delete them.
 async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool) -> Result<()> {
     let range_end = kv::prefix_end(prefix.as_bytes()).into();
     let request = pb::RangeRequest {
@@ -131,6 +139,11 @@ async fn refuse_used_prefix(connection: &Connection, prefix: &str, is_perf: bool
         connection.ask(&mut connection.connect().await?, Method::Range, &request).await?;
     if found.kvs.is_empty() {
         return Ok(());
+    }
+    if !Style::get().is_etcdctl {
+        bail!(
+            "--prefix={prefix}: keys with this prefix exist, and the check would delete them; choose an unused prefix"
+        );
     }
     let quote = if is_perf { "'" } else { "" };
     let error = anyhow!(
@@ -300,4 +313,18 @@ async fn clean_up(connection: &Connection, load: &Load) -> Result<()> {
         print::say(&format!("Defragmented{name}"));
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A check may delete existing keys only under its default prefix, and never as etcdctl.
+    #[test]
+    fn only_leftovers_may_be_deleted() {
+        assert!(must_be_unused("/registry/", false));
+        assert!(must_be_unused("/", false));
+        assert!(must_be_unused(DEFAULT_PREFIX, true));
+        assert!(!must_be_unused(DEFAULT_PREFIX, false));
+    }
 }
