@@ -50,8 +50,8 @@ enum EtcdctlCommand {
     },
 }
 
-/// The command line of `etcdctl`. As there, an empty variable counts as unset, and a switch's
-/// variable may be 1 or 0.
+/// Builds the parser for `etcdctl`. As in etcdctl, an empty environment variable counts as unset,
+/// and the variable of a boolean flag may be 1 or 0.
 pub(super) fn etcdctl_command() -> clap::Command {
     // A negative number means "none", as 0 does.
     let any_number = |arg: clap::Arg| arg.value_parser(clap::value_parser!(i64));
@@ -90,6 +90,7 @@ pub fn etcdctl(words: Vec<OsString>) -> ExitCode {
     }
 }
 
+/// Prints the shell completion script for the program `name`.
 fn complete<P: CommandFactory>(shell: clap_complete::Shell, name: &str) -> ExitCode {
     let mut script = Vec::new();
     clap_complete::generate(shell, &mut P::command(), name, &mut script);
@@ -180,6 +181,7 @@ pub fn etcdutl(words: Vec<OsString>) -> ExitCode {
     })
 }
 
+/// Runs `etcdutl defrag`. Synod needs no defragmentation, so this only verifies the directory.
 fn defrag(directory: &Path) -> Result<ExitCode> {
     let found = examine(directory)?.everything;
     let directory = directory.display();
@@ -190,6 +192,7 @@ fn defrag(directory: &Path) -> Result<ExitCode> {
     Ok(ExitCode::SUCCESS)
 }
 
+/// Runs `etcdutl hashkv`: prints the hash of a file's key history up to `revision`.
 fn hash_kv(format: Format, file: &Path, revision: i64) -> Result<ExitCode> {
     let (store, _) = Image::open(file, Hash::Skipped)?.read()?;
     ensure!(
@@ -235,6 +238,7 @@ fn parse<P: FromArgMatches>(root: &clap::Command, words: Vec<OsString>) -> (P, A
                 root.clone().try_get_matches_from(words.into_iter().chain(["--help".into()]));
             asked.err().unwrap_or(error).exit()
         }
+        // clap reports `--help` as an error that goes to standard output.
         _ if !error.use_stderr() => error.exit(),
         _ => {
             eprint!("Error: {}", error.to_string().trim_start_matches("error: "));
@@ -243,7 +247,8 @@ fn parse<P: FromArgMatches>(root: &clap::Command, words: Vec<OsString>) -> (P, A
     }
 }
 
-/// etcdctl exits with 1 if its flag parser objects, and with 4 or 128 if the command does.
+/// Returns etcdctl's exit status for a usage error: 1 if its flag parser would reject the command
+/// line, and 4 or 128 if the command itself would.
 fn usage_status(error: &clap::Error) -> u8 {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let argument = context(ContextKind::InvalidArg);

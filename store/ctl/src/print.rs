@@ -58,7 +58,7 @@ pub(super) fn say(text: &str) {
     line(text.as_bytes());
 }
 
-/// Writes a coloured line on a terminal.
+/// Writes a line. On a terminal it is escaped, and coloured if colours are enabled.
 pub(super) fn inked(ink: Colour, bytes: &[u8]) {
     if !io::stdout().is_terminal() {
         line(bytes);
@@ -167,7 +167,7 @@ pub(super) fn table(head: &[&str], rows: Vec<Vec<String>>) {
     line(table.to_string().as_bytes());
 }
 
-/// A table with a name and figures in each row.
+/// Formats a table in which each row has a name, followed by right-aligned numbers.
 pub(super) fn figures(
     format: Format,
     head: &[&str],
@@ -183,7 +183,7 @@ pub(super) fn figures(
     table.trim_fmt()
 }
 
-/// A key prefix on one line.
+/// Formats a key prefix on one line, with quotes only where it would be ambiguous.
 pub(super) fn prefix(prefix: &[u8]) -> String {
     let quoted = response::quoted(prefix);
     let bare = &quoted[1..quoted.len() - 1];
@@ -210,7 +210,9 @@ fn boxed(head: &[&str], rows: &[Vec<String>]) -> String {
     let centred =
         head.iter().zip(&widths).map(|(name, width)| format!("│ {:^width$} ", name.to_uppercase()));
     let mut lines = vec![rule(["┌", "┬", "┐"]), centred.collect::<String>() + "│"];
-    lines.extend((!rows.is_empty()).then(|| rule(["├", "┼", "┤"])));
+    if !rows.is_empty() {
+        lines.push(rule(["├", "┼", "┤"]));
+    }
     for row in &rows {
         lines.push(
             row.iter()

@@ -114,13 +114,13 @@ pub(super) async fn run(connection: &Connection, role: &Role) -> Result<ExitCode
     Ok(ExitCode::SUCCESS)
 }
 
-/// The keys of a permission; an empty key stands for the smallest one.
+/// Returns the key and range end of a permission. An empty key becomes the smallest key, `\0`.
 fn permitted(keys: &Keys) -> Result<(Bytes, Bytes)> {
     let (key, range_end) = keys.range()?;
     Ok((if key.is_empty() { Bytes::from_static(b"\0") } else { key }, range_end))
 }
 
-/// The interval of a permission, as etcdctl prints it.
+/// Formats the key range of a permission as etcdctl prints it.
 fn interval(permission: &Permission) -> String {
     let text = |bytes: &[u8]| String::from_utf8_lossy(bytes).into_owned();
     let Permission { key, range_end, .. } = permission;
@@ -142,14 +142,18 @@ pub(super) async fn show(connection: &Connection, client: &mut Client, name: &st
         return print::json(Method::RoleGet, &answer);
     }
     print::say(&format!("Role {name}"));
-    for (title, other) in [("KV Read:", Type::Write), ("KV Write:", Type::Read)] {
+    // Each list excludes only the opposite type, so a read-write permission appears in both.
+    for (title, excluded) in [("KV Read:", Type::Write), ("KV Write:", Type::Read)] {
         print::say(title);
+        // The root role may access all keys without any stored permission.
         if name == "root" && answer.perm.is_empty() && Style::get().is_etcdctl {
             print::say("\t[, <open ended>");
         }
-        let allowed =
-            answer.perm.iter().filter(|permission| permission.perm_type != i32::from(other));
-        allowed.for_each(|permission| print::say(&format!("\t{}", interval(permission))));
+        for permission in &answer.perm {
+            if permission.perm_type != i32::from(excluded) {
+                print::say(&format!("\t{}", interval(permission)));
+            }
+        }
     }
     Ok(())
 }

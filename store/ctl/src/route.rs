@@ -51,7 +51,7 @@ pub(crate) struct Route {
 }
 
 impl Route {
-    /// The route of a command that needs one member.
+    /// Chooses the member for a command that takes `--member`.
     pub(crate) async fn to_one(target: &Target, choice: &MemberChoice) -> Result<Route> {
         let mut route = Route::as_given(target)?;
         // Scripts for etcdctl get exactly the endpoints that they name.
@@ -67,8 +67,8 @@ impl Route {
         Ok(route)
     }
 
-    /// The connection of any other command. Only the default endpoint is replaced, if a demo has
-    /// stopped its member.
+    /// Returns the connection for a command without `--member`. Endpoints that the user gave are
+    /// kept. The default endpoint is replaced if a demo has stopped its member.
     pub(crate) async fn to_endpoints(target: &Target) -> Result<Connection> {
         let mut route = Route::as_given(target)?;
         if target.defaults.has_endpoints
@@ -94,6 +94,7 @@ impl Route {
         self.demo.as_ref().map(|demo| demo.sessions.clone())
     }
 
+    /// Looks `name` up in the cluster's member list, and makes that member the only endpoint.
     async fn select_in_cluster(&mut self, name: &str) -> Result<()> {
         let members = self.connection.members().await?;
         let Some(member) = members.iter().find(|member| member.name == name) else {
@@ -109,6 +110,7 @@ impl Route {
         Ok(())
     }
 
+    /// Makes the demo's member or proxy called `name` the only endpoint.
     fn select_in_demo(&mut self, demo: &Overview, name: &str) -> Result<()> {
         if let Some(port) = demo.proxy_port
             && name.eq_ignore_ascii_case(PROXY_NAME)
@@ -164,11 +166,13 @@ impl Route {
         Ok(())
     }
 
+    /// Records whether a fault affects the chosen member, for [`Route::explain`].
     fn note_impairment(&mut self, member: &DemoMember) {
         if member.is_cut || member.lacks_quorum {
             self.impaired = Some(member.clone());
         }
-        // A refusal is usually repeated until an election has ended. Here no election can succeed.
+        // A refused request is usually retried until an election has ended. Without a quorum, no
+        // election can succeed.
         self.connection.waits_for_quorum = !member.lacks_quorum;
     }
 

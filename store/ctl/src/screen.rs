@@ -1,9 +1,7 @@
-//! The screen of `top`: as many columns, members and graphs as the terminal has room for, and none
-//! of them cut.
+//! Draws the screen of `top`, with as many columns, members and graphs as fit the terminal.
 //!
-//! On a narrow terminal the least important columns are left out, on a low one the arrow keys
-//! scroll the members. What is left below the table shows the busiest clients, and how busy each
-//! member was.
+//! A narrow terminal omits the least important columns. On a short terminal, the arrow keys scroll
+//! the members. The space below the table shows the busiest clients, and each member's call rate.
 
 use ratatui::Frame;
 use ratatui::layout::{Constraint, Layout, Rect};
@@ -17,7 +15,8 @@ use crate::software::{self, Software};
 /// The gap between columns.
 const GAP: u16 = 2;
 
-/// The columns with a rank: where there is no room for all, the highest rank goes first.
+/// The title and rank of each column. If not all columns fit, the highest rank is dropped first.
+/// Rank 0 is never dropped.
 pub(super) const HEAD: [(&str, u8); 17] = [
     ("member", 0),
     ("endpoint", 9),
@@ -43,11 +42,13 @@ pub(super) const ROLE: usize = 3;
 /// A member's cells.
 pub(super) type Cells = [String; HEAD.len()];
 
-/// The lines of the table that are no member: its frame and its head.
+/// The number of lines that a table's borders and header take.
 const FRAME: u16 = 3;
-/// A graph needs this many lines with its frame, and this many columns.
-const GRAPH: (u16, u16) = (4, 40);
-/// A higher graph shows nothing more.
+/// The smallest height of a graph, in lines, including its border.
+const GRAPH_HEIGHT_MIN: u16 = 4;
+/// The smallest width of a graph, in characters.
+const GRAPH_WIDTH_MIN: u16 = 40;
+/// The largest height of a graph, in lines.
 const GRAPH_LINES: u16 = 16;
 
 /// What is shown: a row for each member, and warnings.
@@ -62,12 +63,12 @@ pub(super) struct ScreenContent {
     pub(super) software: Vec<Option<Software>>,
 }
 
-/// The members that fit into a terminal of this height.
+/// Returns how many members fit into a terminal of `height` lines.
 pub(super) fn members_shown(height: u16) -> usize {
     usize::from(height.saturating_sub(FRAME)).max(1)
 }
 
-/// Draws the members from the one at `first` on.
+/// Draws the whole screen. `first` is the index of the first visible member.
 pub(super) fn draw(frame: &mut Frame<'_>, content: &ScreenContent, first: usize) {
     let area = frame.area();
     let shown = members_shown(area.height).min(content.rows.len());
@@ -90,7 +91,7 @@ fn clients(rows: &[busiest::Cells], width: u16) -> Table<'_> {
         .block(Block::bordered().title(" busiest clients "))
 }
 
-/// The columns that fit into this width, each with its own width.
+/// Returns the index and width of each column that fits into `width` characters.
 fn columns<const N: usize>(
     head: &[(&str, u8); N],
     rows: &[[String; N]],
@@ -113,13 +114,13 @@ fn columns<const N: usize>(
         };
         columns.retain(|(column, _)| head[*column].1 != least);
     }
-    // A long name gives way to the role.
+    // If the table is still too wide, shorten the names so that the other columns stay visible.
     let over = taken(&columns).saturating_sub(room);
     columns[0].1 = columns[0].1.saturating_sub(over).max(1);
     columns
 }
 
-/// A text of this length at most; the end is left out, and says so.
+/// Truncates `text` to `length` characters, and marks a truncation with an ellipsis.
 fn cut(text: &str, length: u16) -> String {
     let length = usize::from(length);
     match text.chars().count() {
@@ -147,6 +148,7 @@ fn fitted<const N: usize>(
         .column_spacing(GAP)
 }
 
+/// Builds the table of members. Its bottom border shows the keys, the scroll position and errors.
 fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -> Table<'_> {
     let coloured = print::colours();
     let style = |row: &Cells| match row[ROLE].as_str() {
@@ -174,8 +176,8 @@ fn table(content: &ScreenContent, members: std::ops::Range<usize>, width: u16) -
 /// Graphs of the members' calls, below one another as long as they fit, then side by side.
 fn graphs(frame: &mut Frame<'_>, content: &ScreenContent, area: Rect) {
     let count = content.calls.len() as u16;
-    let down_max = area.height / GRAPH.0;
-    let across_max = area.width / GRAPH.1;
+    let down_max = area.height / GRAPH_HEIGHT_MIN;
+    let across_max = area.width / GRAPH_WIDTH_MIN;
     if count == 0 || down_max == 0 || across_max == 0 {
         return;
     }

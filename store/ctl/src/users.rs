@@ -174,7 +174,8 @@ pub(super) async fn user(connection: &Connection, user: &User) -> Result<ExitCod
     Ok(ExitCode::SUCCESS)
 }
 
-/// The request for a new user, with its password from wherever it comes.
+/// Builds the request for `user add`. The password comes from the flag, else from `NAME:PASSWORD`,
+/// else from a prompt or standard input. With either password flag, a colon is part of the name.
 fn new_user(
     name: &str,
     password: Option<&str>,
@@ -199,10 +200,13 @@ fn new_user(
     })
 }
 
+/// Runs `user get`: prints the user's roles, and with `detail` their permissions too.
 async fn get(connection: &Connection, client: &mut Client, name: &str, detail: bool) -> Result<()> {
     let request = pb::AuthUserGetRequest { name: name.to_owned() };
     let answer: pb::AuthUserGetResponse = connection.ask(client, Method::UserGet, &request).await?;
-    if connection.format == Format::Json && !(detail && Style::get().is_etcdctl) {
+    // With `--detail`, etcdctl prints the user as text in every format.
+    let forces_text = detail && Style::get().is_etcdctl;
+    if connection.format == Format::Json && !forces_text {
         return print::json(Method::UserGet, &answer);
     }
     print::say(&format!("User: {name}"));

@@ -72,7 +72,8 @@ enum Line {
     Progress,
 }
 
-/// Starts a watch for each line of standard input. They go on until that ends, as with etcdctl.
+/// Starts a watch for each line of standard input. As with etcdctl, the watches run until the input
+/// ends.
 async fn interactive(connection: &Connection) -> Result<ExitCode> {
     let (sender, mut lines) = unbounded_channel();
     // A thread, because reading from a terminal blocks.
@@ -114,7 +115,7 @@ async fn interactive(connection: &Connection) -> Result<ExitCode> {
                     Ok(Line::Progress) => {
                         let progress = RequestUnion::ProgressRequest(pb::WatchProgressRequest {});
                         let request = pb::WatchRequest { request_union: Some(progress) };
-                        // Those that have ended hear nothing.
+                        // Send to every watch, and forget the watches that have ended.
                         askers.retain(|asker| asker.send(request.clone()).is_ok());
                     }
                     _ if Style::get().is_etcdctl => eprintln!("Invalid command {line} (only support watch)"),
@@ -133,7 +134,7 @@ pub(super) async fn run(connection: &Connection, watch: &Watch) -> Result<ExitCo
     }
 }
 
-/// Runs one watch; `asked` are further requests on its stream.
+/// Runs one watch. `asked` delivers progress requests to send on the watch's stream.
 async fn one(
     connection: &Connection,
     watch: &Watch,
@@ -183,6 +184,7 @@ fn cancelled(connection: &Connection, answer: &pb::WatchResponse) -> Result<()> 
     Err(with_status(etcdctl_status::INTERRUPTED, anyhow!("watch is canceled by the server")))
 }
 
+/// Prints one watch response, and runs the user's command, if any, for each of its events.
 fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchResponse) -> Result<()> {
     if answer.canceled {
         return cancelled(connection, answer);
@@ -190,7 +192,7 @@ fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchRespon
     let json = connection.format == Format::Json;
     let is_etcdctl = Style::get().is_etcdctl;
     let revision = answer.header.as_ref().map_or(0, |header| header.revision);
-    // An answer to `progress` has no watch's id.
+    // The response to a progress request has the watch ID -1.
     let expects_progress = watch.progress_notify || answer.watch_id == -1;
     let is_progress = expects_progress && answer.events.is_empty() && !answer.created;
     // With JSON output, etcdctl prints a progress notification both as text and as JSON. Synod

@@ -1,4 +1,4 @@
-//! Why a member does not start, or ends without being told to.
+//! The errors that prevent a member from starting, or that stop a running member.
 
 use std::io;
 use std::path::PathBuf;
@@ -114,7 +114,8 @@ pub enum MemberError {
 }
 
 impl MemberError {
-    /// What is damaged in the log, the snapshot or the values, if that is the error.
+    /// Describes the damage to the log, the snapshot or the values. Returns `None` for other
+    /// errors.
     pub(crate) fn damage(&self) -> Option<String> {
         match self {
             MemberError::Log(error) => error.damage(),
@@ -124,7 +125,7 @@ impl MemberError {
             MemberError::Halted(Halt::Restore { source, .. })
                 if synod_core::repair::is_damage(source) =>
             {
-                // The rest is advice.
+                // The text after the first semicolon is advice for the operator.
                 source.to_string().split("; ").next().map(str::to_owned)
             }
             _ => None,

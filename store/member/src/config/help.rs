@@ -1,4 +1,4 @@
-//! The text of `--help`: every honoured flag with its variable and default.
+//! The text of `--help`: every honoured flag with its description and default.
 
 use std::fmt::Write as _;
 

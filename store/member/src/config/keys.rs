@@ -6,7 +6,7 @@
 
 use super::flags;
 
-/// What a key stands for.
+/// The meaning of a key in the configuration file.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Meaning {
     /// It contains other keys.
@@ -15,8 +15,8 @@ pub(super) enum Meaning {
     Flag(&'static str),
     /// It does nothing in etcd either, or tunes something that Synod does not have.
     NoEffect,
-    /// It is unknown, and in a section that restricts access: ignoring it could let in more than
-    /// the operator meant.
+    /// The key is unknown, and in a section that restricts access. Ignoring it could allow access
+    /// that the operator meant to deny.
     Unenforced,
     /// It is unknown.
     Unknown,
@@ -103,8 +103,8 @@ const DURATIONS: &[&str] = &[
     "watch-progress-notify-interval",
 ];
 
-/// The flags for which a zero in the file means the default, as a program leaves it that writes all
-/// fields of the struct.
+/// The flags for which a zero in the file means the default. A program that serializes etcd's whole
+/// configuration struct writes zero for the fields that it has not set.
 const ZERO_IS_DEFAULT: &[&str] = &[
     "auth-token-ttl",
     "bcrypt-cost",

@@ -1,4 +1,4 @@
-//! The flags for the log of what happens: `--log-...`, `--enable-log-rotation`.
+//! The flags for diagnostic logging: `--log-...` and `--enable-log-rotation`.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -8,7 +8,7 @@ use synod_front::values::ConfigError;
 
 use super::values::{Values, one_of};
 
-/// The log of what happens.
+/// The settings of diagnostic logging.
 #[derive(Clone, Debug)]
 pub struct Logging {
     /// The lowest level that is logged, as tracing names it.
@@ -42,7 +42,7 @@ pub enum LogOutput {
 /// The destinations of the log.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LogOutputs {
-    /// All of them get each line.
+    /// Each line is written to all of these destinations.
     pub all: Vec<LogOutput>,
     /// When to begin a new file.
     pub rotation: Option<Rotation>,
@@ -57,11 +57,11 @@ impl From<LogOutput> for LogOutputs {
 /// When to begin a new log file, and how many old ones to keep.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Rotation {
-    /// Bytes of a file.
+    /// The size at which a file is rotated, in bytes.
     pub bytes_max: u64,
-    /// Older files are deleted.
+    /// Rotated files older than this are deleted; `None` for no limit.
     pub age_max: Option<Duration>,
-    /// More old files than this are deleted.
+    /// The number of rotated files to keep; `None` for no limit.
     pub files_max: Option<usize>,
 }
 
@@ -92,6 +92,7 @@ impl Logging {
     }
 }
 
+/// Reads `--log-outputs` and the rotation flags. A destination that is listed twice is used once.
 fn outputs(values: &Values) -> Result<LogOutputs, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(
@@ -123,6 +124,7 @@ fn outputs(values: &Values) -> Result<LogOutputs, ConfigError> {
     Ok(LogOutputs { all, rotation })
 }
 
+/// Parses the value of `--log-rotation-config-json`. A missing key counts as zero.
 fn rotation(text: &str) -> Result<Rotation, ConfigError> {
     let wrong = |why: &str| {
         ConfigError::new(format!(
@@ -141,7 +143,7 @@ fn rotation(text: &str) -> Result<Rotation, ConfigError> {
     let megabytes = number("maxsize")?;
     let days = number("maxage")?;
     let files = number("maxbackups")?;
-    // Without a size it is the default one, as in etcd.
+    // A size of zero means the default, as in etcd. The upper bounds prevent overflow.
     let megabytes = if megabytes == 0 { 100 } else { megabytes.min(1 << 20) };
     Ok(Rotation {
         bytes_max: megabytes << 20,

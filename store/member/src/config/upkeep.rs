@@ -1,5 +1,5 @@
-//! How a member keeps its store small and sound: quota, cache, automatic compaction, comparisons
-//! with other members.
+//! The flags for store maintenance: quota, cache, scrub, automatic compaction and corruption
+//! checks.
 
 use std::time::Duration;
 
@@ -15,10 +15,10 @@ const BYTES_MAX: i64 = 1 << 62;
 const QUOTA_DEFAULT: u64 = 2 << 30;
 /// The default of `--scrub-bytes-per-second`.
 const SCRUB_DEFAULT: u64 = 8 << 20;
-/// By default the cache takes at most this part of a container's memory.
+/// The default cache size is at most the container's memory limit divided by this number.
 const CACHE_SHARE: u64 = 16;
 
-/// How a member keeps its store small and sound.
+/// The settings of store maintenance.
 #[derive(Clone, Copy, Debug)]
 pub struct Upkeep {
     /// The database size that raises the NOSPACE alarm; `None` for no limit.
@@ -27,7 +27,7 @@ pub struct Upkeep {
     pub cache_bytes: usize,
     /// The rate of the scrub; zero for none.
     pub scrub_bytes_per_second: u64,
-    /// The pause between its passes.
+    /// The pause between two passes of the scrub.
     pub scrub_interval: Duration,
     /// Automatic compaction.
     pub compaction: AutoCompaction,
@@ -38,7 +38,7 @@ pub struct Upkeep {
 /// Automatic compaction.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum AutoCompaction {
-    /// None.
+    /// Never compact automatically.
     Off,
     /// Compact revisions older than this.
     Periodic(Duration),
@@ -49,9 +49,9 @@ pub enum AutoCompaction {
 /// When members compare their data.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct CorruptionChecks {
-    /// Before clients are served.
+    /// Whether to compare at startup, before clients are served.
     pub at_start: bool,
-    /// How often; zero: never.
+    /// The interval of the periodic comparison; zero disables it.
     pub every: Duration,
     /// How often to look for a compaction to check; zero: never.
     pub after_compactions: Duration,
@@ -99,6 +99,7 @@ impl Upkeep {
     }
 }
 
+/// Reads the `--auto-compaction-*` flags. In periodic mode, a retention without a unit is in hours.
 fn auto_compaction(values: &Values) -> Result<AutoCompaction, ConfigError> {
     const FLAG: &str = "auto-compaction-retention";
     let text = match values.get(FLAG) {

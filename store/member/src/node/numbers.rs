@@ -12,7 +12,7 @@ use super::shared::Shared;
 /// Reads one metric of a peer.
 type Read = fn(&PeerNumbers) -> u64;
 
-/// Writes all of these metrics.
+/// Appends the member's protocol, disk and peer metrics to `page`.
 pub(super) fn write(shared: &Shared, page: &mut Page) {
     let engine = &shared.engine;
     let status = engine.status();
@@ -106,6 +106,7 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
     let peers = engine.peer_numbers();
     let me = format!("{:x}", shared.identity.member.0);
     let names: Vec<String> = peers.iter().map(|(id, _)| format!("{:x}", id.0)).collect();
+    // Each row has a metric's name, its kind, the label for the peer's ID, its help and its reader.
     let figures: [(&str, Kind, &str, &str, Read); 5] = [
         (
             "etcd_network_peer_sent_bytes_total",
