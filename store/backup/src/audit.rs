@@ -1,11 +1,12 @@
-//! The leader's check that the bucket still has what it reports, and that no copy of the cluster
-//! writes there.
+//! The leader's check that the bucket still has the state that the leader reports as restorable,
+//! and that no copy of the cluster writes there.
 //!
 //! A successful upload is not enough: a lifecycle rule or an operator can delete an object later.
 //! All changes after it would then be useless, while the status still said "ok".
 //!
-//! Each round compares the names and sizes of the whole chain, and reads a few objects. Providers
-//! charge for requests, so the pause after a round grows with its cost.
+//! Each round compares the names and sizes of the whole chain (the newest base and the changes
+//! after it), and reads a few objects. Providers charge for requests, so the pause after a round
+//! grows with the round's cost.
 
 use std::cell::{Cell, RefCell};
 use std::collections::BTreeSet;
@@ -25,7 +26,7 @@ use crate::names::{Kind, Object};
 use crate::tracker::Tracker;
 use crate::{Bucket, Error, QUIET, Timestamp, branches, catalog};
 
-/// The pause after the audit of a small backup.
+/// The pause after a round that costs at most `PERIOD_COST`.
 const PERIOD: Duration = Duration::from_secs(60);
 /// The price of one page of a listing, in reads.
 const LISTING_COST: u32 = 13;
@@ -80,8 +81,8 @@ impl<'a, S: Source> Audit<'a, S> {
         }
     }
 
-    /// Waits for the next round without a finding. Returns the base, and a recent time of the
-    /// bucket's clock.
+    /// Waits for the next round that finds nothing wrong. Returns the base that it checked, and the
+    /// time of the newest changes by the bucket's clock.
     pub(crate) async fn passed(&self) -> (Object, Timestamp) {
         let mut passes = self.passes.subscribe();
         passes.changed().await.expect("the audit has the sender");
@@ -92,6 +93,7 @@ impl<'a, S: Source> Audit<'a, S> {
     /// directory, which the session must then leave.
     pub(crate) async fn run(&self) -> Result<(), Error> {
         let backup = self.tracker.backup;
+        // Expired objects are deleted only after a round, so a short retention needs more rounds.
         let period = PERIOD.min(backup.options.retention / 4).max(Duration::from_millis(250));
         let mut pause = period / 2;
         loop {
@@ -105,6 +107,7 @@ impl<'a, S: Source> Audit<'a, S> {
             self.debt.update(|debt| debt.saturating_sub(SCRUB_BYTES_MAX * periods));
             pause = match backup.record(Activity::Audit, outcome) {
                 Some(()) => period * cost / PERIOD_COST,
+                // The round has failed, so it is repeated early.
                 None => period / 12,
             };
         }
@@ -232,8 +235,9 @@ impl<'a, S: Source> Audit<'a, S> {
     fn report_loss(&self, lost: Object, error: &Error) {
         let backup = self.tracker.backup;
         let mut chain = self.chain.borrow_mut();
-        // A base at the end of lost changes does not need them. A lost base must itself be before
-        // the hole, so that no leader adopts it again.
+        // The hole is the lowest index at which a base can still lead to the newest state. A base
+        // at the end of lost changes does not need them. For a lost base the hole is one higher, so
+        // that no leader adopts that base again.
         let hole = Index(lost.to.index.0 + u64::from(lost.is_base()));
         let is_needed = chain.base.as_ref().is_some_and(|base| base.object.to.index < hole);
         if !is_needed {
@@ -275,7 +279,8 @@ pub(crate) async fn check_history(
     Ok(())
 }
 
-/// Whether `tip` certainly ends in a state that this cluster has never had.
+/// Whether `tip`, an object that no changes continue, certainly ends in a state that this cluster
+/// has never had. The caller must have passed a read barrier after it listed `tip`.
 async fn is_foreign(
     tracker: &Tracker<'_, impl Source>,
     bucket: &Bucket,
@@ -285,7 +290,7 @@ async fn is_foreign(
         return Ok(!has_passed);
     }
     // The index is outside the journal: either ahead of this cluster, or so old that only the
-    // store's lineage can tell.
+    // store's lineage (a summary of its history) can show a difference.
     let envelope = unless_lost(bucket.get(&tip.name()).await)?;
     let head = envelope.and_then(|envelope| envelope.metadata.head);
     Ok(tracker.source.read(|store| {

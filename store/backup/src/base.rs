@@ -35,7 +35,7 @@ const RETRY: Duration = Duration::from_secs(2);
 #[derive(Clone)]
 pub(crate) struct Base {
     pub(crate) object: Object,
-    /// The ID of its key.
+    /// The ID of the key that the base is encrypted with; `None` if it is not encrypted.
     pub(crate) key: Option<u64>,
     pub(crate) metadata: Metadata,
     /// The base's own object, and then its parts in order.
@@ -155,7 +155,7 @@ struct PartWriter {
     bucket: Bucket,
     base: Object,
     buffer: Vec<u8>,
-    /// The bytes before those in `buffer`.
+    /// The size before compression of all parts that were queued so far.
     bytes: u64,
     sender: mpsc::Sender<(String, Bytes)>,
 }
@@ -186,7 +186,8 @@ impl Write for PartWriter {
     }
 }
 
-/// Reads a base into a store whose long values are in nameless files in `scratch`.
+/// Reads a base into a new store, which keeps its long values in temporary files in the directory
+/// `scratch`.
 pub(crate) async fn download(
     bucket: &Bucket,
     base: Object,

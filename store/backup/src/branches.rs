@@ -1,8 +1,8 @@
-//! Tells copies of a cluster apart that have written to one directory.
+//! Separates the histories (*branches*) that copies of a cluster have written to one directory.
 //!
 //! A leader leaves its directory when it finds another history there, but until its next audit both
-//! write. A deposed leader also leaves objects without a successor; the difference is whether the
-//! newest history has passed through them.
+//! clusters write. A deposed leader also leaves objects without a successor. Such objects are not a
+//! branch, because the newest history has passed through their states.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -16,8 +16,8 @@ use crate::journal::Batch;
 use crate::names::{Kind, Object};
 use crate::{Catalog, Error, Position};
 
-/// Without a lineage, an older state that was reached so much later than the newest one is on
-/// another history.
+/// For backups without a lineage: a later run that reaches a lower index more than this long after
+/// the newest state is on another history.
 const LATE: Duration = Duration::from_secs(60);
 
 /// One of several histories in a directory.
@@ -25,7 +25,7 @@ const LATE: Duration = Duration::from_secs(60);
 pub struct Branch {
     /// Its newest state.
     pub to: Position,
-    /// The histories are equal up to here.
+    /// The log index up to which the histories are known to be equal.
     pub(crate) common: Index,
 }
 
@@ -47,8 +47,8 @@ impl fmt::Display for Branch {
     }
 }
 
-/// The loose ends of a backup, newest first: one of the `sorted` objects for each state that no
-/// changes continue.
+/// The ends of a backup's histories, newest first: one of the `sorted` objects for each state and
+/// run that no changes continue.
 pub(crate) fn tips(sorted: &[Object]) -> Vec<Object> {
     let changes = sorted.iter().filter(|object| object.start() != object.to);
     let mut seen: BTreeSet<_> = changes.map(|object| (object.start(), object.run)).collect();
@@ -156,7 +156,7 @@ impl Catalog {
         Ok(lineage.is_none() && is_much_later)
     }
 
-    /// Forgets all objects that do not lead to the end of this branch.
+    /// Forgets all objects that do not lead to the end of the branch whose ID is `wanted`.
     pub(crate) fn keep_branch(&mut self, wanted: &str) -> Result<(), Error> {
         let tips = self.objects.iter().filter(|object| id(&object.to) == wanted.trim());
         let kept: BTreeSet<_> = tips.flat_map(|tip| self.ancestors(*tip)).collect();

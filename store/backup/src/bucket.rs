@@ -24,12 +24,14 @@ pub struct Bucket {
 pub(crate) struct BaseListing {
     /// The bases, oldest first. Their parts were not checked.
     pub(crate) bases: Vec<Object>,
-    /// The retention's horizons, oldest first. Only the last one counts.
+    /// The retention's horizons, oldest first: log indexes before which objects have expired. Only
+    /// the last one counts.
     pub(crate) horizons: Vec<Index>,
 }
 
 impl Bucket {
-    /// The backups of all clusters at a URL whose names contain `wanted`: at least one.
+    /// The backups at the client's URL whose directory names contain `wanted`. The result is never
+    /// empty.
     ///
     /// # Errors
     /// If the URL cannot be listed, or has no such backup.
@@ -114,8 +116,9 @@ impl Bucket {
         Ok((head, envelope.metadata.links))
     }
 
-    /// Compares the size of an object in a listing with the one that was uploaded, if that is
-    /// known.
+    /// Checks and returns `found`, the size of an object in a listing; `None` means that the object
+    /// is missing. If the `uploaded` size is unknown, only a size that is too small for any object
+    /// counts as damage.
     pub(crate) fn check_size(
         &self,
         name: &str,
@@ -133,7 +136,8 @@ impl Bucket {
         Ok(bytes)
     }
 
-    /// One page of the objects below a directory. An empty `after` is its start.
+    /// One page of the objects below a directory whose names follow `after`. An empty `after` gives
+    /// the first page.
     pub(crate) async fn page(&self, directory: &str, after: &str) -> Result<Vec<Entry>, Error> {
         let after = if after.is_empty() { String::new() } else { self.full_name(after) };
         let mut page = self.client.list(&self.full_name(directory), &after).await?;
@@ -176,7 +180,8 @@ impl Bucket {
         self.between(directory, "", None, QUIET).await
     }
 
-    /// The changes that end from one index up to another, or up to the newest.
+    /// Lists the changes and markers that end at an index in `from..=to`. `None` sets no upper
+    /// bound.
     pub(crate) async fn changes(
         &self,
         from: Index,
@@ -187,7 +192,8 @@ impl Bucket {
         self.between(CHANGES, &names::by_index(from), before.as_deref(), progress).await
     }
 
-    /// The changes of format 1 that end at or after a time.
+    /// Lists the changes of format 1, which are grouped by their end time, from the group of the
+    /// time `from` on.
     pub(crate) async fn grouped_changes(
         &self,
         from: Timestamp,

@@ -22,8 +22,8 @@ use crate::{Bucket, Error, Position, Progress, Timestamp};
 const DOWNLOADS_MAX: u64 = 16;
 /// Bytes of a backup's changes that are downloaded at a time, unless one object is larger.
 const DOWNLOAD_BYTES_MAX: u64 = 64 << 20;
-/// A listing begins so many batches before its base, to see a copy of the cluster that branched off
-/// just before it.
+/// A listing begins this many log indexes before its first base, to see a copy of the cluster that
+/// branched off just before that base.
 const MARGIN: u64 = 100;
 
 /// The index from which the changes for this base are listed.
@@ -31,8 +31,8 @@ pub(crate) fn floor(base: &Object) -> Index {
     Index(base.to.index.0.saturating_sub(MARGIN))
 }
 
-/// How much of a backup is listed: from the last base that is early enough, or `spare` such bases
-/// before it, to the second base after it.
+/// The part of a backup that is listed. It begins `spare` bases before the last base that is early
+/// enough for the wanted state, and ends at the second base after that last early base.
 #[derive(Clone, Copy)]
 pub(crate) struct Scope<'a> {
     /// Whether a base is early enough for the wanted state. The arguments are the positions of that
@@ -72,13 +72,14 @@ pub struct Catalog {
     pub(crate) bases: BTreeMap<Object, Base>,
     /// The objects that are missing or damaged. A lost part is recorded under its base.
     pub(crate) losses: BTreeMap<Object, Error>,
-    /// Earlier objects were not listed.
+    /// The log index at which the listing of changes began. An absent object before it does not
+    /// count as lost.
     pub(crate) floor: Index,
     /// The size in the bucket of each object of changes, and of each marker.
     sizes: BTreeMap<Object, u64>,
     /// Why `head` cannot be read, if the backup is of format 1 and so must have one.
     head_loss: Option<Error>,
-    /// The size in the bucket.
+    /// The total size in the bucket of the listed objects.
     pub bytes: u64,
     /// Whether the newest objects are encrypted.
     pub is_encrypted: bool,
@@ -112,8 +113,8 @@ impl Catalog {
         scope: Scope<'_>,
         progress: Progress<'_>,
     ) -> Result<Catalog, Error> {
-        // The head comes first, and bases before their parts: what they refer to is then in the
-        // later listing.
+        // Format 1's head is read before the changes, and bases are listed before their parts. So
+        // what an object refers to is in a later listing, even during uploads.
         let (head, bases) = tokio::join!(bucket.head(), bucket.bases());
         let mut objects = bases?.bases;
         let (first, end) = scope.bounds(&objects);
@@ -181,7 +182,7 @@ impl Catalog {
         }
     }
 
-    /// The size of changes in the bucket.
+    /// The size in the bucket of changes or of a marker; 0 for a base, or an unknown object.
     pub(crate) fn size(&self, changes: &Object) -> u64 {
         self.sizes.get(changes).copied().unwrap_or(0)
     }
@@ -247,7 +248,7 @@ impl Catalog {
     }
 
     /// Looks for linked objects that the listing did not have: they are lost, or were written
-    /// meanwhile.
+    /// meanwhile. An object links to the changes and the base that were newest when it was begun.
     async fn follow_links(&mut self, links: Links) -> Result<(), Error> {
         let mut pending = vec![links.changes, links.base];
         while let Some(link) = pending.pop() {
@@ -318,7 +319,8 @@ impl Catalog {
     /// with none.
     ///
     /// # Errors
-    /// If the bucket fails, or the key is not that of the newest objects.
+    /// If the bucket fails, the newest objects need another key, or an object needs a newer
+    /// release.
     pub async fn check(&mut self, progress: Progress<'_>) -> Result<u64, Error> {
         let bucket = &self.bucket.clone();
         let newest_run = self.reachable().last().map(|object| object.run);
@@ -379,8 +381,8 @@ impl Catalog {
         self.losses.values().any(|error| matches!(error, Error::Damaged { .. }))
     }
 
-    /// A line about changes after the last range, if any: they follow a loss, or their base is not
-    /// complete.
+    /// A message if the bucket shows a later state than any that can be restored. The changes that
+    /// lead there are lost or follow a lost object, or their base is not complete.
     #[must_use]
     pub fn stranded(&self) -> Option<String> {
         let last = self.objects.last().max(self.losses.keys().next_back())?;

@@ -15,10 +15,10 @@ const BASE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
 const BASE_AGE_MIN: Duration = Duration::from_secs(600);
 /// Fewer changes never outweigh a base.
 const REPLAY_BYTES_MIN: u64 = 256 << 20;
-/// What one more request costs a restore, in bytes.
+/// The cost of one more request in a restore, as the equivalent number of bytes to replay.
 const REQUEST_BYTES: u64 = 32 << 10;
 /// A base that only shortens the replay waits this many upload intervals for each file of the last
-/// base. So such bases add about one request to this many uploads of changes.
+/// base. So such bases add about one request per 60 uploads of changes.
 const INTERVALS_PER_PART: u32 = 60;
 
 /// A base, and the changes after it.
@@ -26,7 +26,7 @@ const INTERVALS_PER_PART: u32 = 60;
 /// Invariant: the changes lead from the base to the tip without a break.
 #[derive(Default)]
 pub(crate) struct Chain {
-    /// The number of the run; 0 if the bucket has none.
+    /// The number of the run (a sequence of objects without a gap); 0 if the bucket has no run.
     pub(crate) run: u64,
     /// The position up to which changes are uploaded.
     pub(crate) tip: Position,
@@ -34,7 +34,7 @@ pub(crate) struct Chain {
     pub(crate) base: Option<Base>,
     /// The objects of changes, oldest first, each with its size in the bucket.
     pub(crate) changes: VecDeque<(Object, u64)>,
-    /// The links for the next object.
+    /// The newest changes and base. The next object names them, so that their loss can be noticed.
     pub(crate) links: Links,
     /// The work of replaying the changes, in bytes.
     replay_bytes: u64,
@@ -70,7 +70,8 @@ impl Chain {
         self.base = Some(base);
     }
 
-    /// Whether a new base should be uploaded. `cluster_age` is the clock that bases are dated by.
+    /// Whether a new base should be uploaded. `cluster_age` is the time for which the cluster has
+    /// had an uploader. Bases are dated by it, because it cannot jump as a wall clock can.
     pub(crate) fn is_base_due(&self, cluster_age: Duration, options: &Options) -> bool {
         let Some(base) = &self.base else { return true };
         let at = base.object.to;
@@ -87,7 +88,8 @@ impl Chain {
             // The retention can only delete what precedes a base.
             age >= BASE_AGE_MAX.min(options.retention / 2)
         } else {
-            // Even an idle cluster's checkpoints add up.
+            // An idle cluster still commits checkpoints (see `tracker.rs`), which a restore
+            // replays.
             age >= BASE_AGE_MAX && self.replay_bytes > base_bytes
         };
         let is_replay_slow = self.replay_bytes > base_bytes.max(REPLAY_BYTES_MIN);

@@ -1,9 +1,9 @@
 //! Requests over a bad link: retries, hedging, and downloads that resume.
 //!
 //! An upload shows no progress, so a lost reply looks like a slow link. A late request is therefore
-//! not cancelled: a second attempt starts beside it, and the first success counts. A failed attempt
-//! does not cancel the others, because a bucket may refuse one attempt just because another is in
-//! progress. Every request is idempotent.
+//! not cancelled: a second attempt (a *hedge*) starts beside it, and the first success counts. A
+//! failed attempt does not cancel the others, because a bucket may refuse one attempt just because
+//! another is in progress. Every request is idempotent.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -32,7 +32,8 @@ const SLOWEST_BYTES_PER_SECOND: u64 = 8_000;
 const STALL_MAX: Duration = Duration::from_secs(8);
 /// A request is hedged after this time, in addition to the time for its bytes.
 const HEDGE_AFTER: Duration = Duration::from_secs(2);
-/// One request's share of 1 Mbit/s, which is assumed until an upload was timed.
+/// The slowest rate that hedging allows for: about one request's share of 1 Mbit/s. It is assumed
+/// until an upload was timed.
 const SLOW_BYTES_PER_SECOND: u64 = 24_000;
 /// From this size on, bandwidth matters more than latency.
 const LARGE_BYTES: u64 = 256 << 10;
@@ -49,13 +50,13 @@ pub struct Client {
     on_retry: Arc<dyn Fn(&Error) + Send + Sync>,
 }
 
-/// What earlier requests have shown.
+/// What earlier requests have shown about the connection to the bucket.
 #[derive(Default)]
 struct Link {
     has_answered: bool,
     /// The last upload of less than [`LARGE_BYTES`].
     small_upload: Option<TimedUpload>,
-    /// The last upload of at least that size.
+    /// The last upload of at least `LARGE_BYTES`.
     large_upload: Option<TimedUpload>,
 }
 
@@ -108,7 +109,7 @@ impl Client {
         }
     }
 
-    /// Reports errors that are retried, one in a few seconds.
+    /// Sets a callback for errors that are retried. It is called at most once in a few seconds.
     #[must_use]
     pub fn on_retry(self, report: impl Fn(&Error) + Send + Sync + 'static) -> Client {
         let host = self.host.clone();
@@ -123,12 +124,14 @@ impl Client {
         Client { on_retry: Arc::new(limited), ..self }
     }
 
+    /// Shortens the time for which one request is retried.
     pub(crate) fn retry_for(self, retry_for: Duration) -> Client {
         Client { retry_for, ..self }
     }
 
-    /// Sends a request, and further attempts beside it while it is late. Fails when all attempts
-    /// have failed.
+    /// Sends a request, and further attempts beside it while it is late. `bytes` is the size that
+    /// its time limit allows for. Fails when all attempts have failed, when one finds the object
+    /// missing or damaged, or at the time limit.
     async fn hedged<'a, T>(
         &self,
         bytes: u64,
@@ -147,8 +150,8 @@ impl Client {
                 // That an object is missing or damaged is an answer, which the other attempts would
                 // only repeat.
                 Some(Err(error)) if error.is_loss() => return Err(error),
-                // A permanent error may be no more than a conflict with another attempt, so a retry
-                // comes first.
+                // A permanent error may be no more than a conflict with another attempt. So an
+                // earlier transient error is returned instead, which the caller retries.
                 Some(Err(error)) if in_flight.is_empty() => {
                     return Err(transient_error.unwrap_or(error));
                 }

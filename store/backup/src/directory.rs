@@ -12,7 +12,7 @@ use crate::{Client, Error};
 pub struct DirectoryName {
     /// The cluster ID.
     pub cluster: u64,
-    /// The backup ID, which tells clusters with the same cluster ID apart.
+    /// The backup ID: a random number that distinguishes clusters with the same cluster ID.
     backup: u64,
 }
 

@@ -4,8 +4,9 @@
 //! ```text
 //! magic 4 · format 1 · key ID · metadata · length of the body · body [· tag 16 · nonce 12] · CRC-32C 4
 //! ```
-//! The checksum and the tag also cover the object's name, so one object cannot stand in for
-//! another. The metadata of format 1 are only the links.
+//! The numbers are sizes in bytes. The checksum and the authentication tag also cover the object's
+//! name, so one object cannot stand in for another. Format 1, which release 0.2 wrote, has only the
+//! links as its metadata.
 
 use std::time::Duration;
 
@@ -40,7 +41,8 @@ wire_struct!(Links { changes, base });
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Metadata {
     pub(crate) links: Links,
-    /// Where the object's last state is in the store's lineage, if the cluster has an identity.
+    /// Where the object's last state is in the store's lineage: the summary of its history that
+    /// distinguishes copies of a cluster. `None` while the lineage is empty.
     pub(crate) head: Option<LineageHead>,
     /// Only for a base: the store's lineage, against which other objects' heads are compared.
     pub(crate) lineage: Option<SavedLineage>,
@@ -59,13 +61,14 @@ impl Metadata {
         Metadata { head, lineage: lineage.cloned(), ..Metadata::default() }
     }
 
-    /// The cluster's age when the base was begun; `None` in format 1.
+    /// For how long the cluster had had an uploader when this base was begun; `None` in format 1,
+    /// and for objects that are not bases.
     pub(crate) fn age(&self) -> Option<Duration> {
         self.age_ms.map(Duration::from_millis)
     }
 }
 
-/// The key's ID, the metadata, and the length of the body.
+/// Reads the key's ID, the metadata, and the length of the body before compression.
 fn read_header(format: u8, from: &mut Reader) -> Result<(Option<u64>, Metadata, u64), WireError> {
     let key = Wire::decode(from)?;
     let metadata = match format {
@@ -119,11 +122,12 @@ pub(crate) fn checksum(name: &str, bytes: &[u8]) -> [u8; 4] {
 /// An object whose checksum is right.
 pub(crate) struct Envelope {
     name: String,
-    /// The ID of its key.
+    /// The ID of the key that the body is encrypted with; `None` if it is not encrypted.
     pub(crate) key: Option<u64>,
     pub(crate) metadata: Metadata,
     /// Its size in the bucket.
     pub(crate) bytes: u64,
+    /// The length of the body after decompression.
     body_bytes: u64,
     /// The bytes before the body, which the tag authenticates.
     front: Bytes,

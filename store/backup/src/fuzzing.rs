@@ -11,7 +11,8 @@ use crate::names::{self, Format1Head, Object};
 use crate::replay::Replay;
 use crate::{Key, Location, Position, RestorePoint, Timestamp};
 
-/// Reads any bytes as a name, a time, a URL, a key, and an object with a valid checksum.
+/// Passes any bytes to each of the crate's parsers, and to a replay. As an object, the bytes get a
+/// valid checksum, so that the fuzzer reaches the code behind that check.
 pub fn object(bytes: &[u8]) {
     let text = String::from_utf8_lossy(bytes);
     let _ = Object::parse(&text);

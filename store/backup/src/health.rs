@@ -7,12 +7,13 @@ use crate::Error;
 
 /// The status of a member that does not upload.
 pub const STANDBY: &str = "standby";
-/// From this lag on, beyond the interval, the status calls the backup behind.
+/// The status says `SLOW` once the lag exceeds the upload interval by this much.
 const BEHIND: Duration = Duration::from_secs(3);
 
 /// The activities that fail and recover independently.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Activity {
+    /// Uploads of changes, and the session as a whole. `end_session` needs it to come first.
     Changes,
     Base,
     /// From the loss of an object until the next base.
@@ -41,7 +42,8 @@ pub struct Health {
     pub uploaded_bytes: u64,
     /// Operations that failed.
     pub failures: u64,
-    /// How often the changes could not be continued.
+    /// How often the changes could not be continued or an object was lost, so that a new base was
+    /// needed.
     pub gaps: u64,
     /// How often an object that the newest state needs was missing or damaged.
     pub losses: u64,
@@ -68,7 +70,8 @@ impl Health {
         self.lag.is_some()
     }
 
-    /// The time since the backup was known to be complete; zero on other members than the uploader.
+    /// The time since the backup was last known to have the newest state; zero unless this member
+    /// is the uploader.
     #[must_use]
     pub fn lag(&self) -> Duration {
         self.lag.map(|sample| sample.lag).unwrap_or_default()

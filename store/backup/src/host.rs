@@ -26,8 +26,8 @@ pub trait Host: Send + Sync {
     /// # Errors
     /// If no thread can be started.
     fn spawn(&self, work: Box<dyn FnOnce() + Send>) -> Result<(), Error>;
-    /// The capacity of a queue to or from such work. A host that runs it inline needs room for a
-    /// whole base.
+    /// The capacity, in parts of a base, of a queue to or from work that `spawn` has started. A
+    /// host that runs the work inline needs room for a whole base.
     fn queue_capacity(&self) -> usize;
 }
 
@@ -96,7 +96,7 @@ pub trait Source {
     fn commit(&self, op: Op) -> impl Future<Output = Result<(), Error>>;
     /// Reads the store.
     fn read<T>(&self, work: impl FnOnce(&Store) -> T) -> T;
-    /// Reads the store between two batches.
+    /// Reads the store when no batch (the commands of one log index) is partly applied.
     fn between_batches<T: Send + 'static>(
         &self,
         work: impl FnOnce(&Store) -> T + Send + 'static,

@@ -2,7 +2,8 @@
 //!
 //! Followers keep a journal too, so that a new leader can upload what its predecessor did not.
 //! Recording never waits for the bucket: a full journal drops its oldest commands. Its bytes are
-//! also the body of an object of changes: the commands of each batch, then the position after it.
+//! also the body of an object of changes: the commands of each batch (one log index), then the
+//! position after that batch.
 //!
 //! ```text
 //! command:       tag COMMAND or WRITE · origin u64 · payload with its length
@@ -31,7 +32,8 @@ use crate::{Position, Timestamp};
 /// Memory for changes that wait for the backup's bucket; beyond it, the backup continues with a new
 /// base.
 pub const JOURNAL_BYTES_MAX: usize = 128 << 20;
-/// A follower keeps more than a quarter of the limit only for so long: enough for an election.
+/// On a follower, only chunks younger than this may use more than a quarter of the journal's limit.
+/// That is long enough for an election, after which the follower may have to upload them.
 const FAILOVER: Duration = Duration::from_secs(5);
 /// Whole batches become a chunk when they reach this size, or when the journal is cut.
 const CHUNK_BYTES: usize = 64 << 10;
@@ -49,7 +51,7 @@ const LATE_END: u8 = 3;
 #[derive(Clone, Copy)]
 pub(crate) struct Cut {
     pub(crate) at: Position,
-    /// Where that state is in the store's lineage, which tells copies of a cluster apart.
+    /// Where that state is in the store's lineage, which distinguishes copies of a cluster.
     pub(crate) head: Option<LineageHead>,
 }
 
@@ -64,7 +66,8 @@ pub struct Journal(Mutex<RecentBatches>);
 
 struct RecentBatches {
     host: Arc<dyn Host>,
-    /// The times at which this member applies batches as they are committed.
+    /// The wall-clock period in which this member is known to apply batches as soon as they are
+    /// committed. The leader renews it after a read barrier.
     trusted: Range<Timestamp>,
     /// Whole batches; each chunk begins where the one before it ends.
     chunks: VecDeque<Chunk>,
@@ -123,7 +126,7 @@ impl Journal {
         self.0.lock().end_batch(store);
     }
 
-    /// Begins again, after the store's state was replaced by a snapshot.
+    /// Empties the journal. Call it after the store's state was replaced by a snapshot.
     pub fn restart(&self, store: &Store) {
         let mut recent = self.0.lock();
         *recent = RecentBatches::new(store, recent.bytes_max, recent.host.clone());
@@ -136,7 +139,8 @@ impl Journal {
         recent.trusted = now..Timestamp(now.0 + duration.as_millis() as u64);
     }
 
-    /// Whether so much waits for its upload that followers will soon drop it.
+    /// Whether so much waits for its upload that followers will soon drop it. A follower keeps a
+    /// quarter of the limit, and the threshold is half of that.
     pub(crate) fn is_filling(&self) -> bool {
         let recent = self.0.lock();
         let waiting =
@@ -180,7 +184,8 @@ impl Journal {
     }
 
     /// Fills `body` with the batches after `from`, at most up to the cut `until`, and returns their
-    /// end. `None` if the journal has not passed through `from`.
+    /// end, which is earlier than `until` if they do not fit into one object. `None` if the journal
+    /// has already dropped `from`, has never been in that state, or has nothing after it.
     pub(crate) fn read(
         &self,
         from: &Position,

@@ -51,7 +51,8 @@ impl Key {
         })
     }
 
-    /// The key in the content of a key file.
+    /// Parses the content of a key file: 32 bytes, raw, in hexadecimal or in base64. `None` for
+    /// anything else.
     #[must_use]
     pub fn parse(file: &[u8]) -> Option<Key> {
         let text = text_of(file);

@@ -73,7 +73,7 @@ pub use system::{Location, System, Uploader};
 pub use time::Timestamp;
 pub use uploader::upload;
 
-/// Receives the stage of long work, how much of it is done, and its total; 0 if that is unknown.
+/// Receives the stage of long work, how much of it is done, and its total. An unknown total is 0.
 pub type Progress<'a> = &'a dyn Fn(&'static str, u64, u64);
 
 /// For work whose progress nobody reads.

@@ -8,8 +8,9 @@
 //! CLUSTER/bases/RUN_AT_NONCE_BYTES   written after the last part
 //! CLUSTER/bases/horizon-INDEX        earlier objects have expired
 //! ```
-//! Format 1, which is only read, has `changes/GROUP/RUN_FROM_TO`, and `head` instead of markers and
-//! horizons.
+//! `FROM`, `TO` and `AT` are positions, written `TIME-INDEX-REVISION-DIGEST`. Format 1, which
+//! release 0.2 wrote and which is now only read, has `changes/GROUP/RUN_FROM_TO`, and one object
+//! `head` instead of markers and horizons.
 
 use synod_core::{Index, wire_enum, wire_struct};
 use synod_kv::Store;
@@ -47,7 +48,7 @@ impl Position {
         Position { index: store.applied(), time, revision: store.revision().unsigned_abs(), digest }
     }
 
-    /// Whether both describe the same state, whatever their clocks said.
+    /// Whether both describe the same state, whatever their times. A digest of 0 matches any other.
     pub(crate) fn matches(&self, other: &Position) -> bool {
         let digests_agree = self.digest == other.digest || self.digest == 0 || other.digest == 0;
         self.index == other.index && self.revision == other.revision && digests_agree
@@ -76,7 +77,8 @@ impl Position {
 pub(crate) struct Object {
     /// The state that it leads to.
     pub(crate) to: Position,
-    /// The chain that it belongs to, which has one key; another run begins after each gap.
+    /// The number of the object's run: a sequence of objects without a gap, under one key. A gap or
+    /// a new key begins a run with a higher number.
     pub(crate) run: u64,
     pub(crate) kind: Kind,
 }
@@ -167,7 +169,7 @@ impl Object {
         (ascends && object.name() == name).then_some(object)
     }
 
-    /// The size of a base before compression; 0 for changes.
+    /// The size of a base before compression; 0 for changes and markers.
     pub(crate) fn base_bytes(&self) -> u64 {
         if let Kind::Base { bytes, .. } = self.kind { bytes } else { 0 }
     }
@@ -219,8 +221,8 @@ fn group(time: Timestamp) -> String {
     format!("{CHANGES}/{:013}", time.0 - time.0 % GROUP_MS)
 }
 
-/// A name just before that directory. SeaweedFS would skip the directory if a listing started after
-/// its own name.
+/// A name just before `group(time)`, to start a listing after. SeaweedFS would skip the group's
+/// directory if a listing started after that directory's own name.
 pub(crate) fn before_group(time: Timestamp) -> String {
     format!("{CHANGES}/{:013}", (time.0 - time.0 % GROUP_MS).saturating_sub(1))
 }
@@ -234,7 +236,7 @@ pub(crate) struct Format1Head {
     pub(crate) tip: Position,
     /// The ID of the run's key.
     pub(crate) key: Option<u64>,
-    /// Older objects have expired, and are not missed.
+    /// Objects from before this time have expired, and do not count as lost.
     pub(crate) horizon: Timestamp,
     /// The work of replaying the changes since the last base, in bytes.
     pub(crate) replay_bytes: u64,

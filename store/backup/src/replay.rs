@@ -25,7 +25,9 @@ pub(crate) struct Replay {
 }
 
 impl Replay {
-    /// Applies the body of the object `name`, which ends at `to`; breaks at the target.
+    /// Applies the body of the object `name`, which ends at `to`. Returns `Break` only if it has
+    /// stopped before a write that would pass `self.revision`. Batches after `self.index` are
+    /// ignored.
     pub(crate) fn apply(
         &mut self,
         name: &str,
@@ -78,7 +80,7 @@ fn free_compacted(store: &mut Store) {
     let Some(reclaim) = store.take_reclaim() else { return };
     store.reclaimed(&reclaim.run());
     if let Some(files) = store.files() {
-        // Space that is not freed now is freed at the end.
+        // A failure only costs space: the files are temporary.
         let _ = files.sweep();
     }
 }

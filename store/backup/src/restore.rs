@@ -19,14 +19,14 @@ use crate::{Bucket, Catalog, Error, Position, Progress, Range, Timestamp, base};
 /// The state to restore.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Target {
-    /// The newest one that was uploaded.
+    /// The newest state that was uploaded.
     Newest,
-    /// The last one with this revision: with the leases, users and compactions before the next
-    /// revision.
+    /// The last state with this revision. It includes the changes to leases and users, and the
+    /// compactions, before the next revision.
     Revision(u64),
-    /// The one at this time.
+    /// The state at this time.
     Time(Timestamp),
-    /// The one that [`Restore::choose`] has returned.
+    /// The state that [`Restore::choose`] has returned.
     Point(RestorePoint),
 }
 
@@ -62,11 +62,12 @@ pub struct RestorePoint {
     last: Object,
     /// The last batch to apply. The replay stops earlier if a write would pass `revision`.
     index: Index,
-    /// Its revision.
+    /// The store's revision in this state.
     pub revision: u64,
 }
 
-/// Founders exchange this text when they agree on the state to restore, so it must never change.
+/// The members of a new cluster exchange this text when they agree on the state to restore, so it
+/// must never change.
 impl fmt::Display for RestorePoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         write!(f, "{} {} {}", self.revision, self.index.0, self.last.name())
@@ -105,7 +106,7 @@ pub struct Restored {
     pub store: Store,
     /// The time of its last change.
     pub time: Timestamp,
-    /// Lost objects that were bypassed, and the like.
+    /// Lost objects that were bypassed, and doubts about `time`.
     pub warnings: Vec<String>,
 }
 
@@ -113,12 +114,14 @@ impl Restore<'_> {
     /// Decides which state the target means now, without reading a base.
     ///
     /// # Errors
-    /// If the bucket fails, or the backup does not have that state: then with what it has.
+    /// If the bucket fails, or the backup does not have that state or has several branches there.
+    /// The error then lists the choices. A target that is a time also needs the right key.
     pub async fn choose(self) -> Result<RestorePoint, Error> {
         self.widening(async |catalog| catalog.choose(self.target).await).await
     }
 
-    /// Rebuilds the store. Long values are in nameless files in `scratch`.
+    /// Rebuilds the store, which keeps its long values in temporary files in the directory
+    /// `scratch`.
     ///
     /// # Errors
     /// As [`Restore::choose`], and if the key is wrong.
@@ -137,7 +140,8 @@ impl Restore<'_> {
             is_early: &|base, previous| self.target.is_at_or_after(base, previous),
             spare: 0,
         };
-        // A base with a wrong time shows only beside its neighbours.
+        // A restore by time starts with one more base, because a wrong clock shows only in
+        // comparison with the neighbouring bases.
         scope.spare = usize::from(matches!(self.target, Target::Time(_)));
         loop {
             let mut catalog = Catalog::read_scope(self.bucket, scope, self.progress).await?;
@@ -180,7 +184,8 @@ impl Catalog {
             ));
         }
         if let Target::Time(at) = target {
-            // A replayed batch has a later time than its commit.
+            // A batch that a member applied late, as after a restart, has a later time than its
+            // commit.
             time = time.min(at);
             if self.objects.last().is_some_and(|last| last.to.time < at) {
                 warnings.push(format!("the backup has no change after {time}"));

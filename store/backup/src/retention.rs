@@ -24,7 +24,7 @@ use crate::{Bucket, Error, Timestamp};
 pub(crate) struct Clocks {
     /// The earlier of the leader's time and the bucket's.
     pub(crate) wall: Timestamp,
-    /// The cluster's age, which cannot jump.
+    /// The time for which the cluster has had an uploader, by monotonic clocks, which cannot jump.
     pub(crate) age: Duration,
 }
 
@@ -108,7 +108,8 @@ async fn prune(
     horizon: Index,
     current: Object,
 ) -> Result<(), Error> {
-    // A base goes before its parts, so that an interruption leaves no base that looks complete.
+    // A base is deleted before its parts, so that an interruption leaves no base that looks
+    // complete.
     let (expired, kept) = bases.split_at(bases.partition_point(|base| base.to.index < horizon));
     bucket.delete(expired.iter().map(Object::name)).await?;
 

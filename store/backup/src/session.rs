@@ -1,6 +1,8 @@
 //! What one leader uploads to one directory: changes at a fixed interval, and beside them bases,
 //! audits and the retention.
 //!
+//! `lib.rs` defines the terms: base, changes, marker, run, chain and tip.
+//!
 //! No lock and no conditional write is needed, and no object is replaced. Only committed commands
 //! are uploaded, an object's name states its content, and the log index decides what is newest. So
 //! a deposed leader can only add a second copy of the same history.
@@ -54,7 +56,8 @@ pub(crate) struct Session<'a, S> {
     is_base_in_progress: Cell<bool>,
     /// The host's uptime when the last periodic upload of changes began.
     uploaded_at: Cell<Option<Duration>>,
-    /// Whether the last object has writes, and so needs a successor.
+    /// Whether the last uploaded changes have writes, and no marker follows them yet; see
+    /// `upload_marker`.
     needs_marker: Cell<bool>,
     /// The buffer for the body of changes, which is kept for its allocation.
     body: Cell<Vec<u8>>,
@@ -106,13 +109,15 @@ impl<'a, S: Source> Session<'a, S> {
         if catalog.is_encrypted {
             record_encryption(backup, source).await?;
         }
-        // Its read barrier also makes this member apply all that the previous leader has uploaded.
+        // The read barrier in this check also makes this member apply all that the previous leader
+        // has uploaded.
         audit::check_history(tracker, &session.bucket, &catalog.objects).await?;
         session.broken.set(session.adopt(&catalog).err());
         Ok(session)
     }
 
-    /// Takes over the newest chain; returns why it cannot be continued.
+    /// Takes over the newest chain in the bucket. An error is the reason why it cannot be
+    /// continued.
     fn adopt(&self, catalog: &Catalog) -> Result<(), &'static str> {
         let mut chain = self.chain.borrow_mut();
         let path =
@@ -235,6 +240,7 @@ impl<'a, S: Source> Session<'a, S> {
         }
 
         let is_base_due = self.chain.borrow().is_base_due(self.tracker.age(), options);
+        // The hole is where an audit has found an object lost. A base before it would be useless.
         let is_past_hole = cut.at.index >= self.tracker.hole.get();
         if is_base_due && is_past_hole && !self.is_base_in_progress.get() {
             let state = self.freeze().await?;

@@ -24,7 +24,7 @@ pub struct Options {
     pub interval: Duration,
     /// How far back a restore must be possible; [`Duration::MAX`] keeps everything.
     pub retention: Duration,
-    /// The key, if it is encrypted.
+    /// The key that objects are encrypted with; `None` uploads them unencrypted.
     pub key: Option<Key>,
 }
 
@@ -69,7 +69,8 @@ impl Backup {
         Backup { journal, options, host, client, health, needs_new_id: AtomicBool::new(false) }
     }
 
-    /// Continues in a new directory, because another cluster may upload under the stored ID.
+    /// Makes the next session use a new directory. Call it if another cluster may upload under the
+    /// stored backup ID.
     pub fn leave_directory(&self) {
         self.needs_new_id.store(true, Relaxed);
     }

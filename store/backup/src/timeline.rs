@@ -1,7 +1,8 @@
 //! Finds the last batch that was committed at a given time, or says why that is unknown.
 //!
 //! The time of a batch is exact if the leader has recorded it. From a follower or a replay it is
-//! only an upper bound, and the checkpoints among the commands narrow it down.
+//! only an upper bound. The leader's checkpoints (`tracker.rs`), which are among the commands,
+//! narrow it down.
 //!
 //! For example, checkpoints say that batch 10 was the last one at 12:00:01, and batch 14 at
 //! 12:00:02. The state at 12:00:01.5 is then one of those after batches 10 to 14. If they all have
@@ -140,8 +141,8 @@ impl Catalog {
         search.finish().map(Some)
     }
 
-    /// Reachable objects that cover every restorable state, without the second copies of deposed
-    /// leaders.
+    /// Reachable objects that cover every restorable state, oldest first, without the duplicates
+    /// that deposed leaders have uploaded.
     fn line(&self) -> Vec<Object> {
         let mut line: Vec<Object> = Vec::new();
         for object in self.reachable().into_iter().rev() {
@@ -167,8 +168,8 @@ fn unknown_state(at: Timestamp, why: &str) -> Error {
     Error::Unrestorable(format!("the state at {at} cannot be restored: {why}"))
 }
 
-/// Whether a clock has jumped within this object: then other states have times in the period that
-/// it claims.
+/// Whether a clock has jumped within the object `line[place]`. That shows when a state outside the
+/// object has a time between the object's start and end.
 fn is_jump(line: &[Object], place: usize) -> bool {
     let from = line[place].start();
     let to = line[place].to;

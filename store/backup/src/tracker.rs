@@ -1,9 +1,9 @@
 //! The leader's checkpoints in the cluster's own log.
 //!
 //! Log entries have no time, and only a running leader sees them commit. While the backup is
-//! behind, it therefore commits a checkpoint every second: a member that replays the log later has
-//! the lag and the commit times from them. Otherwise checkpoints are rare. They are uploaded like
-//! any change, which shows that an idle cluster's backup is alive.
+//! behind, the leader therefore commits a checkpoint every second. A later leader takes the lag
+//! from these checkpoints, and a restore the commit times. Otherwise checkpoints are rare. They are
+//! uploaded like any change, which shows that an idle cluster's backup is alive.
 
 use std::cell::Cell;
 use std::time::Duration;
@@ -27,7 +27,8 @@ const LEASE: Duration = Duration::from_millis(1500);
 pub(crate) struct Tracker<'a, S> {
     pub(crate) backup: &'a Backup,
     pub(crate) source: &'a S,
-    /// See [`Checkpoint::hole`].
+    /// The lowest index at which a base can still lead to the newest state, after an audit has
+    /// found an object lost; 0 if none was lost. Checkpoints pass it on to the next leader.
     pub(crate) hole: Cell<Index>,
     /// The cluster's age at the previous leader's last checkpoint.
     inherited_age: Duration,
@@ -57,7 +58,8 @@ impl<'a, S: Source> Tracker<'a, S> {
         })
     }
 
-    /// See [`Checkpoint::age`]. It never advances faster than real time.
+    /// The cluster's age: the time for which it has had an uploader. It never advances faster than
+    /// real time, so the retention can rely on it.
     pub(crate) fn age(&self) -> Duration {
         self.inherited_age + (self.backup.host.uptime() - self.started)
     }

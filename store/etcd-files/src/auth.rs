@@ -1,9 +1,9 @@
-//! Users and roles while a log is replayed: what may be done, and what changes them.
+//! Permission checks, and changes to users and roles, during the replay of etcd's log.
 //!
 //! etcd checks each request once more when it applies it, because users may have changed since it
 //! was proposed. So whether an entry had an effect follows from the users at that point of the log.
-//! Every change raises the revision of the users; a request that was proposed at an earlier one is
-//! refused.
+//! Every change to users or roles raises the auth revision. A request for keys that was
+//! authenticated at an earlier auth revision is refused.
 
 use base64::Engine;
 use base64::alphabet;
@@ -138,7 +138,8 @@ impl Auth {
             && txn.success.iter().chain(&txn.failure).all(allows_op)
     }
 
-    /// Whether a request for keys or leases has an effect.
+    /// Whether the caller has the permissions for a put, a deletion, a transaction or the
+    /// revocation of a lease. True for any other request.
     pub(crate) fn allows_request(&self, store: &Store, request: &Request) -> bool {
         let unnamed = RequestHeader::default();
         let caller = request.header.as_ref().unwrap_or(&unnamed);
@@ -334,9 +335,11 @@ fn is_valid(permission: &Permission) -> bool {
     !key.is_empty() && covers_a_key
 }
 
-/// The password's hash. Up to 3.4 the log has the password itself, and each member hashed it with a
-/// salt of its own. Here the salt follows from the entry: a new cluster begins with the same state
-/// on all its members.
+/// The bcrypt hash to store for a user; `None` if `hash` is not valid base64.
+///
+/// Since etcd 3.5 the log has the `hash`. Up to 3.4 it has the `password` itself, and each member
+/// hashed that with a salt of its own. Here the caller must derive `salt` from the entry, so that
+/// all members of a new cluster begin with the same state.
 fn password_hash(password: &str, hash: &str, salt: Salt) -> Option<Bytes> {
     if password.is_empty() || !hash.is_empty() {
         return STANDARD.decode(hash).ok().map(Bytes::from);
@@ -345,7 +348,7 @@ fn password_hash(password: &str, hash: &str, salt: Salt) -> Option<Bytes> {
     password.truncate(PASSWORD_BYTES_MAX);
     let hash = bcrypt::bcrypt(BCRYPT_COST, salt, &password);
     let text = GeneralPurpose::new(&alphabet::BCRYPT, NO_PAD);
-    // By custom, the last of the 24 bytes is left out.
+    // bcrypt's text form has only 23 of the hash's 24 bytes.
     let [salt, hash] = [&salt[..], &hash[..23]].map(|bytes| text.encode(bytes));
     Some(format!("$2a${BCRYPT_COST:02}${salt}{hash}").into())
 }

@@ -1,8 +1,8 @@
 //! The state of an etcd member apart from the versions of its keys.
 //!
-//! Versions are [`synod_kv::history::Written`], one after the other, by ascending revision: neither
-//! side has to hold them all. Everything else is small, and is here. Users, roles and members are
-//! the messages that etcd's interface has for them.
+//! Versions are streamed as [`synod_kv::history::Written`], by ascending revision, so that neither
+//! reader nor writer has to hold them all. Everything else is small, and is here. Users, roles and
+//! members use the messages of etcd's API.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -14,8 +14,8 @@ use synod_kv::history::Rest;
 use synod_kv::op::{Alarm, MemberAttributes};
 use synod_kv::quota::QuotaTable;
 
-/// The storage that is written: 3.7 takes it for the one before its own, 3.6 for its own, and older
-/// versions do not look. An etcd that is older than what it finds here would not start.
+/// The storage version in the files that Synod writes. etcd 3.6 and 3.7 accept it, and older
+/// versions do not check it. With a higher version, 3.6 would not start.
 const STORAGE_VERSION: &str = "3.6.0";
 
 /// Everything in a storage file except the versions of keys.
@@ -35,24 +35,24 @@ pub struct Contents {
     pub quotas: Option<QuotaTable>,
     /// The cluster's members, by their id.
     pub members: BTreeMap<u64, Member>,
-    /// Ids that no member may have again.
+    /// The IDs of removed members, which must not be used again.
     pub removed: BTreeSet<u64>,
     /// The index of the last applied log entry: etcd's consistent index.
     pub index: u64,
     /// The term of that entry; 0: not known (etcd 3.4).
     pub term: u64,
-    /// What all members of the cluster understand, as `3.6.0`; empty: not known.
+    /// The etcd version that all members support, such as `3.6.0`; empty if unknown.
     pub cluster_version: String,
     /// The version that members are being rolled back to, if any.
     pub downgrade: Option<String>,
-    /// Which version's storage this is, as `3.6.0`; empty: 3.5 or older.
+    /// The version of the file's schema, such as `3.6.0`; empty for etcd 3.5 and older.
     pub storage_version: String,
 }
 
 /// A lease.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
-    /// Its length in seconds, as granted.
+    /// The time to live in seconds, as granted.
     pub ttl: i64,
     /// The seconds that were left at the last checkpoint; 0: none was noted since it was renewed.
     pub remaining: i64,

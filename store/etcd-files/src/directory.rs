@@ -1,13 +1,14 @@
-//! A member's data directory: `member/snap/db` and `member/wal`.
+//! Reads an etcd member's data directory: the storage file `member/snap/db`, and the log in
+//! `member/wal`.
 //!
-//! What the storage file holds is a little old, because etcd writes to it every now and then. The
-//! log has the rest: the entries above the file's consistent index, as far as they were committed.
-//! A member that is alone commits what else its log holds when it starts; where there are others,
-//! only they know whether those entries count, and the caller decides ([`Until`]).
+//! The storage file lags behind, because etcd commits to it only periodically. The log has the
+//! rest: the entries after the file's consistent index (the last entry applied to it). The log may
+//! also have entries after the commit index. A sole voter commits those when it starts. In a larger
+//! cluster only the other members know whether they count, so the caller decides ([`Until`]).
 //!
-//! A member that got its state from the leader and crashed at once still has the new storage file
-//! next to the old one, as `INDEX.snap.db`. `*.snap` files hold nothing that a store of today
-//! needs.
+//! A member that crashed just after it received a snapshot from the leader still has the new
+//! storage file next to the old one, as `INDEX.snap.db`. `*.snap` files hold the v2 store, and are
+//! not read.
 
 use std::path::{Path, PathBuf};
 
@@ -26,7 +27,8 @@ use crate::replay::Replay;
 pub enum Until {
     /// As far as the member knows that entries are committed; to the end when it is the only voter.
     Committed,
-    /// To the end, whether others have the entries or not: for those who have lost the majority.
+    /// To the end, even if no other member has the entries. This is for a cluster that has lost its
+    /// quorum.
     End,
 }
 
@@ -50,13 +52,14 @@ pub struct MemberData {
     pub contents: Contents,
     /// How many entries were applied that the storage file did not have.
     pub replayed: u64,
-    /// How many entries come after those, committed or not.
+    /// How many entries at the end of the log were not applied, because this member did not know
+    /// them to be committed.
     pub beyond: u64,
 }
 
 impl MemberDirectory {
-    /// Recognises a data directory of etcd (`--data-dir`), or its part `member`; nothing when it is
-    /// none.
+    /// Recognises a data directory of etcd (`--data-dir`), or its subdirectory `member`. Returns
+    /// `None` for any other path.
     #[must_use]
     pub fn find(path: &Path) -> Option<MemberDirectory> {
         [path.join("member"), path.to_owned()].into_iter().find_map(|member| {
@@ -73,11 +76,12 @@ impl MemberDirectory {
         MemberDirectory { wal: wal.to_owned(), ..self }
     }
 
-    /// Whether `etcdctl snapshot restore` or `etcdutl snapshot restore` made the directory, and no
-    /// member has run on it yet: its log holds the members alone, and nothing was ever elected.
+    /// Whether `etcdctl snapshot restore` or `etcdutl snapshot restore` created the directory, and
+    /// no member has run on it yet. Such a log is at term 1, and has only the entries that add the
+    /// members, with a snapshot at the last of them.
     ///
     /// # Errors
-    /// What is damaged, with file and place.
+    /// If the log cannot be read or is damaged.
     pub fn is_just_restored(&self) -> Result<bool, Error> {
         let Some(log) = Log::find(&self.wal)? else { return Ok(false) };
         let LogSummary { state, saved, .. } = LogSummary::read(&log)?;
@@ -93,11 +97,11 @@ impl MemberDirectory {
         Ok(Log::find(&self.wal)?.is_some())
     }
 
-    /// The members that a restore has named. Only the log has them in every version: the storage
-    /// file of 3.4 does not.
+    /// The members of a directory that was just restored. They are read from the log, because the
+    /// storage file of etcd 3.4 does not have them.
     ///
     /// # Errors
-    /// What is damaged, with file and place.
+    /// If the log cannot be read or is damaged.
     pub fn restored_members(&self) -> Result<Vec<Member>, Error> {
         let mut replay = Replay::new(Store::new(), Contents::default(), 0);
         if let Some(log) = Log::find(&self.wal)? {
@@ -109,11 +113,11 @@ impl MemberDirectory {
         Ok(contents.members.into_values().collect())
     }
 
-    /// Reads everything; nothing in the directory changes. The member must not run: what it writes
-    /// meanwhile would be seen in part.
+    /// Reads the storage file and replays the log, without changing the directory. The member must
+    /// be stopped, or its writes would be seen in part.
     ///
     /// # Errors
-    /// What is missing or damaged, with file and place.
+    /// If a file is missing, damaged, or locked by a running etcd.
     pub fn read(&self, until: Until) -> Result<MemberData, Error> {
         let Some(log) = Log::find(&self.wal)? else {
             let what = "the log of this member is missing: with --wal-dir it is elsewhere; the storage file alone, \
@@ -160,7 +164,8 @@ impl MemberDirectory {
         })
     }
 
-    /// Reads the storage file, or the newer one that was to take its place.
+    /// Reads a storage file that is at least as new as `saved`, the last snapshot that the log
+    /// records.
     fn read_storage(&self, saved: Saved) -> Result<(Store, Contents), Error> {
         let read = |path: &Path| {
             let db = image::open(path, Hash::Skipped)?;
@@ -233,7 +238,8 @@ impl LogSummary {
     }
 }
 
-/// The entries above `base`, each as it was written last.
+/// The entries after the index `base`. Of several entries with one index, the last one written
+/// counts.
 fn entries_after(log: &Log, base: u64) -> Result<Vec<Entry>, Error> {
     let mut entries: Vec<Entry> = Vec::new();
     log.read(Some(base), |item| {

@@ -12,7 +12,7 @@ pub enum Error {
     /// The input is of another kind, incomplete or in use.
     #[error("{0}")]
     Unfit(String),
-    /// The file's hash is not the one at its end. It begins as etcd's message.
+    /// The file's SHA-256 differs from the hash at its end. The text begins like etcd's message.
     #[error("expected sha256 {written}, got {found}: {} is damaged", file.display())]
     Hash {
         /// Which file.

@@ -4,7 +4,7 @@
 //! Every write raises etcd's revision by one, and a watch of all keys reports all changes of a
 //! write in their order. So the store applies each write again and gets the same revisions and
 //! versions; HashKV shows that it did. Events say nothing of leases, compactions and users: those
-//! are told separately.
+//! must come from the caller.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -33,7 +33,7 @@ impl Follower {
     #[must_use]
     pub fn new(store: Store) -> Follower {
         let mut follower = Follower { store };
-        // The source has decided already what its quota allows.
+        // The source has already enforced its quota, so the copy runs without one (0).
         follower.apply(Op::SetQuota { bytes: 0 });
         // Alarms would refuse the writes that follow, and belong to the source's members.
         for alarm in Contents::of(&follower.store).alarms {
@@ -66,8 +66,9 @@ impl Follower {
         }
     }
 
-    /// Removes the leases that are not in `alive`, if no key is attached to them. A lease that
-    /// ended while it had keys has deleted them, and the events of that come first.
+    /// Removes the leases that are not in `alive`, if no key is attached to them. A lease with keys
+    /// stays until the events for their deletion have arrived: revoking it here would make a
+    /// revision of its own.
     pub fn retain_leases(&mut self, alive: &BTreeSet<i64>) {
         let ended = self
             .store
@@ -81,10 +82,11 @@ impl Follower {
     }
 
     /// Applies the next events of a watch of all keys; those that the store contains already are
-    /// skipped.
+    /// skipped. `events` must not end within a revision, and the caller must first grant their
+    /// `missing_leases`.
     ///
     /// # Errors
-    /// When a revision is missing between the store's and the first event's.
+    /// If the events skip a revision, or a write does not apply to the copy.
     pub fn follow(&mut self, events: Vec<Event>) -> Result<(), Error> {
         let mut events =
             events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();
@@ -154,8 +156,8 @@ impl Follower {
         Ok(())
     }
 
-    /// The store to found a cluster with: the same one wherever the source was followed to the same
-    /// revision.
+    /// Returns the store to found a cluster with. It does not depend on when the initial snapshot
+    /// was taken.
     #[must_use]
     pub fn finish(mut self) -> Store {
         // Remaining times depend on when the snapshot was taken, so they are reset.
@@ -167,7 +169,8 @@ impl Follower {
 
     fn apply(&mut self, op: Op) {
         let op = self.store.by_member(op);
-        // What is refused changes nothing, and the revision shows that.
+        // `NodeId(0)` is a placeholder for the proposer. A refused operation changes nothing; if a
+        // later write depends on it, `follow` fails.
         let _ = self.store.apply_op(&op, NodeId(0), Audience::None);
     }
 }

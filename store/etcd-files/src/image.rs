@@ -1,7 +1,7 @@
 //! Saved snapshots: the storage file and its SHA-256, as `etcdctl snapshot save` leaves them.
 //!
-//! A file whose length is 32 more than a multiple of 512 ends with a hash: so decides `etcdutl`,
-//! because a storage file alone is made of whole pages.
+//! A storage file consists of whole pages. So, as in `etcdutl`, a file counts as ending with a hash
+//! if its length is 32 more than a multiple of 512.
 
 use std::fs::{File, TryLockError};
 use std::io::{self, Read, Write};
@@ -57,9 +57,9 @@ pub fn open(path: &Path, hash: Hash) -> Result<Db, Error> {
 /// As [`open`], for a file that is open already.
 ///
 /// # Errors
-/// As [`open`].
+/// As [`open`], but the error does not name the file.
 pub fn open_file(file: File, hash: Hash) -> Result<Db, Error> {
-    // etcd holds this lock as long as it runs. Where files cannot be locked, nothing is known.
+    // etcd holds an exclusive lock as long as it runs. A file system without locks passes.
     if matches!(file.try_lock_shared(), Err(TryLockError::WouldBlock)) {
         return Err(Error::unfit(
             "a running etcd writes to this file: stop it first, or save a snapshot (`etcdctl snapshot save`)",
@@ -72,7 +72,7 @@ pub fn open_file(file: File, hash: Hash) -> Result<Db, Error> {
 /// Opens a snapshot of `length` bytes from any source.
 ///
 /// # Errors
-/// As [`open`].
+/// As [`open`], but the error names no file, and no lock is checked.
 pub fn open_source(source: Arc<dyn SnapshotSource>, length: u64, hash: Hash) -> Result<Db, Error> {
     let has_hash = length % SECTOR_BYTES == HASH_BYTES;
     let length = if has_hash { length - HASH_BYTES } else { length };
@@ -110,7 +110,7 @@ fn check_hash(source: &dyn SnapshotSource, length: u64) -> Result<(), Error> {
     Ok(())
 }
 
-/// A file that is read where it is.
+/// A snapshot source that reads a file on demand.
 pub(crate) struct OnDisk(pub(crate) File);
 
 impl SnapshotSource for OnDisk {
@@ -119,25 +119,25 @@ impl SnapshotSource for OnDisk {
     }
 }
 
-/// What `etcdutl snapshot status` tells of a snapshot.
+/// The values that `etcdutl snapshot status` prints.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Status {
     /// CRC-32C of all buckets' names, keys and values.
     pub hash: u32,
-    /// The revision of the last version.
+    /// The revision of the newest put or deletion in the file.
     pub revision: i64,
     /// How many keys exist.
     pub total_keys: u64,
-    /// The bytes in use.
+    /// The size in bytes of all pages, including the free ones.
     pub total_size: u64,
     /// The storage's version; empty before 3.6.
     pub version: String,
 }
 
-/// Checks a whole snapshot, and tells what `etcdutl snapshot status` does.
+/// Checks all pages of a snapshot, and computes its status.
 ///
 /// # Errors
-/// What is damaged.
+/// If the file cannot be read or is damaged.
 pub fn status(db: &Db) -> Result<Status, Error> {
     let mut status = Status { total_size: db.size(), ..Status::default() };
     let mut keys: HashSet<Box<[u8]>, foldhash::fast::FixedState> = HashSet::default();
@@ -176,7 +176,7 @@ pub fn status(db: &Db) -> Result<Status, Error> {
 /// not hold. Long values go to temporary files.
 ///
 /// # Errors
-/// What is damaged, and where.
+/// If the file cannot be read, is damaged or is not etcd's, or a temporary file cannot be written.
 pub fn read(db: &Db) -> Result<(Store, Contents), Error> {
     read_in(db, &std::env::temp_dir())
 }
@@ -214,7 +214,7 @@ impl Image {
         Image::new(Arc::new(view), Contents { index, term, ..Contents::from_parts(rest, members) })
     }
 
-    /// The storage file alone, made piece by piece.
+    /// Streams the storage file without a hash.
     #[must_use]
     pub fn writer(&self) -> Writer {
         let in_memory =
@@ -229,7 +229,7 @@ impl Image {
         Writer::new(buckets)
     }
 
-    /// The file that `etcdctl snapshot save` would leave, made piece by piece.
+    /// Streams the storage file and then its hash, as `etcdctl snapshot save` does.
     #[must_use]
     pub fn saved(&self) -> Saved {
         Saved { writer: self.writer(), hash: Some(Sha256::new()), rest: Bytes::new() }
@@ -244,7 +244,8 @@ impl Image {
         self.save_reporting(path, |_, _| {})
     }
 
-    /// As [`Image::save`]; `progress` gets the bytes written, and their total once that is known.
+    /// As [`Image::save`]; `progress` gets the bytes written and their total, which is 0 until it
+    /// is known.
     ///
     /// # Errors
     /// As [`Image::save`].
@@ -252,7 +253,7 @@ impl Image {
         let mut part = path.as_os_str().to_owned();
         part.push(".part");
         let part = PathBuf::from(part);
-        // A leftover would keep its mode, or lead elsewhere as a link.
+        // An existing file is not reused: it would keep its mode, and might be a symbolic link.
         let _ = std::fs::remove_file(&part);
         let created = File::options().write(true).create_new(true).mode(0o600).open(&part);
         let written = created.and_then(|mut file| {
@@ -383,6 +384,7 @@ impl Pairs for InMemoryPairs {
 /// All versions, by their revision.
 struct Versions {
     history: History,
+    /// The buffer for the current key: a revision of 17 bytes, and the mark of a tombstone.
     key: [u8; 18],
 }
 

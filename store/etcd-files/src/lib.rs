@@ -1,4 +1,4 @@
-//! etcd's files, in and out.
+//! Reads etcd's snapshots and data directories, and writes snapshots that etcd can restore.
 //!
 //! - [`image`]: snapshots as `etcdctl snapshot save` leaves them: opened, checked, read into a
 //!   store, and made from one piece by piece

@@ -4,11 +4,12 @@
 //! file `SEQUENCE-INDEX.wal`: records, then zeros
 //! record: length 8 (highest byte: 0x80 + padding, if there is any) · walpb.Record · padding to 8 bytes
 //! ```
-//! Each record carries a CRC-32C of all data of the log up to it. A file begins with the sum of its
-//! predecessors, whose log it is, and Raft's state.
+//! Each record carries a CRC-32C of all data of the log up to it. A file begins with three records:
+//! the checksum of the earlier files, the member and cluster IDs, and (except in the first file)
+//! Raft's hard state.
 //!
 //! A crash can leave the last record of the last file half written: some of its sectors are still
-//! zeros, or the file ends within it. etcd cuts it off, and so it is passed over here. Anything
+//! zeros, or the file ends within it. etcd truncates such a record, so it is ignored here. Anything
 //! else that is wrong is damage, and an error.
 
 use std::fs::File;
@@ -21,6 +22,7 @@ use prost::Message;
 use crate::error::Error;
 use crate::proto::{Entry, HardState, Metadata, Record, Saved};
 
+// The kinds of record, numbered as in etcd.
 const METADATA: i64 = 1;
 const ENTRY: i64 = 2;
 const STATE: i64 = 3;
@@ -37,7 +39,7 @@ const RECORD_BYTES_MAX: u64 = 2 << 30;
 pub(crate) enum LogItem {
     /// The member and cluster that the log belongs to.
     Metadata(Metadata),
-    /// An entry; a later one of the same index takes its place and that of all behind it.
+    /// A log entry. It replaces any earlier entries with the same or a higher index.
     Entry(Entry),
     /// Raft's state from here on.
     State(HardState),
@@ -54,7 +56,8 @@ pub(crate) struct Log {
 struct Segment {
     path: PathBuf,
     sequence: u64,
-    /// The index of the first entry that was new in it.
+    /// The index in the file's name: the next entry's index when the file was created, or 0 for a
+    /// log's first file.
     first: u64,
 }
 
@@ -86,7 +89,7 @@ impl Log {
     }
 
     /// Calls `each` with every record, beginning with the file that has the entry `index`, or with
-    /// the first file.
+    /// the first file if `index` is `None`.
     pub(crate) fn read(
         &self,
         index: Option<u64>,

@@ -1,7 +1,7 @@
 //! The protobuf messages of etcd's files that are not part of its public API.
 //!
-//! Only the fields that matter here. Upstream some are `optional` with presence; a missing one
-//! reads as zero either way.
+//! Only the fields that an import needs are declared. In etcd's definitions some numbers are
+//! `optional`; a missing one reads as zero there too.
 
 use bytes::Bytes;
 use prost::Message;
@@ -18,7 +18,7 @@ pub(crate) struct Lease {
     pub(crate) remaining: i64,
 }
 
-/// A record of the log, and the envelope of a `.snap` file, which has no kind.
+/// A record of the write-ahead log (`walpb.Record`).
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Record {
     #[prost(int64, tag = "1")]
@@ -38,7 +38,7 @@ pub(crate) struct Metadata {
     pub(crate) cluster: u64,
 }
 
-/// Raft's state that must not be forgotten.
+/// Raft's persistent state, without the vote.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct HardState {
     #[prost(uint64, tag = "1")]
@@ -100,7 +100,8 @@ pub(crate) struct OldRequest {
     pub(crate) value: String,
 }
 
-/// The request in a log entry. Apart from the header, one field is set.
+/// The request in a log entry (`InternalRaftRequest`). Apart from the header, at most one field is
+/// set: requests that change nothing are not declared.
 #[derive(Clone, PartialEq, Message)]
 pub(crate) struct Request {
     #[prost(message, optional, tag = "100")]

@@ -1,8 +1,8 @@
-//! Applying the log's entries to what the storage file holds, as a member does that starts again.
+//! Applies the log's entries to the state of the storage file, as etcd does at a restart.
 //!
-//! The store is Synod's own, whose rules for transactions, leases and compaction are etcd's. What
-//! it does not know is looked after here: who may do what (`auth`), who is a member, and that etcd
-//! carries a write out that goes over the quota and raises the alarm afterwards.
+//! The store is Synod's own, whose rules for transactions, leases and compaction are etcd's. Three
+//! things are handled outside the store: permissions (`auth`), the membership, and the quota. etcd
+//! applies a write that exceeds its quota, and raises the alarm afterwards.
 
 use prost::Message;
 use sha2::{Digest, Sha256};
@@ -17,9 +17,11 @@ use crate::proto::{ConfChange, Entry, OldRequest, Request};
 use crate::request;
 use crate::schema::{MemberJson, kind_of};
 
+// The values of `raftpb.EntryType`.
 const NORMAL: i32 = 0;
 const CONF_CHANGE: i32 = 1;
 
+// The values of `raftpb.ConfChangeType`.
 const ADD_NODE: i32 = 0;
 const REMOVE_NODE: i32 = 1;
 const UPDATE_NODE: i32 = 2;
@@ -59,7 +61,7 @@ impl Replay {
         let wrong =
             |what: String| Error::unfit(format!("entry {} of the log: {what}", entry.index));
         match entry.kind {
-            // A leader begins its term with an empty one.
+            // A leader begins its term with an empty entry.
             NORMAL if entry.data.is_empty() => {}
             NORMAL => match Request::decode(entry.data.clone()) {
                 Ok(Request { old: Some(old), .. }) => self.apply_v2(&old),
@@ -204,5 +206,6 @@ impl Replay {
 fn apply_to_store(store: &mut Store, op: Op) {
     // Permissions were checked already, against the users and roles in `contents`.
     let op = store.by_member(op);
+    // `NodeId(0)` is a placeholder for the member that proposed the operation.
     let _ = store.apply_op(&op, NodeId(0), Audience::None);
 }

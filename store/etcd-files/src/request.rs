@@ -1,7 +1,7 @@
 //! Converts the requests in etcd's log to the store's operations.
 //!
-//! They were checked before they were proposed. What a replay does not need is left out: the order
-//! and filters of reads, and earlier pairs.
+//! etcd has validated the requests before it proposed them. What only affects the response is left
+//! out: the order and filters of reads, and `prev_kv`.
 
 use synod_api::etcdserverpb as pb;
 use synod_kv::op::{
@@ -40,7 +40,7 @@ fn op(from: &pb::RequestOp) -> TxnOp {
         Some(Request::RequestPut(request)) => TxnOp::Put(put(request)),
         Some(Request::RequestDeleteRange(request)) => TxnOp::DeleteRange(delete_range(request)),
         Some(Request::RequestTxn(request)) => TxnOp::Txn(txn(request)),
-        // A read of a revision that cannot be read makes the whole transaction fail.
+        // A read must be kept: at a compacted or future revision, it fails the whole transaction.
         Some(Request::RequestRange(request)) => TxnOp::Range(RangeRequest {
             key: request.key.clone(),
             range_end: request.range_end.clone(),

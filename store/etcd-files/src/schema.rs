@@ -1,8 +1,9 @@
-//! Which bucket holds what, in etcd 3.4 to 3.7.
+//! Which bucket holds what, in etcd 3.4 to 3.7. The columns are bucket, key and value; a number is
+//! a size in bytes, and a version in parentheses is the first that has the key.
 //!
 //! ```text
 //! key       revision: main 8, `_`, sub 8, `t` for a tombstone     mvccpb.KeyValue
-//! lease     name 8                                                leasepb.Lease
+//! lease     ID 8                                                  leasepb.Lease
 //! alarm     AlarmMember                                           nothing
 //! auth      authEnabled, authRevision                             0 or 1; 8 bytes
 //! authUsers, authRoles   name                                     User, Role
@@ -14,7 +15,7 @@
 //! synod     quotas (only if there are any; etcd ignores them)     as in Synod's own snapshots
 //! ```
 //! Numbers are big-endian, so that they sort. A compaction counts from the moment when it is
-//! scheduled; some of what it does away with may still be there.
+//! scheduled; some of the compacted versions may still be in the file.
 
 use std::borrow::Cow;
 
@@ -41,7 +42,8 @@ pub(crate) const KEY: &str = "key";
 
 const REVISION_BYTES: usize = 17;
 
-/// A revision as a key of the bucket `key`; its length depends on whether it is a tombstone's.
+/// Encodes a revision as a key of the bucket `key`. `main` is the store's revision, and `sub`
+/// numbers the changes within it. The key of a tombstone (a deletion) has one more byte.
 pub(crate) fn revision_key(
     main: i64,
     sub: u32,
@@ -89,7 +91,7 @@ pub(crate) fn pair_of(value: &Bytes) -> Result<Cow<'_, [u8]>, prost::DecodeError
     Ok(Cow::Owned(encoded))
 }
 
-/// A member as JSON has it.
+/// A member in etcd's JSON form, as in the bucket `members` and in membership changes.
 #[derive(Debug, Default, Serialize, Deserialize)]
 #[serde(default)]
 pub(crate) struct MemberJson {
@@ -131,8 +133,8 @@ struct DowngradeJson {
     enabled: bool,
 }
 
-/// Reads everything in one pass. Versions go to `each`, those included that a compaction has done
-/// away with and etcd has not removed yet.
+/// Reads everything in one pass. `each` gets all versions, including compacted ones that etcd has
+/// not removed yet.
 ///
 /// # Errors
 /// If the file is damaged or not etcd's, or `each` fails.
@@ -236,7 +238,7 @@ impl Contents {
             (b"members_removed", _) => {
                 self.removed.insert(member()?);
             }
-            // Newer versions may know more.
+            // Newer versions of etcd may have further buckets and keys.
             _ => {}
         }
         Ok(())

@@ -67,7 +67,7 @@ impl From<&Auth> for AuthState {
         };
         AuthState {
             enabled: auth.enabled,
-            // A cluster that never had users stands at 1, whether its file says so or not.
+            // The auth revision begins at 1, also if the file has none.
             revision: auth.revision.max(1),
             users: auth.users.iter().map(user).collect(),
             roles: auth.roles.iter().map(role).collect(),

@@ -18,7 +18,8 @@ impl From<object_store::Error> for Error {
             text = format!("{text}: {cause}");
         }
         let text = redact(&text);
-        // The crate does not export the type that has the status.
+        // The HTTP status is parsed from the text, because `object_store` does not export the type
+        // that has it.
         let status = text
             .split_once("status code: ")
             .and_then(|(_, rest)| rest.get(..3)?.parse::<u16>().ok());

@@ -15,7 +15,7 @@ use crate::Error;
 
 /// Creates the client; sends no request.
 pub(super) fn client(location: &Location) -> Result<Box<dyn ObjectStore>, Error> {
-    // `Client` has the time limits and the retries.
+    // This crate's `Client` sets the time limits and retries, so `object_store` must not.
     let mut options = ClientOptions::new().with_timeout_disabled();
     if location.scheme == Scheme::AmazonS3
         && let Some(path) = variable("AWS_CA_BUNDLE")
@@ -58,8 +58,8 @@ fn build(location: &Location, client: ClientOptions) -> Result<Box<dyn ObjectSto
             Box::new(LocalFileSystem::new().with_fsync(true).with_automatic_cleanup(true))
         }
         Scheme::AmazonS3 => {
-            // Object Lock needs a checksum. The variable is that of Amazon's SDKs, for servers that
-            // refuse one.
+            // Object Lock needs a checksum, but some servers refuse one. Amazon's SDKs turn it off
+            // with the same variable.
             let is_off = variable("AWS_REQUEST_CHECKSUM_CALCULATION")
                 .is_some_and(|value| value.eq_ignore_ascii_case("when_required"));
             let checksum =

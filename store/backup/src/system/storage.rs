@@ -117,7 +117,7 @@ impl Storage for Provider {
                         Error::Bucket(format!("cannot create {}: {why}", directory.display()))
                     })
                 };
-                // A network file system may hang.
+                // A network file system may hang, which must not block the runtime's thread.
                 tokio::task::spawn_blocking(create).await.map_err(|_| Error::Panicked)??;
             }
             self.store.put(&self.path(name), bytes.into()).await?;
@@ -134,7 +134,7 @@ impl Storage for Provider {
                 return Err(Error::damaged(name, format!("it has {} bytes", found.meta.size)));
             }
             Ok(match found.payload {
-                // The stream of a file changes threads for every 8 KiB.
+                // A local file is read at once, because its stream changes threads for every 8 KiB.
                 GetResultPayload::File(..) => {
                     stream::once(ready(Ok(found.bytes().await?))).boxed_local()
                 }

@@ -1,11 +1,11 @@
 //! The storage file of etcd: bbolt's pages.
 //!
-//! A file is a row of pages of one size, 4096 bytes nearly always. The first two are meta pages;
-//! the one that was written last and is whole tells where the root is. From there on everything is
-//! B+ trees: branch pages name the first key of each page below, leaf pages hold entries. The
-//! root's entries are buckets, and a bucket is a tree of its own, or, when it is small, a leaf page
-//! within its entry. A page that holds more than fits takes the following ones as well. Pages that
-//! nothing uses are listed in the freelist.
+//! A file is a sequence of pages of one size, nearly always 4096 bytes. The first two are meta
+//! pages, and the newest intact one points to the root. From there on everything is B+ trees:
+//! branch pages have the first key of each child, and leaf pages hold entries. The root's entries
+//! are buckets. A bucket is a tree of its own, or, if it is small, a leaf page inline in its entry.
+//! A page whose content does not fit overflows into the following ("further") pages. Unused pages
+//! are listed in the freelist.
 //!
 //! ```text
 //! page: id 8 · kind 2 · count 2 · further pages 4 · elements · their keys and values
@@ -13,8 +13,8 @@
 //! bucket: root page 8 (0: it follows here) · sequence 8
 //! meta: magic 4 · version 4 · page size 4 · flags 4 · root bucket 16 · freelist 8 · pages in use 8 · transaction 8 · FNV-1a 8
 //! ```
-//! Numbers are little-endian, as the machines that etcd runs on write them. An offset counts from
-//! the element's own first byte.
+//! The table gives sizes in bytes. Numbers are little-endian, as most machines that etcd runs on
+//! write them. An offset counts from the element's own first byte.
 
 mod read;
 mod write;
@@ -61,7 +61,7 @@ struct Meta {
     page_bytes: u32,
     root: u64,
     freelist: u64,
-    /// All pages in use lie below this one.
+    /// The number of pages, used or free. The file may be longer.
     pages: u64,
     transaction: u64,
 }
@@ -118,7 +118,8 @@ fn header(id: u64, kind: u16, count: usize, further: usize) -> [u8; HEADER_BYTES
     bytes
 }
 
-/// Whether a file's first bytes are those of such a storage file, whole or not.
+/// Whether a file that begins with the bytes `first` has bbolt's magic number. It may still be
+/// damaged.
 #[must_use]
 pub fn is_bolt(first: &[u8]) -> bool {
     first.len() >= HEADER_BYTES + 4 && u32_at(first, HEADER_BYTES) == MAGIC

@@ -1,10 +1,10 @@
 //! Reads a storage file that may be damaged in any way.
 //!
 //! [`Db::walk`] goes through all entries of all buckets once, in order, and holds one page of each
-//! level at a time. No number in the file is believed: offsets and lengths must lie within their
-//! page, pages within the file, keys must ascend, and each page may be reached once, so that no
-//! file makes the walk longer than itself. At the end every page must have been met or be listed as
-//! free, which is what bbolt's own check asks for.
+//! level at a time. No number in the file is trusted: offsets and lengths must lie within their
+//! page, pages within the file, and keys must ascend. Each page may be reached only once, so a walk
+//! reads no more than the file's length. If the file has a freelist, every page must in the end be
+//! visited or listed as free, as in bbolt's own check.
 
 use std::sync::Arc;
 
@@ -17,7 +17,7 @@ use super::{
 };
 use crate::error::Error;
 
-/// The smallest pages that bbolt looks for, and the largest.
+/// The page sizes that bbolt tries when it looks for the second meta page.
 const PAGE_BYTES: std::ops::RangeInclusive<u32> = 1 << 10..=16 << 20;
 
 /// A tree is never deeper: with two keys a page, it would be larger than any disk.

@@ -1,14 +1,13 @@
-//! Writing a storage file in one go, piece by piece.
+//! Writes a whole storage file as a stream of pieces, without holding it in memory.
 //!
 //! The meta pages come first, and must say where the root is and how many pages there are. So
-//! everything is laid out twice: the first time only the lengths of keys and values are looked at,
-//! the second time the pages are made. Entries come in order, so pages fill up one after the other:
-//! a leaf is done when the next entry does not fit, and its first key goes into the branch above,
-//! which is done likewise. What is held is one page of each level, and the piece that is being
-//! filled.
+//! there are two passes: the first uses only the lengths of keys and values, and the second encodes
+//! the pages. Entries come in order, so pages fill up one after the other: a leaf is finished when
+//! the next entry does not fit, and its first key goes into the parent branch, which fills up
+//! likewise. Memory holds one page of each level, and the current piece.
 //!
-//! bbolt asks that a branch has two pages below it at least, or it fails when one of them shrinks.
-//! So the last one always stays with the branch that is still being filled.
+//! bbolt requires at least two children in each branch, or it fails when one of them shrinks. So a
+//! full branch passes its last child on to the next branch.
 
 use std::io;
 
@@ -32,7 +31,7 @@ const PIECE_BYTES: usize = 64 << 10;
 const FREELIST_PAGE: u64 = 2;
 const FIRST_PAGE: u64 = 3;
 
-/// The entries of a bucket, by ascending key; the same ones each time.
+/// The entries of a bucket, by ascending key. Both passes must yield the same entries.
 pub trait Pairs: Send {
     /// The next key and its value. Before the first [`Pairs::rewind`] only their lengths count.
     ///
@@ -58,7 +57,7 @@ pub struct Writer {
     /// The index of the bucket that is being laid out in `tree`.
     bucket: usize,
     tree: Tree,
-    /// The root's entries so far.
+    /// The name and the encoded value of each finished bucket: the entries of the root's tree.
     roots: Vec<(&'static str, Vec<u8>)>,
     pages: Pages,
     /// The result of the first pass, once that has finished.
@@ -112,8 +111,8 @@ impl Writer {
         Ok(self.plan.map(|layout| layout.pages * PAGE_BYTES as u64))
     }
 
-    /// The next piece of the file, made now; `None` when there is no more. Plans everything at once
-    /// if that has not been done.
+    /// Encodes the next piece of the file; `None` after the last one. If the first pass is not
+    /// finished, this finishes it at once.
     ///
     /// # Errors
     /// If an entry cannot be read.
@@ -214,7 +213,7 @@ impl Pages {
 #[derive(Default)]
 struct Tree {
     leaf: Leaf,
-    /// From the lowest to the highest.
+    /// The branch that is being filled at each level, from the leaf's parent up.
     branches: Vec<Branch>,
 }
 
@@ -290,6 +289,7 @@ impl Leaf {
         HEADER_BYTES + self.elements.len() * ELEMENT_BYTES + self.data_bytes
     }
 
+    /// Appends an entry. `is_written` is true in the second pass.
     fn push(&mut self, key: &[u8], value: &[u8], flags: u32, is_written: bool) {
         if self.elements.is_empty() {
             self.first.extend_from_slice(key);
@@ -309,8 +309,8 @@ impl Leaf {
         out.put_slice(&header(id, LEAF, self.elements.len(), further));
         let mut offset = self.elements.len() * ELEMENT_BYTES;
         for [flags, key, value] in &self.elements {
-            // Only one element fits into a page with a value that large, so the offset is always
-            // small.
+            // An entry that is larger than a page is alone in its leaf, so an offset never exceeds
+            // the page size.
             let key_offset =
                 u32::try_from(offset).expect("what lies before an element fits its page");
             for field in [*flags, key_offset, *key, *value] {
@@ -347,7 +347,7 @@ impl Branch {
         Some(last)
     }
 
-    /// Writes the page, and is empty afterwards; gives its first key and its number.
+    /// Writes the page and empties this branch. Returns the page's first key and its number.
     fn end(&mut self, pages: &mut Pages) -> (Vec<u8>, u64) {
         let bytes = self.bytes();
         let Branch { below, .. } = std::mem::take(self);
