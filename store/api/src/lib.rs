@@ -45,7 +45,7 @@ generated! {
 /// The descriptors of all `.proto` files, as a serialised `FileDescriptorSet`.
 pub static FILE_DESCRIPTORS: &[u8] = include_bytes!("gen/descriptors.bin");
 
-/// The same, parsed and linked.
+/// Returns the descriptors of all `.proto` files, parsed and linked on first use.
 pub fn descriptors() -> &'static DescriptorPool {
     static POOL: LazyLock<DescriptorPool> = LazyLock::new(|| {
         DescriptorPool::decode(FILE_DESCRIPTORS).expect("the descriptions are what protox wrote")

@@ -16,7 +16,7 @@ pub enum Shape {
 }
 
 impl Shape {
-    /// The name in gRPC metrics.
+    /// The value of the label `grpc_type` in metrics.
     #[must_use]
     pub fn name(self) -> &'static str {
         match self {
@@ -27,6 +27,8 @@ impl Shape {
     }
 }
 
+/// Defines `Method` from a table. A row has the variant, its `Shape`, the full name of the service,
+/// the name of the RPC, and its paths in the JSON gateway.
 macro_rules! methods {
     ($($name:ident $shape:ident $service:literal $method:literal [$($rest:literal)*])*) => {
         /// An RPC method. The order is that of path lookup, the most frequent first.

@@ -6,9 +6,10 @@
 //!
 //! Guarantees that the signatures do not show:
 //!
-//! - Every future resolves: after the proposal timeout (5 s + 2 election timeouts) with
-//!   [`Failure::TimedOut`] and the known cause. The services add a timer only where a client sets a
-//!   deadline.
+//! - A call that waits for other members fails after the proposal timeout (5 s + 2 election
+//!   timeouts), usually with [`Failure::TimedOut`] and the known cause. So the services need a
+//!   timer only for a shorter deadline. Local waits, such as `compacted` and `isolated`, have no
+//!   timeout.
 //! - Dropping a future cancels the wait, not necessarily the command.
 //! - [`Failure::Busy`] means that a command was not proposed, because its client exceeds its share.
 //! - After applying, and outside the store's lock, the node wakes ([`Backend::wakers`]) the watch
@@ -50,7 +51,10 @@ use crate::status::Status;
 /// Readers hold the lock for a lookup or to take a view, never across an await.
 pub type SharedStore = Arc<RwLock<Store>>;
 
-/// A watch stream registered at the store's hub; dropping it cancels its watches.
+/// A watch stream registered at the *hub*, the part of the store that queues events for watches.
+/// Dropping it cancels its watches.
+///
+/// Opening and dropping both take the store's lock, so the caller must not hold that lock.
 pub struct HubStream {
     /// The stream's id at the hub.
     pub id: StreamId,
@@ -83,6 +87,7 @@ impl Drop for HubStream {
 /// thread wakes the stream when the values are read.
 pub fn awaits_values(hub: &mut Hub, stream: StreamId, wakers: &Arc<WatchWakers>) -> bool {
     let Some(batches) = hub.take_unread(stream) else { return false };
+    // An empty list means that a thread is reading the values already.
     if !batches.is_empty() {
         let wakers = wakers.clone();
         drop(run_reading(move || {
@@ -129,7 +134,7 @@ pub trait Backend: Send + Sync + 'static {
     /// Proposes a command; `waiter` gets the result of applying it.
     fn submit(&self, op: Op, waiter: Waiter);
 
-    /// Proposes a command and waits for its outcome.
+    /// Proposes a command in the member's own fair share, and returns its future outcome.
     fn propose(&self, op: Op) -> PendingOutcome {
         self.propose_for(ClientId::default(), op)
     }
@@ -167,7 +172,8 @@ pub trait Backend: Send + Sync + 'static {
     /// `None` for an unknown lease.
     fn lease_time(&self, id: i64) -> BoxFuture<'_, Result<Option<LeaseTime>, Failure>>;
 
-    /// All leases, ordered by expiry; by id where this member does not keep the leases' time.
+    /// The IDs of all leases, ordered by expiry. A member that does not track their remaining time
+    /// orders them by ID.
     fn leases(&self) -> BoxFuture<'_, Result<Vec<i64>, Failure>>;
 
     /// Has the coordinator check and make a membership change, and waits until it is in force
@@ -179,8 +185,8 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
-    /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `None` for a
-    /// protocol without blocks.
+    /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `u64::MAX`
+    /// starts at the tip. `None` for a protocol without blocks.
     fn chain(&self, _height: u64) -> BoxFuture<'_, Option<String>> {
         Box::pin(std::future::ready(None))
     }
@@ -212,14 +218,15 @@ pub trait Backend: Send + Sync + 'static {
     /// The members, by ascending id.
     fn members(&self) -> Vec<MemberInfo>;
 
-    /// Returns unused disk space to the file system, where the store can; waits until it is done.
+    /// Waits until this member has freed the memory of its last compaction. That happens in the
+    /// background anyway, so unlike in etcd the call starts no work.
     fn defragment(&self) -> BoxFuture<'_, Result<(), Failure>>;
 
     /// The current coordinator and its changes; see [`MemberStatus::coordinator`].
     fn coordinator(&self) -> watch::Receiver<Option<NodeId>>;
 
-    /// Takes a consistent snapshot of the state, to be read in pieces while the replica goes on
-    /// applying.
+    /// Takes a consistent snapshot of the state, to be read in pieces while the replica continues
+    /// to apply commands.
     fn snapshot(&self) -> BoxFuture<'_, Result<Image, Failure>>;
 
     /// Tells the node that the store has work without a proposal: watchers that lag behind must
@@ -279,7 +286,7 @@ impl Future for PendingOutcome {
 pub enum Waiter {
     /// A future, which may have been dropped.
     Future(oneshot::Sender<Outcome>),
-    /// A connection, which waits for many calls.
+    /// A call on an HTTP/2 connection, which gets the outcomes of all its calls through one queue.
     Connection(PendingCall),
 }
 
@@ -329,14 +336,14 @@ pub struct Identity {
 /// A member's view of the cluster and its own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct MemberStatus {
-    /// Its role.
+    /// The member's role.
     pub role: Role,
-    /// The leader, possibly itself.
+    /// The leader, which may be this member.
     pub leader: Option<NodeId>,
     /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise
     /// the first live member. `None` without a known quorum.
     pub coordinator: Option<NodeId>,
-    /// Its term.
+    /// The member's term.
     pub term: u64,
     /// The highest log position known to be committed.
     pub decided: u64,

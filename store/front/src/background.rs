@@ -23,11 +23,11 @@ pub const AT_ONCE_BYTES: usize = 16 * 1024;
 /// The event loop handles at most this many leases, or keys of a lease, before it yields.
 pub const AT_A_TIME: usize = 1000;
 
-/// The niceness of the background threads.
+/// The niceness of all background threads except the upkeep thread.
 const NICENESS: i32 = 5;
 
-/// The niceness of upkeep. It leaves a tenth of a contended core, so that a busy member still frees
-/// its disk.
+/// The niceness of the upkeep thread. The thread still gets about a tenth of a contended core, so a
+/// busy member continues to free disk space.
 const UPKEEP_NICENESS: i32 = 10;
 
 /// The size of the pool for small pieces of work.
@@ -36,7 +36,7 @@ const THREADS_MAX: usize = 4;
 /// The number of threads for work that may wait for the disk.
 const READERS: usize = 16;
 
-/// The status for background work that panicked, which is a bug.
+/// The INTERNAL status for background work that has failed, usually by a panic, which is a bug.
 pub fn failed(error: impl std::fmt::Display) -> Status {
     Status::new(Code::Internal, format!("synod: a long read failed: {error}"))
 }
@@ -55,8 +55,8 @@ pub async fn run_long<T: Send + 'static>(
     done.await.map_err(failed)
 }
 
-/// Runs a small piece of work on the pool. The channel closes without a result if it panics, which
-/// is a bug.
+/// Runs a small piece of work on the pool. The work runs even if the receiver is dropped. The
+/// channel closes without a result if the work panics, which is a bug.
 pub fn run_short<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> oneshot::Receiver<T> {
@@ -70,8 +70,8 @@ pub fn run_reading<T: Send + 'static>(
     READING.run(work)
 }
 
-/// As [`run_short`], for long work that no client waits for, such as that after a compaction. One
-/// piece runs at a time.
+/// As [`run_short`], for long work that no client waits for, such as hashing a compacted revision.
+/// One piece runs at a time.
 pub fn run_upkeep<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> oneshot::Receiver<T> {
@@ -186,7 +186,7 @@ impl Pool {
     }
 }
 
-/// Lowers this thread's priority, once.
+/// Lowers this thread's priority, unless an earlier call has. Tokio reuses its blocking threads.
 fn lower_priority() {
     thread_local! {
         static LOWERED: Cell<bool> = const { Cell::new(false) };

@@ -1,14 +1,14 @@
 //! The contract of a protocol: which guarantees it gives, and the error message for each that it
 //! lacks.
 //!
-//! A protocol states what it lacks once, in its [`Offer`]. Every service calls [`Contract::check`]
+//! A protocol states what it lacks once, in its [`Offer`]. A handler calls [`Contract::check`]
 //! first, and `synod contract` prints the result of the same function for every [`Call`] and
 //! [`Level`]. A guarantee that a protocol cannot give is refused with the reason, never silently
 //! weakened.
 
 use crate::status::{Code, Status};
 
-/// Whether a protocol gives a guarantee.
+/// Whether a protocol gives a guarantee: one cell of the table that `synod contract` prints.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Cell {
     /// Yes, as in etcd.
@@ -115,7 +115,7 @@ pub enum Call {
     Read,
     /// A read at a past revision.
     ReadAt,
-    /// An eventual read with `synod-max-staleness`.
+    /// A read that is not linearizable and has `synod-max-staleness`.
     ReadBounded,
     /// Put, DeleteRange.
     Write,
@@ -123,13 +123,13 @@ pub enum Call {
     WriteLeased,
     /// A Txn of writes, without comparisons.
     Group,
-    /// A Txn with comparisons and writes.
+    /// A Txn with comparisons, even if it only reads.
     Compare,
     /// Compact.
     Compact,
     /// Watch from the current revision.
     Watch,
-    /// Watch from a past revision.
+    /// Watch with a start revision.
     WatchFrom,
     /// LeaseGrant, LeaseRevoke, LeaseKeepAlive, LeaseTimeToLive, LeaseLeases.
     Lease,
@@ -157,7 +157,7 @@ pub enum Call {
 pub struct Contract {
     /// The protocol's name.
     pub protocol: &'static str,
-    /// Its guarantees.
+    /// The protocol's guarantees.
     pub offer: Offer,
 }
 
@@ -218,7 +218,7 @@ impl Contract {
         Status::new(Code::FailedPrecondition, sentence)
     }
 
-    /// Whether the protocol has a total order, which read barriers for linearizable reads need.
+    /// Whether the protocol gives linearizable reads, and so has read barriers.
     #[must_use]
     pub fn has_read_barriers(&self) -> bool {
         !matches!(self.offer.linearizable, Cell::No(_))

@@ -26,8 +26,8 @@ pub trait Interceptor: Debug + Send + Sync {
         request: &Bytes,
     ) -> Box<dyn InterceptedCall>;
 
-    /// Returns what the member signs for a proxy, given the true [`Reply`](synod_kv::op::Reply) in
-    /// its wire encoding.
+    /// Returns the reply that a PBFT member signs for `synod proxy`, given the true
+    /// [`Reply`](synod_kv::op::Reply) in its wire encoding.
     fn reply_to_sign(&self, reply: Bytes) -> Bytes;
 
     /// The page to which `/dashboard` redirects.

@@ -314,7 +314,7 @@ async fn serve_http1(
         }
     });
     let mut builder = http1::Builder::new();
-    // `route` sets Date, because it works with a simulated clock as well.
+    // `route` sets the `Date` header itself, for both versions of HTTP.
     builder
         .auto_date_header(false)
         .timer(TokioTimer::new())
@@ -345,7 +345,8 @@ async fn drained(front: &Front, stopping: &mut watch::Receiver<bool>) {
     tokio::time::sleep(front.limits.drain).await;
 }
 
-/// An HTTP/1 stream whose first bytes were read already.
+/// An HTTP/1 stream whose first bytes were read to detect its protocol. It returns those bytes
+/// again, and limits each later read to `HTTP1_READ_MAX`.
 struct PrefixedStream<S> {
     first_bytes: Bytes,
     stream: S,

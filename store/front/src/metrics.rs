@@ -65,7 +65,8 @@ pub(crate) fn write_certificates(page: &mut Page) {
 /// Distinct client versions in the metrics; further ones share one label.
 const CLIENT_VERSIONS_MAX: usize = 32;
 
-/// One in this many calls of a method is timed, so that most calls do not read the precise clock.
+/// With `Detail::Basic`, one in this many calls of a method is timed, so that most calls do not
+/// read the precise clock.
 const TIMED_EVERY: u64 = 8;
 
 /// The number of calls of one kind, such as `unary`, from clients of one version.
@@ -86,15 +87,16 @@ pub struct Metrics {
     /// Latencies of the reads and writes that were timed.
     read_latency: Histogram,
     write_latency: Histogram,
-    /// Unary calls that take so long or longer are logged (`--warning-unary-request-duration`).
+    /// Unary calls that take at least this many milliseconds are logged as slow
+    /// (`--warning-unary-request-duration`). The default, `u32::MAX`, logs none.
     pub slow_unary_ms: u32,
     /// Records calls as spans (`--enable-distributed-tracing`).
     pub tracer: Option<std::sync::Arc<Tracer>>,
     /// The calls by client version. There are few enough entries for a linear search.
     client_versions: Mutex<Vec<VersionCount>>,
-    /// Bytes of request messages.
+    /// Bytes of the request messages of unary gRPC calls. Streams and JSON are not counted.
     pub received_bytes: AtomicU64,
-    /// Bytes of response messages.
+    /// Bytes of the response messages of unary gRPC calls. Streams and JSON are not counted.
     pub sent_bytes: AtomicU64,
     /// Successful `/health` checks.
     pub health_successes: AtomicU64,
@@ -108,12 +110,12 @@ pub struct Metrics {
     pub leases_renewed: AtomicU64,
     /// Proposals in flight.
     pub proposals_pending: AtomicU64,
-    /// Proposals that failed without an outcome.
+    /// Proposals that were refused or failed without a reply from the store.
     pub proposals_failed: AtomicU64,
 }
 
 impl Metrics {
-    /// New metrics, with latency histograms if `detail` is extensive.
+    /// Creates the metrics, with a latency histogram for each method if `detail` is extensive.
     #[must_use]
     pub fn new(detail: Detail) -> Metrics {
         let handling = match detail {
@@ -149,7 +151,8 @@ impl Metrics {
         }
     }
 
-    /// As [`Metrics::start`], with the call's version and span, if it has them.
+    /// As [`Metrics::start`]. It also records the call's origin, and begins its span if it is
+    /// traced.
     pub(crate) fn start_call(
         self: &std::sync::Arc<Self>,
         method: Method,
@@ -185,7 +188,7 @@ impl Metrics {
         }
     }
 
-    /// Counts a health check.
+    /// Counts a health check. `kind` is its page: `livez` or `readyz`.
     pub fn count_check(&self, kind: &'static str, name: &'static str, ok: bool) {
         self.checks.lock().entry((kind, name)).or_default()[usize::from(ok)] += 1;
     }
@@ -328,10 +331,10 @@ impl Metrics {
 /// The level of detail.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Detail {
-    /// Counters only.
+    /// Counters, and the latencies of a sample of reads and writes.
     #[default]
     Basic,
-    /// Counters, and a latency histogram for each method.
+    /// In addition, every call is timed, and each method has a latency histogram.
     Extensive,
 }
 
@@ -355,8 +358,8 @@ fn coarse_millis() -> u32 {
     (now.tv_sec as u32).wrapping_mul(1000).wrapping_add((now.tv_nsec / 1_000_000) as u32)
 }
 
-/// A call in progress; counted as handled when dropped, and as cancelled unless [`Tally::end`] gave
-/// another code.
+/// A call in progress. Dropping it counts and logs the call, as cancelled unless one of the `end`
+/// methods has set another code.
 pub struct Tally {
     metrics: std::sync::Arc<Metrics>,
     pub(crate) record: Record,

@@ -63,14 +63,15 @@ impl Default for Options {
 /// The limits of one connection and of all together.
 #[derive(Clone, Copy, Debug)]
 pub struct ConnectionLimits {
-    /// Concurrent streams of an HTTP/2 connection (`--max-concurrent-streams`).
+    /// Concurrent streams of an HTTP/2 connection (`--max-concurrent-streams`). `u32::MAX` means no
+    /// limit.
     pub streams_max: u32,
     /// Open connections of a listener; further ones are closed at once.
     pub connections_max: usize,
     /// The time for requests in flight to finish on shutdown.
     pub drain: Duration,
-    /// The time for a connection to show its protocol, and for an HTTP/1 request to complete its
-    /// headers.
+    /// The time allowed for each of these: the TLS handshake, the first bytes of a connection, and
+    /// the headers of an HTTP/1 request.
     pub header_timeout: Duration,
 }
 

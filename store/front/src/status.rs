@@ -1,7 +1,8 @@
 //! gRPC status: the code and message of a failed call.
 //!
-//! etcd's clients compare messages letter by letter, so they are part of the API; each is defined
-//! here once. An error that etcd has always keeps etcd's code.
+//! etcd's clients compare messages letter by letter, so they are part of the API. Most are defined
+//! here; the store's `OpError` and `outcome.rs` have others. An error that etcd has always keeps
+//! etcd's code.
 
 use std::borrow::Cow;
 use std::fmt;
@@ -130,6 +131,7 @@ impl fmt::Display for Status {
     }
 }
 
+/// Defines a function for each row, which returns a status with the row's code and message.
 macro_rules! statuses {
     ($($name:ident $code:ident $message:literal;)*) => {$(
         #[doc = concat!("`", $message, "`")]

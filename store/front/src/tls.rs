@@ -9,12 +9,12 @@ use tokio::net::TcpStream;
 use tokio::time::timeout;
 use tokio_util::either::Either;
 
-/// What a port with TLS does with clients that speak plain text.
+/// What a port with TLS does with clients that connect without TLS.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PlainText {
-    /// They get an error in their own protocol.
+    /// Such clients get an error in their own protocol.
     Refused,
-    /// They are served, too: the port has an address with `http://` as well.
+    /// Such clients are served, because the port has an address with `http://` as well.
     Served,
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn log_refused_tls(first_bytes: &[u8], peer: &str) {
 
 /// A connection that carries HTTP.
 pub(crate) trait Stream: AsyncRead + AsyncWrite + Send + Unpin + 'static {
-    /// The TCP connection below, if it is one.
+    /// The underlying TCP connection, or `None` for a Unix socket.
     #[cfg_attr(not(target_os = "linux"), allow(dead_code))]
     fn tcp(&self) -> Option<&TcpStream>;
 }

@@ -17,7 +17,7 @@ pub const PREFACE: &[u8; 24] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 pub const HEAD: usize = 9;
 /// The largest payload that a peer must accept without a setting (6.5.2).
 pub const PAYLOAD_MAX: usize = 16_384;
-/// The initial window of a stream and of a connection (6.9.2).
+/// The initial flow control window of a stream and of a connection, in bytes (6.9.2).
 pub const WINDOW: i64 = 65_535;
 /// The largest window (6.9.1).
 pub const WINDOW_MAX: i64 = (1 << 31) - 1;
@@ -86,7 +86,7 @@ impl FrameHeader {
     }
 }
 
-/// Appends a header.
+/// Appends a frame's header. The caller appends the `length` bytes of payload.
 ///
 /// # Panics
 /// For a payload of 16 MiB or more, which no frame can have.
@@ -155,7 +155,8 @@ pub fn unpadded(header: FrameHeader, payload: &[u8]) -> Option<&[u8]> {
 }
 
 /// Returns the identifier and the value of each setting in a SETTINGS frame, including unknown
-/// ones.
+/// ones. Each setting has six bytes. An incomplete one at the end is ignored, so the caller must
+/// check the payload's length.
 pub fn settings(payload: &[u8]) -> impl Iterator<Item = (u16, u32)> + '_ {
     payload.chunks_exact(6).map(|entry| {
         (

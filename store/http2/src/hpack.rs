@@ -57,7 +57,8 @@ pub enum HpackError {
 pub struct Decoded {
     /// Whether the fields exceeded `list_max` bytes; further ones are dropped.
     pub cut: bool,
-    /// Whether the table is unchanged, so that the same bytes have the same meaning again.
+    /// Whether the block has left the dynamic table unchanged. If so, the same bytes decode to the
+    /// same fields until another block changes the table.
     pub repeatable: bool,
 }
 
@@ -90,7 +91,8 @@ impl Decoder {
         Decoder { table: VecDeque::new(), size: 0, size_max: agreed, agreed }
     }
 
-    /// Appends the fields of a block, up to `list_max` bytes by their size in a header list.
+    /// Appends the fields of a block, up to `list_max` bytes by their size in a header list. Pass
+    /// every block of the connection, in order.
     ///
     /// # Errors
     /// The reason why the block is invalid.
@@ -233,7 +235,8 @@ impl Input<'_> {
     }
 }
 
-/// Appends a field by its index in the static table or the peer's dynamic one.
+/// Appends a field by its index in the static table or the peer's dynamic one. The index must be
+/// from 1 to 126.
 pub fn put_indexed(out: &mut BytesMut, index: u8) {
     debug_assert!((1..0x7f).contains(&index), "one byte holds it");
     out.put_u8(0x80 | index);
@@ -341,7 +344,7 @@ const STATIC: [(&str, &str); 61] = [
     ("www-authenticate", ""),
 ];
 
-/// Indices of the static table that the encoder uses.
+/// The table indices that callers pass to `put_indexed`.
 pub mod place {
     /// `:method: POST`.
     pub const POST: u8 = 3;
@@ -349,7 +352,7 @@ pub mod place {
     pub const HTTP: u8 = 6;
     /// `:status: 200`.
     pub const OK: u8 = 8;
-    /// The newest entry of the dynamic table.
+    /// The newest entry of the dynamic table, which follows the 61 static entries.
     pub const NEWEST: u8 = 62;
 }
 

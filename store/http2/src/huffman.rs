@@ -82,7 +82,8 @@ static TABLE: LazyLock<DecodingTable> = LazyLock::new(|| {
 #[error("a Huffman-coded string is malformed")]
 pub struct Malformed;
 
-/// Appends the decoded string: at most 8/5 of the encoded length.
+/// Appends the decoded string to `out`. The shortest code has five bits, so the string has at most
+/// 8/5 of the encoded length.
 ///
 /// # Errors
 /// [`Malformed`]; the data appended so far is meaningless.
@@ -93,6 +94,7 @@ pub fn decode(coded: &[u8], out: &mut Vec<u8>) -> Result<(), Malformed> {
     let mut bit_count = 0usize;
     let mut rest = coded.iter();
     loop {
+        // With at most 56 bits in use, another byte fits into `bits`.
         while bit_count <= 56
             && let Some(byte) = rest.next()
         {

@@ -5,7 +5,8 @@
 //! the users. The encoder covers what gRPC needs (fields as literals, or with the few table entries
 //! that the caller tracks); the decoder covers the whole standard.
 //!
-//! All input is validated and bounded: an invalid block or frame is an error, never a panic.
+//! Invalid input never causes a panic. Header blocks are validated here. The caller must check the
+//! length and the stream ID of each frame.
 //!
 //! Read [`frame`] first. The payload of its HEADERS frames is the subject of [`hpack`], whose
 //! strings may in turn use the code in [`huffman`].

@@ -1,5 +1,5 @@
 //! JSON Web Tokens (RFC 7519), with the claims that etcd uses: the user's name, the auth revision,
-//! and the time of validity.
+//! and the time of validity. The *auth revision* counts the changes of users and roles.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -23,6 +23,7 @@ const TTL_DEFAULT: Duration = Duration::from_secs(300);
 /// Verified tokens that are remembered; with more, all are verified again.
 const VERIFIED_MAX: usize = 4096;
 
+/// The syntax of `--auth-token`, for error messages.
 const FORM: &str =
     "expected simple, or jwt,sign-method=METHOD,priv-key=FILE,pub-key=FILE,ttl=DURATION";
 
@@ -30,7 +31,7 @@ const FORM: &str =
 pub struct Jwt {
     /// The name of the signature algorithm; a token must name the same.
     method: String,
-    /// Without it, tokens are only verified.
+    /// `None` without a private key. Such a member verifies tokens, but cannot issue any.
     signer: Option<Signer>,
     verifier: Verifier,
     ttl: Duration,
@@ -48,6 +49,7 @@ struct Claims {
 }
 
 impl Claims {
+    /// Returns the token's user if the token is valid at `now`, the time since 1970.
     fn caller_at(&self, now: Duration) -> Option<Caller> {
         self.validity.contains(&now.as_secs_f64()).then(|| self.caller.clone())
     }
@@ -69,6 +71,7 @@ fn decode(part: &str) -> Option<Value> {
     serde_json::from_slice(&URL_SAFE_NO_PAD.decode(part).ok()?).ok()
 }
 
+/// Returns the error for invalid options, with the expected syntax.
 fn wrong(why: String) -> ConfigError {
     ConfigError::new(format!("--auth-token=jwt: {why}; {FORM}"))
 }

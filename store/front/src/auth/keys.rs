@@ -18,7 +18,7 @@ pub(super) const METHODS: &str = "HS, RS, PS and ES with 256, 384 or 512, and Ed
 pub(super) enum Method {
     Hmac(hmac::Algorithm),
     Rsa(&'static dyn RsaEncoding, &'static RsaParameters),
-    /// With the name of the curve.
+    /// The algorithm, and the name of its curve for error messages.
     Ecdsa(&'static EcdsaSigningAlgorithm, &'static str),
     Ed25519,
 }
@@ -101,6 +101,8 @@ impl Method {
         }
     }
 
+    /// Parses a public key. Returns `None` if it does not fit this method, and always for HMAC,
+    /// which has no public key.
     fn parse_public(self, key: &[u8]) -> Option<Verifier> {
         let algorithm: &'static dyn VerificationAlgorithm = match self {
             Method::Hmac(_) => return None,

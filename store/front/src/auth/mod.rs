@@ -1,6 +1,6 @@
 //! Authentication: passwords, and the tokens that clients get for them.
 //!
-//! Users, roles and permissions are in the store ([`synod_kv::auth`]); the service `caller` checks
+//! Users, roles and permissions are in the store ([`synod_kv::auth`]). `service/caller.rs` checks
 //! them for each call.
 
 mod jwt;
@@ -22,7 +22,7 @@ pub const BCRYPT_COST: u32 = 10;
 pub struct AuthOptions {
     /// The kind of tokens.
     pub tokens: TokenKind,
-    /// The cost of new password hashes.
+    /// The bcrypt cost of new password hashes. Each step doubles the time of a hash.
     pub bcrypt_cost: u32,
     /// Whether the common name of a client's certificate is its user.
     pub has_certificate_users: bool,
@@ -31,14 +31,14 @@ pub struct AuthOptions {
 /// The kind of tokens.
 #[derive(Clone, Debug)]
 pub enum TokenKind {
-    /// Random text that all members remember.
+    /// A token is random text. Its digest is replicated, so every member accepts it.
     Simple {
         /// The duration without use after which a token expires.
         ttl: Duration,
     },
     /// Signed JSON Web Tokens.
     Jwt(Arc<Jwt>),
-    /// None: only certificates identify users.
+    /// No tokens are issued or accepted, so only certificates identify users.
     Disabled,
 }
 

@@ -24,7 +24,7 @@ async fn in_turn<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
 ) -> Result<T, Status> {
     let turn = TURNS.acquire().await;
-    // The thread keeps the turn: its work continues when the client gives up.
+    // The thread holds the permit, because its work continues when the client gives up.
     run_long(move || {
         let _turn = turn;
         work()
@@ -50,8 +50,9 @@ pub(crate) async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
         .map_err(|error| Status::new(Code::Internal, format!("synod: bcrypt: {error}")))
 }
 
-/// Whether a password matches its hash. Without a hash it takes as long and does not match, so the
-/// time does not tell which users exist.
+/// Whether a password matches its hash. If the hash is missing or empty, the password does not
+/// match, but is still hashed at `cost`, so that the response time does not reveal which users
+/// exist.
 pub(crate) async fn verify(
     password: String,
     hash: Option<Bytes>,

@@ -37,7 +37,8 @@ impl<T: HttpBody<Data = Bytes, Error: Send> + Send + Unpin + 'static> Upload for
 /// The body of a response.
 pub struct Body {
     kind: Kind,
-    /// The permit of a bounded call, released with the body.
+    /// The permit of a call of the JSON gateway, which limits its concurrent calls. It is released
+    /// with the body.
     _turn: Option<OwnedSemaphorePermit>,
 }
 
@@ -56,8 +57,10 @@ enum Kind {
     Unary(Bytes),
     /// One gRPC message that is encoded piece by piece, and then trailers.
     Pieces {
+        /// gRPC's message prefix, until it has been sent.
         prefix: Option<Bytes>,
         pieces: BackgroundPieces,
+        /// The bytes that the prefix has announced and that `pieces` has yet to deliver.
         missing_bytes: usize,
     },
     /// Plain bytes that are produced piece by piece, without trailers.
@@ -72,8 +75,8 @@ pub(crate) type FrameQueue = VecDeque<Frame<Bytes>>;
 
 /// How the messages of a stream are encoded: as gRPC or as JSON.
 pub trait Form: Send {
-    /// Encodes a message. A large one is encoded in the background, and its bytes arrive by the
-    /// returned channel.
+    /// Encodes a message. It either appends the result to `frames` and returns `None`, or continues
+    /// on a background thread and returns the channel on which the bytes will arrive.
     fn message(
         &mut self,
         payload: Payload,
@@ -94,6 +97,7 @@ struct MessageStream {
     /// The handler's result, until the end of the stream has been encoded.
     ended: Option<Result<(), Status>>,
     frames: FrameQueue,
+    /// Counts the call in the metrics. `None` once the stream has ended.
     tally: Option<Tally>,
     is_endless: bool,
 }
@@ -131,7 +135,8 @@ impl Body {
         kind.into()
     }
 
-    /// Plain bytes, produced piece by piece.
+    /// Plain bytes, produced piece by piece on background threads. `is_from_disk` says whether the
+    /// iterator may wait for the disk.
     #[must_use]
     pub fn pieces(
         pieces: impl Iterator<Item = Bytes> + Send + 'static,
@@ -177,7 +182,8 @@ impl Body {
         }
     }
 
-    /// Whether this is a stream, which may stay open indefinitely.
+    /// Whether this is a stream that stays open until one side ends it, such as a watch. Finite
+    /// streams, such as a snapshot, are not endless.
     #[must_use]
     pub fn is_endless(&self) -> bool {
         matches!(&self.kind, Kind::Streaming(streaming) if streaming.is_endless)

@@ -29,6 +29,7 @@ pub(super) struct BackgroundPieces {
     /// The pieces that are produced, but not taken yet.
     ready: VecDeque<Bytes>,
     source: SourceState,
+    /// Whether the source may wait for the disk, and so needs the pool for reading.
     is_from_disk: bool,
     /// The size of all batches so far.
     made_bytes: usize,
@@ -110,6 +111,7 @@ impl Drop for BackgroundPieces {
     }
 }
 
+/// Takes pieces until they have at least `batch_bytes` together, or the source ends.
 fn produce_batch(mut source: Source, batch_bytes: usize) -> Batch {
     let mut pieces = VecDeque::new();
     let mut bytes = 0;

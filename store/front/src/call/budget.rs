@@ -26,7 +26,8 @@ pub struct MemoryBudget {
     /// The sum of the bytes of all shares.
     held: AtomicUsize,
     bytes_max: usize,
-    /// If this is the part of one connection, the budget of all connections. Bytes count in both.
+    /// In a budget that `part` has created for one connection, the budget of all connections.
+    /// Reserved bytes count in both.
     whole: Option<Arc<MemoryBudget>>,
 }
 
@@ -44,8 +45,9 @@ impl MemoryBudget {
         MemoryBudget { held: AtomicUsize::new(0), bytes_max, whole: None }
     }
 
-    /// Creates the part of one connection. It may grow until it holds four times what is still
-    /// free, so a flood always leaves room for others.
+    /// Creates a budget for one connection within this one. The connection may reserve more until
+    /// it holds four times what is still free. A single flooding connection thus leaves about a
+    /// fifth for others.
     pub(crate) fn part(self: &Arc<Self>) -> Arc<MemoryBudget> {
         Arc::new(MemoryBudget { whole: Some(self.clone()), ..MemoryBudget::new(self.bytes_max) })
     }
@@ -106,7 +108,7 @@ impl Share {
         Ok(())
     }
 
-    /// The counted size of the share.
+    /// The bytes that count against the budget: 0 for a share that is too small to be counted.
     #[must_use]
     pub fn bytes(&self) -> usize {
         self.bytes

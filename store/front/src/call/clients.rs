@@ -14,7 +14,8 @@ use parking_lot::Mutex;
 
 use crate::fairness::ClientId;
 
-/// Counts cover the current interval and the one before.
+/// The time between two calls of `ClientTable::rotate`. The reported load covers the current
+/// interval and the one before.
 pub(crate) const INTERVAL: Duration = Duration::from_secs(5);
 
 /// Rows of the list of the busiest clients.
@@ -36,6 +37,7 @@ pub(crate) struct Load {
     pub(crate) calls: u64,
     pub(crate) received_bytes: u64,
     pub(crate) sent_bytes: u64,
+    /// The calls that have failed with RESOURCE_EXHAUSTED.
     pub(crate) refusals: u64,
 }
 
@@ -105,7 +107,7 @@ struct Table {
 /// The row that the connections of a user and host share if they have none of their own.
 #[derive(Default)]
 struct HostRow {
-    /// The number of its connections that have a row of their own.
+    /// The number of connections of this user and host that have a row of their own.
     own_rows: usize,
     load: Load,
 }
@@ -113,7 +115,9 @@ struct HostRow {
 /// One user of one connection.
 pub(crate) struct Account {
     pub(crate) name: ClientName,
+    /// The identity under which fair admission counts the account's calls.
     pub(crate) id: ClientId,
+    /// The account's key in `Table::open`.
     number: u64,
     load: Arc<Mutex<RecentLoad>>,
     table: Arc<ClientTable>,

@@ -2,8 +2,8 @@
 //!
 //! Ten thousand watchers of one key are ten thousand streams on a few connections, and waking the
 //! handler of each costs several times as much as the event itself. Instead, the streams that have
-//! events are queued here, the connection's task is woken once, and reads the events from the hub
-//! itself. The handlers wake only for new requests of their clients.
+//! events are queued here. The connection's task is woken once, and fetches the events from the
+//! store itself. The handlers wake only to read further requests of their clients.
 //!
 //! Writes take the same way, because a future, a channel and a wake-up for each are a fifth of a
 //! leader's work per put: the command waits at the node with the id of its call, and its outcome
@@ -30,7 +30,7 @@ pub struct Completions {
     ready: Mutex<VecDeque<ReadyStream>>,
     completed: Mutex<VecDeque<CompletedCall>>,
     connection: AtomicWaker,
-    /// Whether the connection has closed; later completions are dropped.
+    /// Whether the connection has closed. Later outcomes of commands are dropped.
     closed: AtomicBool,
 }
 
@@ -104,7 +104,8 @@ impl Completions {
         }
     }
 
-    /// Adds an item to a queue; only the first item since the last take wakes the connection.
+    /// Adds an item to a queue, and returns whether that woke the connection. Only the first item
+    /// since the last take does.
     fn put<T>(&self, queue: &Mutex<VecDeque<T>>, item: T) -> bool {
         let mut queue = queue.lock();
         queue.push_back(item);

@@ -1,7 +1,7 @@
 //! Call metadata: gRPC metadata, or HTTP headers at the JSON gateway.
 //!
-//! `synod-consistency`, `synod-session` and `synod-max-staleness` are extensions. A call with any
-//! of them gets a session token in its response; a stock etcd client sends none and pays nothing.
+//! The headers that begin with `synod-` are extensions. A gRPC call with any of them gets a session
+//! token in its response; a stock etcd client sends none and pays nothing.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -18,6 +18,7 @@ use crate::values;
 /// The metadata that affects a call.
 #[derive(Clone, Debug, Default)]
 pub struct Metadata {
+    /// The call's connection and user. The transport sets it after `Metadata::read`.
     pub(crate) origin: Origin,
     /// `hasleader: true`: fail the call, or end the stream, while there is no leader.
     pub leader_required: bool,
@@ -35,16 +36,18 @@ pub struct Metadata {
 /// The metadata that stock clients of etcd do not send.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Extensions {
-    /// `synod-consistency`.
+    /// `synod-consistency`: the level of a read, which overrides the request's `serializable`.
     pub consistency: Option<Level>,
     /// `synod-session`: the client's session tokens.
     pub session: Vec<Token>,
     /// `synod-session-name`: what the client calls its session. Only the history of `synod demo`
     /// uses it.
     pub session_name: Option<Box<HeaderValue>>,
-    /// `synod-max-staleness`.
+    /// `synod-max-staleness`: how far the member may lag behind for a read that is not
+    /// linearizable.
     pub staleness_max: Option<Duration>,
-    /// Whether there is any of them; then the response carries a session token.
+    /// Whether the call has any of these headers, even an empty `synod-session`. If so, the
+    /// response carries a session token.
     pub wants_token: bool,
 }
 
@@ -71,7 +74,7 @@ impl Metadata {
     /// Reads the headers in one pass and ignores unknown ones.
     ///
     /// # Errors
-    /// For an invalid value of a header that changes the meaning of the call.
+    /// For an invalid timeout, consistency level, session token, staleness bound or client version.
     pub fn read(headers: &HeaderMap) -> Result<Metadata, Status> {
         let mut metadata = Metadata::default();
         for (name, value) in headers {

@@ -1,4 +1,7 @@
 //! Where a call comes from: its connection and, once its token is checked, its user.
+//!
+//! Each user of a connection has an *account*, which counts its load and identifies it for fair
+//! admission.
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
@@ -13,7 +16,7 @@ const CONNECTION_USERS_MAX: usize = 8;
 
 /// The client's end of a connection.
 pub(crate) struct Remote {
-    /// The common name in its certificate.
+    /// The common name in the client's certificate.
     pub(crate) certificate_name: Option<String>,
     /// The account for calls without a valid token.
     default: Arc<Account>,
@@ -61,6 +64,7 @@ pub(crate) struct Origin(Option<Arc<Source>>);
 
 struct Source {
     remote: Arc<Remote>,
+    /// The user's account, once `Origin::identify` has been called.
     user: OnceLock<Arc<Account>>,
 }
 
@@ -79,6 +83,8 @@ impl Origin {
         }
     }
 
+    /// Returns the user's account, or the connection's default account while the user is unknown.
+    /// `None` for the member itself.
     pub(crate) fn account(&self) -> Option<&Account> {
         self.0.as_deref().map(|source| &**source.user.get().unwrap_or(&source.remote.default))
     }

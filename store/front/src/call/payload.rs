@@ -88,7 +88,7 @@ pub struct Pieces {
     pub length: usize,
     /// The pieces of the message, without prefix. They end early if a value cannot be read.
     pub pieces: Box<dyn Iterator<Item = Bytes> + Send>,
-    /// Whether making them may wait for the disk.
+    /// Whether producing the pieces may wait for the disk.
     pub is_from_disk: bool,
 }
 

@@ -1,5 +1,7 @@
-//! What is known of a request for its client's account and for the log. It holds no value, password
-//! or token.
+//! The summary of a request, for the request log and for its client's load. It holds no value,
+//! password or token.
+//!
+//! Warnings are throttled. Their field `others` counts the ones that were skipped since the last.
 
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
 use smallvec::SmallVec;
@@ -92,6 +94,7 @@ impl Record {
         }
     }
 
+    /// Warns of a call that has failed with RESOURCE_EXHAUSTED.
     #[cold]
     pub(crate) fn log_refusal(&self, status: &Status) {
         static REFUSED: Throttle = Throttle::new();
@@ -119,7 +122,8 @@ pub(crate) fn printable(key: &[u8]) -> String {
 
 /// The first key that a request names, found without decoding the rest.
 pub(crate) fn first_key(method: Method, message: &[u8]) -> Option<&[u8]> {
-    // The field numbers that lead to a key.
+    // Each path lists the field numbers that lead through nested messages to a key, a prefix, or
+    // the name of a lock or an election. The first path that exists is used.
     let paths: &[&[u32]] = match method {
         Method::Put | Method::Range | Method::DeleteRange | Method::RangeStream => &[&[1]],
         Method::Lock | Method::Unlock | Method::Campaign | Method::Leader | Method::Observe => {
@@ -127,7 +131,8 @@ pub(crate) fn first_key(method: Method, message: &[u8]) -> Option<&[u8]> {
         }
         Method::Usage | Method::QuotaSet | Method::QuotaRemove => &[&[1]],
         Method::Watch | Method::Proclaim | Method::Resign => &[&[1, 1]],
-        // The first put, range or deletion on success, or else the first compare.
+        // The key of the first operation on success, if that is a put, a range or a deletion.
+        // Otherwise the key of the first compare.
         Method::Txn => &[&[2, 2, 1], &[2, 1, 1], &[2, 3, 1], &[1, 3]],
         _ => &[],
     };

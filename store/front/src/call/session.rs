@@ -147,7 +147,8 @@ impl Token {
     }
 }
 
-/// Parses a header of comma-separated tokens. An empty header has none, and asks for one.
+/// Parses a header of comma-separated tokens, and appends them to `tokens`. An empty header is
+/// valid: a client sends it to get its first token.
 ///
 /// # Errors
 /// INVALID_ARGUMENT, with the reason.

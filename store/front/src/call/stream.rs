@@ -49,7 +49,8 @@ impl Outbox {
         Outbox { waiting: Arc::default(), connection }
     }
 
-    /// Queues a response, and waits for space first.
+    /// Queues a response, and waits for space first. Call it only from the stream's handler: the
+    /// wait registers no waker, so another task would hang.
     pub async fn send(&self, payload: Payload) {
         let mut payload = Some(payload);
         poll_fn(|_| {
@@ -102,7 +103,7 @@ impl Inbox {
     /// The next message; `None` at the end of the requests. Cancel-safe.
     ///
     /// # Errors
-    /// The data is not a valid message, or the client disconnected.
+    /// The data is not a valid message, the memory budget is exhausted, or the client disconnected.
     pub async fn next(&mut self) -> Result<Option<Bytes>, Status> {
         let message = self.source.next().await?;
         if let (Some(record), Some(message)) = (&mut self.record, &message) {

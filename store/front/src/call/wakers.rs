@@ -20,6 +20,7 @@ pub struct WatchWakers {
     streams: RwLock<HashMap<StreamId, Listener, FixedState>>,
 }
 
+/// The task that is woken when a stream has events.
 enum Listener {
     /// Wakes the stream's handler.
     Handler(Arc<Notify>),

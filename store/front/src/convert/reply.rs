@@ -4,8 +4,9 @@
 //! and a few numbers. The lengths of nested messages are computed first, and everything is written
 //! once.
 //!
-//! Each `write_x` has an `x_len` that must return exactly the number of bytes written. Field
-//! numbers are those of etcd's `rpc.proto`.
+//! A function named `x_len` must return exactly the number of bytes that its `write_x` or `put_x`
+//! writes. Field numbers are those of etcd's `rpc.proto`. Before a reply is encoded, the caller
+//! must have read any values that it still lacks from disk.
 
 use bytes::{Buf, BufMut, Bytes, BytesMut};
 use prost::encoding::WireType;
@@ -101,7 +102,8 @@ fn put_nested(out: &mut BytesMut, field: u8, bytes: &[u8]) {
     out.put_slice(bytes);
 }
 
-/// Room for one pair of usual size, so that the buffer need not grow.
+/// The bytes reserved for the pairs of a range: enough for one pair of usual size, so that the
+/// buffer need not grow.
 const PAIR_USUAL: usize = 384;
 
 /// Writes a RangeResponse; the store appends the pairs itself.
@@ -131,7 +133,8 @@ impl RangeWriter {
         match parts.first_mut() {
             None => Payload::Whole(Framed::finish(last)),
             Some(first) => {
-                // A payload in parts has no room for the gRPC prefix.
+                // `Payload::Parts` excludes the gRPC prefix, so the bytes reserved for it are
+                // skipped.
                 first.advance(PREFIX);
                 parts.push(last.freeze());
                 Payload::Parts(parts)
@@ -274,13 +277,14 @@ fn write_txn(header: &Header, reply: &TxnReply, out: &mut BytesMut) {
 /// The fields of a WatchResponse other than header and events.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Watched {
-    /// The watch; -1 for none, or for the whole stream.
+    /// The watch's ID. It is -1 for a refused watch, and for the progress of the whole stream.
     pub watch_id: i64,
     /// The watch has been created.
     pub created: bool,
     /// The watch has ended.
     pub canceled: bool,
-    /// The watch ended because its start revision is compacted; this is the compaction's revision.
+    /// If the watch ended because it needs compacted events, the compaction's revision.
+    /// Otherwise 0.
     pub compact_revision: i64,
     /// Why the watch ended.
     pub reason: String,

@@ -5,9 +5,10 @@
 //! of transactions, with its own error. Byte strings are slices of the request. Other requests use
 //! the generated messages.
 //!
-//! As protobuf requires, fields come in any order, the last value of a repeated scalar wins, and
-//! unknown fields are skipped. The one difference: of a repeated sub-message the last one wins as a
-//! whole, instead of being merged.
+//! As protobuf requires, fields come in any order, the last value wins if a singular field occurs
+//! twice, and unknown fields are skipped. The one difference: if a singular sub-message occurs
+//! twice, the last one wins as a whole, instead of being merged. Field numbers are those of etcd's
+//! `rpc.proto`.
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
@@ -29,7 +30,7 @@ struct Field {
 enum Value {
     Number(u64),
     Bytes(Bytes),
-    /// A fixed-width number, which only unknown fields have.
+    /// A fixed-width number or a group, which only unknown fields have.
     Other,
 }
 
@@ -41,7 +42,8 @@ fn malformed(message: &'static str) -> Status {
     )
 }
 
-/// Takes the next field; `None` at the end of the message.
+/// Takes the next field; `None` at the end of the message. `message` is the name of the message's
+/// type, for errors.
 fn next(from: &mut Bytes, message: &'static str) -> Result<Option<Field>, Status> {
     if from.is_empty() {
         return Ok(None);
@@ -125,6 +127,7 @@ fn sorted(
     mut range: RangeRequest,
     RawSort { order, target }: RawSort,
 ) -> Result<RangeRequest, Status> {
+    // -1 is no valid option, so a number beyond 32 bits is refused like any unknown one.
     let number = |number| i32::try_from(number).unwrap_or(-1);
     range.sort_order = validate::sort_order(number(order))?;
     range.sort_target = validate::sort_target(number(target))?;
@@ -198,7 +201,8 @@ fn delete_fields(mut from: Bytes) -> Result<DeleteRange, Status> {
     Ok(delete)
 }
 
-/// Decodes and checks a transaction; `ops_max` limits the operations of all levels together.
+/// Decodes and checks a transaction. `ops_max` limits the longest of its three lists. A nested
+/// transaction may use only what its parents leave of that limit.
 ///
 /// # Errors
 /// Invalid protobuf, and the errors of [`Txn::validate`].
@@ -229,6 +233,8 @@ fn txn_fields(mut from: Bytes, depth: usize) -> Result<Txn, Status> {
     Ok(txn)
 }
 
+/// Decodes one operation of a transaction at `depth`. If none is set, it returns `TxnOp::Empty`,
+/// which validation refuses.
 fn request_op(mut from: Bytes, depth: usize) -> Result<TxnOp, Status> {
     const NAME: &str = "RequestOp";
     let mut op = TxnOp::Empty;

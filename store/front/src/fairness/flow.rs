@@ -1,4 +1,5 @@
-//! The flow of a request: its user, its connection, and the first levels of its key.
+//! The flow of a request: its user, its connection, and the first levels of its key. Under
+//! overload, capacity is divided equally at each of these levels.
 
 use std::hash::{BuildHasher, Hash};
 use std::sync::LazyLock;
@@ -12,7 +13,7 @@ const PREFIX_LEVELS: usize = 3;
 /// Bytes of a key in which fair admission looks for prefixes.
 const PREFIX_BYTES_MAX: usize = 256;
 
-/// The level of a flow that names its connection; the user is above it, the prefixes are below.
+/// The index of the connection in a `Flow`. The user comes before it, and the prefixes after it.
 pub(super) const CONNECTION_LEVEL: usize = 1;
 
 fn hash(value: impl Hash) -> u64 {
@@ -21,7 +22,7 @@ fn hash(value: impl Hash) -> u64 {
     HASHER.hash_one(value)
 }
 
-/// A user on a connection. The default is the member itself.
+/// A user on a connection, as two hashes. The default, in which both are 0, is the member itself.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct ClientId {
     user: u64,
@@ -43,6 +44,7 @@ impl ClientId {
     /// Returns the flow of a request for this key. A prefix ends at `/` or `:`. For example,
     /// `/a/b/x` and `/a/b/y` share a flow, with the prefixes `/a` and `/a/b`.
     pub(crate) fn flow(self, key: &[u8]) -> Flow {
+        // The search starts at 1, so that a leading `/` does not use up a level.
         let mut ends =
             (1..key.len().min(PREFIX_BYTES_MAX)).filter(|at| matches!(key[*at], b'/' | b':'));
         let mut levels = [self.user; 2 + PREFIX_LEVELS];

@@ -8,7 +8,7 @@
 //! | `flow` | the user, connection and prefixes of a request |
 //! | `queue` | a queue that serves flows in equal shares |
 //! | `window` | how many writes the node gets at a time |
-//! | `writes` | the writes beyond that: which goes next, and which is refused |
+//! | `writes` | the writes beyond the window: which goes next, and which is refused |
 //! | `reads` | which reads are refused |
 //! | `turns` | a fair semaphore, for large reads and for the event loop |
 

@@ -4,6 +4,9 @@
 //! Flows form a tree. Each branch serves the child whose next item would finish first if all
 //! children were served at once, so a cheap item of an idle flow goes next. A node stays a plain
 //! queue until a second flow reaches it.
+//!
+//! An item has two sizes, in units that the caller chooses. Its *work* is the cost of serving it,
+//! and its *space* is the room that it takes while it waits.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -12,7 +15,8 @@ use hashbrown::HashMap;
 
 use super::flow::Flow;
 
-/// Virtual time for one unit of work, so that it can be divided among many children.
+/// The virtual time of one unit of work. It is large, so that integer division among many children
+/// loses little.
 const TICKS: u64 = 1 << 16;
 
 /// A queue that serves its flows in equal shares, and each flow in order of arrival. Each subtree
@@ -35,13 +39,17 @@ enum Content<T> {
     Branch(Box<Branch<T>>),
 }
 
+/// A node with several flows below it. A child's ID is the hash that its flows have at this level.
+///
 /// Invariant: no child is empty, and `order` has each child's `finish` and ID.
 struct Branch<T> {
     children: HashMap<u64, Child<T>, FixedState>,
     order: BTreeSet<(u64, u64)>,
-    /// Virtual time: the work that a child would have had, if it had always waited.
+    /// The virtual time: the service, in ticks, that a child would have received by now if it had
+    /// always had items waiting.
     now: u64,
-    /// The child that last grew beyond its share, which spares most evictions a search.
+    /// The ID of the child that was last seen with at least its share of the space. It may be
+    /// outdated, but spares most evictions a search.
     longest: u64,
 }
 
@@ -72,7 +80,8 @@ impl<T> FairQueue<T> {
         self.push_weighted(flow, item, 1, 1);
     }
 
-    /// Adds an item. Service is shared by `work`, and eviction goes by `space`.
+    /// Adds an item. Flows get equal shares of `work`, and eviction compares their `space`. Both
+    /// must be above 0.
     pub(crate) fn push_weighted(&mut self, flow: Flow, item: T, work: u32, space: u32) {
         assert!(work > 0 && space > 0, "every item counts");
         self.insert(0, flow, Entry { item, work, space });
@@ -159,6 +168,7 @@ impl<T> FairQueue<T> {
         Some(entry)
     }
 
+    /// Accounts for an entry that has left this subtree.
     fn subtract(&mut self, entry: &Entry<T>) {
         self.space -= entry.space as usize;
         if self.is_empty() {

@@ -1,5 +1,7 @@
-//! Admission of reads. They share read barriers, so they need no window, only a fair limit on their
-//! number.
+//! Admission of reads: a fair limit on the number of reads in flight. Reads share read barriers, so
+//! unlike writes they are not queued here, only admitted or refused.
+//!
+//! A read's *flow* has several levels: its user, its connection, and the prefixes of its key.
 
 use std::sync::atomic::AtomicUsize;
 use std::sync::atomic::Ordering::Relaxed;
@@ -11,8 +13,8 @@ use parking_lot::Mutex;
 use super::flow::{CONNECTION_LEVEL, Flow};
 use crate::outcome::Failure;
 
-/// The number of reads in flight that are admitted without computing their flow. A second pool of
-/// the same size is shared among flows.
+/// The size of each of two pools, in reads. The first pool admits reads without computing their
+/// flow. When it is full, the second pool is shared among flows.
 const POOL: usize = 16_384;
 
 /// Reads in flight, even within their fair shares; further ones are refused.
@@ -47,12 +49,14 @@ pub(crate) struct AdmittedRead<'a> {
 
 /// The IDs of a flow's levels, from its last prefix up to the root.
 fn upwards(flow: &Flow) -> impl Iterator<Item = u64> {
-    // The member's own flow has the root's ID.
+    // In the member's own flow, the user and the connection have the ID 0. Without the filter, the
+    // root would count such a read three times.
     flow.0.into_iter().rev().filter(|id| *id != ROOT).chain([ROOT])
 }
 
 impl ReadAdmission {
-    /// Admits a read, unless the member is full and the flow has its share at every level.
+    /// Admits a read, unless `READS_MAX` is reached, or both pools are full and the flow has its
+    /// share at every level.
     pub(crate) fn admit(&self, flow: impl FnOnce() -> Flow) -> Result<AdmittedRead<'_>, Failure> {
         if self.unclassified.load(Relaxed) < POOL {
             self.unclassified.fetch_add(1, Relaxed);

@@ -16,7 +16,7 @@ struct State {
     waiting: FairQueue<oneshot::Sender<Turn>>,
 }
 
-/// A permit; dropping it passes it on.
+/// A permit. Dropping it passes it to the next waiter. The field is `None` only during the drop.
 pub struct Turn(Option<Arc<Mutex<State>>>);
 
 impl Turns {

@@ -11,13 +11,14 @@
 
 use std::time::Duration;
 
-/// Work that the node always gets.
+/// The smallest window, in units of work. A write with less than this ahead of it is under *light
+/// load*.
 pub(super) const WINDOW_MIN: usize = 1024;
 
 /// Writes in flight in the node; each KiB and each further operation counts as one more.
 const WINDOW_MAX: usize = 50_000;
 
-/// A latency that is always accepted.
+/// The lowest target latency, which applies however fast the disk is.
 const TARGET: Duration = Duration::from_millis(10);
 
 /// The latency that a window may add for its own work on a slow disk.
@@ -26,7 +27,8 @@ const WORK_LATENCY_MAX: Duration = Duration::from_millis(500);
 /// Syncs up to this time need no allowance: the smallest window keeps such a disk busy.
 const FAST_SYNC: Duration = Duration::from_millis(1);
 
-/// So much of the base latency may be the work of the smallest window on a slow CPU.
+/// The part of the base latency that a slow CPU may need for the smallest window. Only the rest is
+/// attributed to disks.
 const BASE_WORK: Duration = Duration::from_millis(25);
 
 /// Work per second that any machine is assumed to do, so that a slow disk gets its window without
@@ -34,12 +36,12 @@ const BASE_WORK: Duration = Duration::from_millis(25);
 const OPERATIONS_PER_SECOND: f64 = 10_000.0;
 const KIB_PER_SECOND: f64 = 100_000.0;
 
-/// A window that is unused, or late only once, keeps this much work for each second that a sync
-/// takes.
+/// Unless two measured writes in a row are late, the window does not shrink below this much work
+/// for each second of `Window::disk_delay`.
 const KEPT_PER_SECOND: f64 = 500_000.0;
 
-/// Round trips under heavy load after which the window closes once, to measure whether the disk is
-/// still slow.
+/// After this many samples in a row under heavy load, the window drops to `WINDOW_MIN` to measure
+/// the base latency again. This happens only while the base latency exceeds `TARGET`.
 const HEAVY_ROUNDS: u32 = 32;
 
 /// What most of a write's work consists of.
@@ -68,8 +70,8 @@ pub(super) struct Window {
     /// The last latencies under light load. Their minimum counts, so that a single stall changes
     /// nothing.
     light: [Duration; 3],
-    /// The time of this member's syncs under light load. Under heavy load it would grow with the
-    /// window.
+    /// The duration of this member's syncs under light load. Under heavy load a sync takes longer
+    /// as the window grows, which would justify an ever larger window.
     sync_time: Duration,
     /// Round trips since the last one under light load.
     heavy_rounds: u32,
@@ -93,6 +95,7 @@ impl Default for Window {
 }
 
 impl Window {
+    /// Returns the units of work that may be in flight now.
     pub(super) fn size(&self) -> usize {
         if self.is_closed { WINDOW_MIN } else { self.size }
     }
@@ -151,6 +154,7 @@ impl Window {
             let kept = KEPT_PER_SECOND * disk_seconds;
             size = size.max(kept.min(self.size as f64));
         }
+        // The window holds at least the work that any machine does during one slow sync.
         let assumed_rate = match sample.kind {
             WorkKind::Operations => OPERATIONS_PER_SECOND,
             WorkKind::Bytes => KIB_PER_SECOND,

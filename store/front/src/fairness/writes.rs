@@ -1,5 +1,6 @@
-//! Admission of writes: those beyond the window wait in a fair queue, and a full queue refuses from
-//! its longest flow.
+//! Admission of writes. The *window* limits the work in flight in the node. Further writes wait in
+//! a fair queue, by *flow*: their user, connection and key prefix. A full queue refuses the newest
+//! write of a flow that holds at least an equal share of it.
 
 use std::time::{Duration, Instant};
 
@@ -25,14 +26,14 @@ const STANDING_WAIT: Duration = Duration::from_secs(1);
 /// The places in the queue while it is kept shorter.
 const STANDING_SPACE: usize = 10_000;
 
-/// A slow disk lengthens both waits by the time of this many syncs. Opening the window and creating
-/// segments of the log can take that long, which is no overload.
+/// A slow disk lengthens `ADMISSION_WAIT_MAX` and `STANDING_WAIT` by the time of this many syncs.
+/// Growing the window and creating segments of the log can take that long, which is no overload.
 const GRACE_SYNCS: u32 = 25;
 
 /// The time by which a slow disk lengthens the wait of a write for admission.
 const DISK_GRACE_MAX: Duration = Duration::from_secs(10);
 
-/// From this much work for each operation on, a write's work is mostly bytes.
+/// A write with at least this many units of work per operation counts as `WorkKind::Bytes`.
 const LARGE_VALUE_WORK: usize = 8;
 
 /// Bytes that are as much work as one more put.
@@ -47,9 +48,9 @@ fn space_max() -> usize {
 /// What a write takes of the window, and of the queue.
 #[derive(Clone, Copy, Debug)]
 pub struct Cost {
-    /// Its part of the window: one unit for each operation and each KiB.
+    /// The write's part of the window: one unit for each operation and each KiB.
     work: u32,
-    /// Its places in the queue.
+    /// The write's places in the queue.
     space: u32,
     kind: WorkKind,
 }
@@ -80,7 +81,8 @@ impl Cost {
 
 /// What to do with a write that has waited.
 pub enum Decision<T> {
-    /// Propose it, and call [`Admission::leave`] with its outcome.
+    /// Propose the write. It counts as in flight already, so call [`Admission::leave`] with this
+    /// cost once it has an outcome.
     Admit(T, Cost),
     /// Answer "too many requests".
     Refuse(T),
@@ -111,7 +113,7 @@ struct QueuedWrite<T> {
 /// clock.
 struct Probe {
     since: Instant,
-    /// The work that was in flight before it.
+    /// The work that was in flight when this write entered.
     ahead: usize,
     cost: Cost,
     /// The number of writes that must complete until this one has. The node serves in order of
@@ -140,7 +142,9 @@ impl<T> Admission<T> {
         self.work < self.window.size() && self.queue.is_empty()
     }
 
-    /// Whether the queue is nearly full or too slow, and this flow has its share of it.
+    /// Whether a write of this flow should be refused before it is decoded. That is so if the flow
+    /// has its share of a queue that is nearly full, or that exceeds the lower limit that applies
+    /// while writes wait long.
     pub fn refuses(&self, flow: impl FnOnce() -> Flow) -> bool {
         let space_max =
             if self.is_standing { STANDING_SPACE } else { WAITING_WRITES_MAX / 16 * 15 };
@@ -148,12 +152,13 @@ impl<T> Admission<T> {
             && self.queue.has_its_share(&flow())
     }
 
-    /// Counts a write as in flight.
+    /// Counts a write as in flight. Call `leave` with the same cost once it has an outcome, even a
+    /// failure.
     pub fn enter(&mut self, cost: Cost) {
         self.count += 1;
         self.work += cost.work as usize;
-        // Of several writes that leave the queue together, only the last one waits for the whole
-        // window.
+        // Of several writes that leave the queue together, the last one is measured, because only
+        // that one waits for the whole window.
         let is_last = self.queue.is_empty() || self.work >= self.window.size();
         if self.probe.is_none() && is_last {
             let ahead = self.work - cost.work as usize;
@@ -234,7 +239,7 @@ impl<T> Admission<T> {
         self.waiting
     }
 
-    /// The size of the window.
+    /// The size of the window, in units of one small put or one KiB.
     #[must_use]
     pub fn window(&self) -> usize {
         self.window.size()

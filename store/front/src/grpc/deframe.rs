@@ -12,7 +12,8 @@ use crate::status::{Code, Status};
 /// length were trusted, five bytes could claim megabytes.
 const RESERVED_PER_BYTE: usize = 8;
 
-/// A gRPC decoder; buffers at most one message and its prefix.
+/// A decoder for the messages of one request body. It holds at most one incomplete message and the
+/// newest piece, which may contain further messages.
 pub(crate) struct Deframer {
     /// The older pieces of an incomplete message, copied together.
     buffer: BytesMut,

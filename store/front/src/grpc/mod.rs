@@ -182,6 +182,7 @@ fn plain(code: StatusCode) -> Response<Body> {
 struct MessageReader<T> {
     body: T,
     deframer: Deframer,
+    /// Counts an incomplete message against the memory budget of all connections.
     share: Share,
 }
 

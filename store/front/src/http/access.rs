@@ -1,8 +1,8 @@
 //! Access control for HTTP: the Host names that the member answers to, and CORS origins.
 //!
 //! A malicious page can make a browser call a server on its user's network by DNS rebinding
-//! (CVE-2018-1098, CVE-2018-1099). The list of host names prevents that. Over TLS the certificate
-//! does, and the list does not apply.
+//! (CVE-2018-1099). The list of host names prevents that. Over TLS the certificate does, and the
+//! list does not apply.
 
 use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, header};
 
@@ -25,7 +25,7 @@ impl Access {
     }
 
     /// Answers a request that needs no handler. As in etcd, a host that is not listed gets 421, and
-    /// a CORS preflight gets 200.
+    /// a CORS preflight gets 200. Returns `None` for any other request.
     pub(super) fn answer<T>(&self, request: &Request<T>) -> Option<Response<Body>> {
         if !is_listed(&self.hosts, host(request)) {
             let mut response = Response::new(Body::full(
@@ -58,7 +58,7 @@ impl Access {
             Some(origin) if is_listed(&self.origins, origin.to_str().unwrap_or_default()) => {
                 origin.clone()
             }
-            // A request without an origin gets CORS headers only if every origin is allowed.
+            // A request without an origin gets CORS headers only if the list has `*`.
             None if self.origins.iter().any(|origin| origin == "*") => {
                 HeaderValue::from_static("*")
             }

@@ -26,6 +26,7 @@ pub(crate) fn json(text: &[u8], descriptor: MessageDescriptor) {
                 Err(status) => return assert!(!status.message.is_empty()),
             }
         }
+        // The limit may be exceeded by one piece, which has 7 bytes.
         assert!(objects.unfinished() <= OBJECT_BYTES + 7);
     }
 }

@@ -167,8 +167,8 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
                 render::from_protobuf(piece, descriptor.clone(), &mut json);
                 joiner.add(&json, &mut out);
             }
-            // The status is sent already, so unfinished JSON is what tells the client of the
-            // failure.
+            // A value could not be read from disk. The HTTP status has been sent already, so only
+            // the unfinished JSON shows the failure to the client.
             None if lacking > 0 => return None,
             None => {
                 ended = true;
@@ -179,7 +179,8 @@ fn in_pieces(pieces: Pieces, descriptor: MessageDescriptor) -> impl Iterator<Ite
     })
 }
 
-/// Reads the complete body, up to `body_max` bytes.
+/// Reads the complete body, and counts its memory in `share`. Fails if it exceeds `body_max` bytes
+/// or the memory budget.
 async fn read(
     mut body: impl Upload,
     body_max: usize,
@@ -230,6 +231,7 @@ async fn start_stream(mut handler: Handler, outbox: &Outbox) -> Result<Handler, 
     }
 }
 
+/// Returns the response for a failed call: the error as JSON, with the HTTP status of its code.
 pub(super) fn refuse(status: &Status) -> Response<Body> {
     let code =
         StatusCode::from_u16(status.code.http()).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);

@@ -70,8 +70,8 @@ fn unwrap_lines(object: &mut Value, descriptor: &MessageDescriptor) {
     }
 }
 
-/// The JSON of an error. etcd 3.4 and 3.5 name the text `error`, later versions `message`; the
-/// fields have the order of the older ones.
+/// The JSON of an error. etcd 3.4 and 3.5 name the text `error`, and later versions `message`, so
+/// both are sent. The fields have the order of the older versions.
 pub(super) fn failure(status: &Status) -> Vec<u8> {
     let text = serde_json::Value::from(status.message.as_ref());
     format!(r#"{{"error":{text},"message":{text},"code":{}}}"#, status.code as u8).into_bytes()
@@ -97,9 +97,9 @@ pub(super) fn stream_failure(status: &Status) -> Vec<u8> {
 /// It only counts the brackets outside of strings. Validation is left to the parser.
 pub(super) struct ObjectSplitter {
     buffer: BytesMut,
-    /// The number of bytes of `held` already scanned.
+    /// The number of bytes of `buffer` already scanned.
     scanned: usize,
-    /// Whether `held` is the end of a larger allocation.
+    /// Whether `buffer` is the end of a larger allocation.
     is_remainder: bool,
     /// The number of open braces and brackets.
     depth: usize,
@@ -128,7 +128,7 @@ impl ObjectSplitter {
         self.buffer.extend_from_slice(piece);
     }
 
-    /// Takes the next complete object.
+    /// Takes the next complete object, or returns `None` if more data is needed.
     ///
     /// # Errors
     /// For anything but an object, and for an object that is too long.

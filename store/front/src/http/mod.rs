@@ -25,7 +25,7 @@ use crate::service::Service;
 
 /// Bytes of an HTTP/2 request body that are read before a page that needs no body is sent.
 const UNUSED_BODY_BYTES_MAX: usize = 64 * 1024;
-/// The time to wait for the end of such a body.
+/// The time to wait for the end of a request body that is not used.
 const UNUSED_BODY_WAIT: Duration = Duration::from_secs(1);
 
 /// The routes of a listener.
@@ -72,7 +72,8 @@ pub struct Front {
     pub scope: Scope,
 }
 
-/// Routes one request of the general path, over HTTP/1 or HTTP/2.
+/// Routes one request, over HTTP/1 or HTTP/2. Only the unary gRPC calls that take the fast path of
+/// the `http2` module bypass this function.
 pub(crate) async fn route(front: &Front, request: Request<impl Upload>) -> Response<Body> {
     if front.scope.has_calls() && grpc::is_grpc(&request) {
         if request.version() != Version::HTTP_2 {
@@ -134,6 +135,7 @@ async fn route_http(front: &Front, mut request: Request<impl Upload>) -> Respons
     if let Some(response) = probes::serve(&front.service, front.scope, &request).await {
         return response;
     }
+    // A gRPC path gets here if its request has another content type.
     if front.scope.has_gateway() && Method::by_path(request.uri().path()).is_some() {
         let why = "gRPC requires the content type application/grpc; JSON is served under /v3/\n";
         return probes::text(StatusCode::UNSUPPORTED_MEDIA_TYPE, why);

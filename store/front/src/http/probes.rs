@@ -1,5 +1,5 @@
 //! Pages for load balancers and browsers: `/health`, `/livez`, `/readyz`, `/version`, `/metrics`,
-//! `/dashboard`, `/chain`.
+//! `/dashboard`, `/chain`, `/debug/vars`.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -26,10 +26,11 @@ pub(super) async fn serve(
     };
     match page {
         "health" | "livez" | "readyz" | "metrics" | "version" | "dashboard" => {}
-        // The metrics port is usually open to a whole network, without TLS.
+        // This page shows the command line, and the metrics port is usually open to a whole
+        // network, without TLS.
         "debug/vars" if scope != Scope::Metrics => {}
-        // Blocks contain keys and values. Proof of work has no users, so the gateway shows the same
-        // to the same clients.
+        // Blocks contain keys and values, so they are served only beside the gateway. Proof of work
+        // has no users, so the gateway shows the same data to the same clients.
         "chain" if scope.has_gateway() => {}
         _ => return None,
     }
@@ -101,7 +102,8 @@ fn redirect(url: &str) -> Response<Body> {
     response
 }
 
-/// `/chain?height=N`: blocks of proof of work, for `synod chain`.
+/// `/chain?height=N`: blocks of proof of work, for `synod chain`. Without a height, they start at
+/// the tip of the chain.
 async fn chain(backend: &dyn Backend, query: &str) -> Response<Body> {
     let Ok(height) = values(query, "height").next().map_or(Ok(u64::MAX), |text| text.parse())
     else {

@@ -16,7 +16,7 @@ use prost_reflect::{
     DynamicMessage, FieldDescriptor, Kind as ProtoKind, MessageDescriptor, SerializeOptions,
 };
 
-/// The tables of a message, which is the first, and of all messages that it can contain.
+/// The field tables of a message, at index 0, and of all messages that it can contain.
 struct Schema(Vec<FieldTable>);
 
 /// The fields of a message, by number.
@@ -70,7 +70,8 @@ enum Kind {
 /// The highest field number of etcd's messages is below this.
 const FIELD_NUMBER_MAX: u32 = 1000;
 
-/// Appends an encoded message as JSON to `out`.
+/// Appends an encoded message as JSON to `out`. It panics on invalid protobuf, so pass only
+/// messages that this server has encoded.
 pub(super) fn from_protobuf(message: Bytes, descriptor: MessageDescriptor, out: &mut Vec<u8>) {
     match schema(&descriptor) {
         Some(schema) => {
@@ -138,6 +139,7 @@ fn add_table(
     Some(index)
 }
 
+/// Returns the table entry of a field, or `None` for an unsupported type.
 fn describe(
     field: &FieldDescriptor,
     indices: &mut HashMap<String, usize>,
@@ -176,9 +178,10 @@ fn write_message(
 ) -> Option<()> {
     out.push(b'{');
     let empty = out.len();
-    // The repeated field that is being written; 0 for none.
+    // The field number of the list whose bracket is open; 0 for none.
     let mut list = 0;
     while !bytes.is_empty() {
+        // A field's key has the wire type in its low three bits, and the field number above them.
         let key = take_varint(&mut bytes)?;
         let value = take_value(key & 7, &mut bytes)?;
         let number = usize::try_from(key >> 3).ok()?;
@@ -302,6 +305,7 @@ fn write_signed(value: i64, out: &mut Vec<u8>) {
 }
 
 fn write_number(mut value: u64, out: &mut Vec<u8>) {
+    // `u64::MAX` has 20 digits.
     let mut digits = [0; 20];
     let mut from = digits.len();
     loop {

@@ -1,8 +1,12 @@
 //! Responses: splits them into pieces, which wait in their streams for flow control.
 //!
-//! A response that fits into all windows is sent at once and never queued. Queued data counts
-//! against a budget for all connections (`call::budget`): when it is more than half used, bodies
-//! are read one piece at a time, and beyond it a response is dropped with an error to its client.
+//! A small unary response that fits into the flow control windows is sent at once and never queued.
+//! Queued data counts against a budget for all connections (`call::budget`). When more than half of
+//! it is used, the budget is *tight*, and bodies are read one piece at a time. When it is
+//! exhausted, a response is dropped with an error to its client.
+//!
+//! A call on the *fast path* delivers its response as one message. A request on the *general path*
+//! delivers headers, and a body that is polled for frames.
 
 use bytes::Bytes;
 use futures_util::future::{AbortHandle, AbortRegistration};
@@ -21,8 +25,8 @@ use crate::status::{self, Status};
 /// A body is read only while less than this of it is queued.
 const BODY_WAITING_MAX: usize = 64 * 1024;
 
-/// While the budget is tight, a client with more queued data than this gets no further large
-/// responses.
+/// While the budget is tight, a connection that holds more bytes of output than this has its new
+/// requests refused.
 const HOARD_BYTES: usize = 1 << 20;
 
 impl Connection {
@@ -34,8 +38,8 @@ impl Connection {
         self.answer(id, Err(status));
     }
 
-    /// Whether so much is queued for this client, while the budget is tight, that a further
-    /// response would have to be dropped.
+    /// Whether this connection's new requests are refused, because it holds much unread output
+    /// while the budget is tight.
     pub(super) fn is_hoarding(&self) -> bool {
         self.answers_share.is_tight() && self.output.held() > HOARD_BYTES
     }
@@ -110,8 +114,8 @@ impl Connection {
             None => self.output.push(stream, Piece::Data { bytes: Bytes::new(), is_last }),
             Some(Ok(bytes)) => {
                 let reserved = self.answers_share.set(self.output.held() + bytes.len());
-                // An endless stream is read in small pieces, so that the number of streams bounds
-                // its memory.
+                // An endless stream, such as a watch, is never reset for the budget. It is read in
+                // small pieces, so the number of streams bounds its memory.
                 let is_too_much =
                     bytes.len() > BODY_WAITING_MAX || self.output.held() > HOARD_BYTES;
                 if reserved.is_err() && !stream.activity.is_endless && is_too_much {
@@ -142,7 +146,8 @@ impl Connection {
         self.output.has_turns()
     }
 
-    /// Takes the next watch stream that has events and no queued data.
+    /// Takes the next watch stream that has events and no queued data. Returns `None` while the
+    /// buffer is full.
     pub(super) fn next_ready(&mut self) -> Option<ReadyStream> {
         while !self.output.is_full() {
             let (watched, id) = self.ready.pop_front()?;
@@ -192,6 +197,7 @@ impl Connection {
         let _ = self.answers_share.set(self.output.held());
         let tight = self.answers_share.is_tight();
         self.output.set_tight(tight);
+        // A body is polled while fewer bytes than this are queued, so 1 demands an empty queue.
         let enough = if tight { 1 } else { BODY_WAITING_MAX };
         while !self.output.is_full()
             && let Some(id) = self.output.next_turn()

@@ -21,10 +21,10 @@ const READ_AHEAD_BYTES_MAX: usize = 64 << 20;
 /// cannot stop them.
 const READ_AHEAD_RESERVE_MAX: usize = 16 << 20;
 
-/// The memory of a call and its stream, without message and headers.
+/// The estimated bytes of memory for a call and its stream, without message and headers.
 const CALL_BYTES: usize = 512;
 
-/// A complete request for the fast path.
+/// A unary gRPC call whose request has arrived completely.
 pub(super) struct Arrival {
     pub(super) stream: u32,
     pub(super) call: UnaryCall,
@@ -62,7 +62,8 @@ impl<'a> Arrivals<'a> {
     }
 
     /// Queues a call in the flow of its client and key prefix. A larger call uses up more of that
-    /// flow's turn.
+    /// flow's turn. It enforces no limit: the caller checks for room before it reads from the
+    /// socket.
     pub(super) fn push(&mut self, arrival: Arrival) {
         let Arrival { call, message, .. } = &arrival;
         let flow =

@@ -48,13 +48,14 @@ impl Buffer {
         self.is_stuck
     }
 
-    /// Whether the next write should be [`Buffer::write_in_background`]. A full socket takes little
-    /// at a time.
+    /// Whether the next write should be [`Buffer::write_in_background`]. That is not worthwhile if
+    /// the socket was full at the last attempt, because it then takes little at a time.
     pub(super) fn is_long(&self) -> bool {
         !self.is_stuck && self.len() >= LONG_WRITE_BYTES
     }
 
     /// Writes what the socket takes without waiting, on a background thread; returns the socket.
+    /// Cancelling the future loses the socket and the buffered frames.
     pub(super) async fn write_in_background<S: AsyncWrite + Unpin + Send + 'static>(
         &mut self,
         mut socket: S,

@@ -4,7 +4,7 @@
 //!
 //! - A write stays in `writes` until its outcome arrives in `completed`.
 //! - A read stays in `reads`, while its stream ID moves from `awaiting_barrier` through `barriers`
-//!   to `readable` or `backlog`.
+//!   to `readable` or `backlog`. A range that needs no read barrier starts in `backlog`.
 //! - Any other call is a future in `running`.
 //!
 //! An expired call is removed from its map only. The ID that it leaves in a queue finds nothing
@@ -79,6 +79,7 @@ impl<'a> Calls<'a> {
         }
     }
 
+    /// Returns the number of calls in flight.
     pub(super) fn len(&self) -> usize {
         self.writes.len() + self.reads.len() + self.running.len()
     }

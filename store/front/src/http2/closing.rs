@@ -26,6 +26,7 @@ const DISCARDED_BYTES: usize = 16 * 1024;
 /// Estimates whether the client still has much to read.
 #[derive(Clone, Copy, Default)]
 pub(super) struct LingeringClose {
+    /// The time of the last write of at least `LONG_BYTES`.
     last_long_write: Option<Instant>,
 }
 
@@ -46,6 +47,7 @@ impl LingeringClose {
     ) {
         let is_reading = self.last_long_write.is_some_and(|at| at.elapsed() < READ_AFTER);
         let silence = if is_reading { LINGER_MAX } else { IDLE_MAX };
+        // Even if the deadline has passed, the client gets a moment to close its side.
         let deadline = deadline.max(Instant::now() + IDLE_MAX);
         let next_timeout = || deadline.min(Instant::now() + silence);
         let shutdown = timeout_at(next_timeout(), socket.shutdown()).await;

@@ -6,6 +6,9 @@
 //! [`Connection::receive`] is the entry point. HEADERS opens a stream, DATA fills its request, and
 //! the request becomes a [`Job`] for the driver. Timeouts are counted in *ticks* of the driver's
 //! timer, ten seconds each.
+//!
+//! Most unary gRPC calls take the *fast path*, which collects their one message before they start.
+//! Other requests take the *general path*, whose handler reads the body while it arrives.
 
 use std::cell::RefCell;
 use std::collections::VecDeque;
@@ -37,7 +40,7 @@ use crate::grpc::Deframer;
 use crate::http::Scope;
 use crate::status::{Code, Status};
 
-/// The receive window of a connection.
+/// The receive window of a connection, in bytes.
 pub(super) const CONNECTION_WINDOW: u32 = 8 << 20;
 /// Bytes of a request's compressed header block.
 const BLOCK_MAX: usize = FIELDS_MAX;
@@ -129,7 +132,9 @@ pub(super) struct Connection {
     pub(super) ready: VecDeque<ReadyStream>,
     /// The highest stream ID that the client has used.
     pub(super) last_stream: u32,
+    /// The streams that the server has reset recently.
     pub(super) resets: Resets,
+    /// The client's bandwidth probe: a PING whose acknowledgement is delayed.
     pub(super) probe: Probe,
     block: Option<PartialBlock>,
     pub(super) receiving: ReceiveWindow,
@@ -195,6 +200,7 @@ impl Connection {
             (setting::INITIAL_WINDOW_SIZE, STREAM_WINDOW),
             (setting::MAX_HEADER_LIST_SIZE, FIELDS_MAX as u32),
         ];
+        // `u32::MAX` means no limit, which HTTP/2 expresses by omitting the setting.
         if streams_max < u32::MAX {
             settings.push((setting::MAX_CONCURRENT_STREAMS, streams_max));
         }
@@ -258,7 +264,7 @@ impl Connection {
         })
     }
 
-    /// The bytes received so far, and those of the response data sent.
+    /// Returns the sum of all bytes received and of the response data sent, as a measure of work.
     pub(super) fn bytes_moved(&self) -> u64 {
         self.bytes_received + self.output.data_sent
     }
@@ -296,7 +302,8 @@ impl Connection {
         );
     }
 
-    /// Whether only the flush of the output remains.
+    /// Whether the connection should close: the client has closed its side or violated the
+    /// protocol, or the last stream has ended during a shutdown.
     pub(super) fn is_finished(&self) -> bool {
         let is_drained = self.is_retiring && self.streams.is_empty();
         self.is_closed_by_peer || self.error.is_some() || is_drained
@@ -755,7 +762,7 @@ fn compression_error(error: synod_http2::hpack::HpackError) -> ConnectionError {
     violation(reason::COMPRESSION_ERROR, "a header block cannot be read")
 }
 
-/// Whether a frame contains exactly one uncompressed message.
+/// Whether the data of a frame is exactly one uncompressed gRPC message.
 fn is_one_message(data: &[u8]) -> bool {
     let Some([flag, length @ ..]) = data.first_chunk::<PREFIX>() else { return false };
     *flag == 0 && u32::from_be_bytes(*length) as usize == data.len() - PREFIX

@@ -26,7 +26,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Acknowledges a PING (RFC 9113, 6.7). Only a bandwidth probe has to wait for that.
+    /// Acknowledges a PING (RFC 9113, 6.7). If it is the bandwidth probe of a gRPC client, the
+    /// acknowledgement is delayed; `probe.rs` explains why.
     pub(super) fn on_ping(&mut self, header: FrameHeader, payload: &[u8]) -> FrameResult {
         if header.stream != 0 {
             return Err(violation(reason::PROTOCOL_ERROR, "PING on a stream"));
@@ -37,7 +38,8 @@ impl Connection {
         if header.has(flag::ACK) {
             return Ok(());
         }
-        // Acknowledgements keep their order.
+        // A probe that still waits is acknowledged first, so that acknowledgements keep their
+        // order.
         self.probe.acknowledge(&mut self.output);
         match payload {
             PROBE => self.probe.is_waiting = true,

@@ -11,7 +11,8 @@ use std::task::Context;
 
 use tokio::time::{Instant, Sleep, sleep_until};
 
-/// Entries of ended calls that are not worth a pass over the heap.
+/// The number of entries of ended calls that is tolerated in any case, because so few are not worth
+/// a pass over the heap.
 const STALE_MIN: usize = 64;
 
 /// The IDs of streams, ordered by their deadlines.
@@ -19,12 +20,14 @@ const STALE_MIN: usize = 64;
 pub(super) struct Deadlines {
     heap: BinaryHeap<Reverse<(Instant, u32)>>,
     timer: Option<Pin<Box<Sleep>>>,
-    /// When the timer last fired.
+    /// The time at which the timer last fired. All deadlines up to it have passed, which is known
+    /// without reading the clock.
     fired: Option<Instant>,
 }
 
 impl Deadlines {
-    /// Adds a stream; [`Deadlines::next_expired`] sets the timer.
+    /// Adds a stream, if it has a deadline. Call [`Deadlines::next_expired`] afterwards, which sets
+    /// the timer.
     pub(super) fn push(&mut self, stream: u32, deadline: Option<Instant>) {
         if let Some(deadline) = deadline {
             self.heap.push(Reverse((deadline, stream)));
@@ -54,7 +57,8 @@ impl Deadlines {
         }
     }
 
-    /// Removes the entries of ended calls once they outnumber the `open` ones.
+    /// Removes the entries of ended calls once they outnumber the `open` calls by more than
+    /// `STALE_MIN`, or no call is open.
     pub(super) fn prune(&mut self, open: usize, is_open: impl Fn(u32) -> bool) {
         if open == 0 {
             self.heap.clear();

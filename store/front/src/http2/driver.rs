@@ -84,21 +84,21 @@ type TurnRequest<'a> = Pin<Box<dyn Future<Output = Turn> + Send + 'a>>;
 enum Pause {
     /// Everything is written, and nothing more will be.
     Done,
-    /// It needs its socket for a write in the background.
+    /// The socket is to be lent to a background thread for a long write.
     LongWrite,
-    /// It has more to do, after the other tasks have run.
+    /// The connection has more to do, after the other tasks have run.
     Yield,
-    /// It has had its share of the event loop, and needs a turn for more.
+    /// The connection has had its share of the event loop, and needs a turn for more.
     Busy,
-    /// The turn that it waited for has come.
+    /// The turn that the connection waited for has come.
     Turn(Turn),
 }
 
-/// When the unary calls of a read start.
+/// When to start the unary calls that one read from the socket has brought.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Start {
     Now,
-    /// They are queued in [`Arrivals`], where key prefixes take turns.
+    /// The calls are queued in [`Arrivals`], where key prefixes take turns.
     InTurn,
 }
 
@@ -107,11 +107,11 @@ pub(super) struct Driver<'a> {
     front: &'a Arc<Front>,
     remote: Arc<Remote>,
     pub(super) connection: Connection,
-    /// The fast path's calls in flight.
+    /// The unary gRPC calls in flight that bypass `route` (the *fast path*).
     calls: Calls<'a>,
     /// The fast path's calls that have not started.
     arrivals: Arrivals<'a>,
-    /// The general path's requests and response bodies.
+    /// The futures and response bodies of all other requests (the *general path*).
     lanes: Lanes,
     /// Whether the last poll ran out of time.
     is_behind: bool,
@@ -173,7 +173,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Joins the queue of busy connections, and uses the turn if it comes soon.
+    /// Joins the queue of busy connections, and uses the turn if it comes soon. Otherwise it leaves
+    /// the request in `turn_request`.
     async fn request_turn(&mut self) {
         let front = self.front;
         let mut request: TurnRequest<'a> =
@@ -250,6 +251,7 @@ impl<'a> Driver<'a> {
                 arrived
             } else {
                 begun += self.begin_arrivals(&mut timer);
+                // The socket was not polled, so another round follows unless the output is full.
                 !was_full
             };
             let calls = self.poll_calls(context);
@@ -365,7 +367,8 @@ impl<'a> Driver<'a> {
         self.closing.note_write(self.connection.buffer().len());
     }
 
-    /// Reads watch events from the hub while flow control allows.
+    /// Fetches watch events from the store and sends them, for at most `CARRIED_MAX` streams, while
+    /// the buffer has room.
     fn send_watch_events(&mut self, context: &mut Context<'_>) {
         self.connection.completions.clone().take_ready(&mut self.connection.ready, context.waker());
         let mut last_message = LastMessage::default();
@@ -459,7 +462,8 @@ impl<'a> Driver<'a> {
         }
     }
 
-    /// Starts or queues the requested calls; returns their number.
+    /// Takes the requests that the connection has parsed, and returns their number. Calls of the
+    /// fast path start as `start` says. The others are queued in `lanes`.
     fn begin_jobs(&mut self, start: Start) -> usize {
         if self.connection.jobs.is_empty() {
             return 0;

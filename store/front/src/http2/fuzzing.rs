@@ -17,11 +17,12 @@ use crate::status;
 /// Bytes of a request message; longer ones are refused.
 const MESSAGE_BYTES: usize = 1 << 16;
 
-/// The most data queued for a client, besides one response: header blocks and control frames.
+/// The most bytes that the connection may hold for its client, including queued responses.
 const HELD_BYTES: usize = 4 << 20;
 
-/// Bytes that a client sends after the preface. The first byte selects how they are split, the
-/// second the results of calls.
+/// Feeds a connection the bytes that a client sends after the preface. The first byte selects how
+/// they are split. The second selects the results of calls, and its highest bit whether the client
+/// reads.
 pub fn connection(bytes: &[u8]) {
     let &[cut, outcome, ref bytes @ ..] = bytes else { return };
     let room = || Arc::new(MemoryBudget::new(1 << 20));

@@ -1,5 +1,5 @@
-//! The futures of a connection's general path: requests that have no response head yet, and
-//! response bodies.
+//! The futures of a connection's *general path*, which serves everything but ordinary unary gRPC
+//! calls: requests that have no response headers yet, and response bodies.
 //!
 //! They wait in one lane for each [`Urgency`], so that the connection can serve renewals and
 //! watches alone, and so that many requests of one class cannot hold back another class.
@@ -72,6 +72,8 @@ impl Lanes {
         lane.new_requests += 1;
     }
 
+    /// Schedules a response body to be polled for one frame. The body then returns to the
+    /// connection, which schedules it again when its stream has room.
     pub(super) fn push_body(
         &mut self,
         urgency: Urgency,

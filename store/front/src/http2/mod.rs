@@ -16,12 +16,12 @@
 //! | `request` | header blocks to calls, with a cache |
 //! | `arrivals` | unary calls that wait for their start |
 //! | `calls` | unary calls in flight |
-//! | `deadlines` | their deadlines, with one timer |
+//! | `deadlines` | the deadlines of unary calls, with one timer |
 //! | `lanes`, `urgency` | requests on the general path, with renewals and watches apart |
 //! | `upload` | request bodies that are read piece by piece |
 //! | `output` | outbound frames, and header compression |
 //! | `buffer` | frames that wait for the socket, and writing them |
-//! | `closing` | closing without a reset |
+//! | `closing` | closing without a TCP reset |
 //!
 //! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the
 //! read buffer, the call waits in the connection (a write or a read without a future of its own:
@@ -29,7 +29,7 @@
 //! write. *Everything else* (streams, the JSON gateway, health pages) takes the general path: it
 //! becomes an `http::Request` for the same [`route`](crate::http) as HTTP/1, and its response body
 //! is polled while flow control allows. *Watch events* bypass their handlers: the connection reads
-//! them from the hub.
+//! them from the store.
 //!
 //! Limits exist for header blocks, fields, streams, incomplete requests (`call::budget`), queued
 //! responses of one and of all connections, and calls that still run after a reset. A peer that

@@ -3,6 +3,8 @@
 //! All gRPC responses have the same few header fields. The first response adds them to the peer's
 //! HPACK table; from then on its headers take two bytes and its trailers one. A peer with a smaller
 //! table than the default gets literals.
+//!
+//! The memory budget for unsent responses is *tight* when more than half of it is used.
 
 use std::collections::VecDeque;
 
@@ -45,8 +47,9 @@ pub(super) struct Output {
     pub(super) buffer: Buffer,
     /// The connection's send window, in bytes.
     window: i64,
-    /// The bytes of `window` that new messages leave to queued streams, which would otherwise
-    /// starve.
+    /// The bytes of `window` that a message may not use to bypass the queues while streams are
+    /// scheduled. Those streams would otherwise starve. It is half of the window at the last
+    /// WINDOW_UPDATE.
     reserved: i64,
     /// Bytes of all DATA frames so far.
     pub(super) data_sent: u64,
@@ -66,7 +69,7 @@ pub(super) struct Output {
 /// The entries that the server has added to the peer's dynamic HPACK table.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Table {
-    /// Empty.
+    /// No entry has been added yet.
     Empty,
     /// `content-type` is the newest entry.
     ContentType,
@@ -75,7 +78,7 @@ enum Table {
     /// The peer has reduced the table. The next header block must begin with a size update (RFC
     /// 7541, 4.2).
     ToBeEmptied,
-    /// Never used: the peer's table is too small.
+    /// The table is no longer used, because the peer has limited it to less than the default size.
     Unused,
 }
 
@@ -85,7 +88,7 @@ pub(super) enum WriteOutcome {
     Written,
     /// The response is complete.
     Ended,
-    /// More data is queued.
+    /// More data is queued, and the stream needs another turn.
     More,
     /// The stream's window is empty.
     Blocked,
@@ -134,7 +137,8 @@ impl Output {
         stream.sending.pieces.push_back(piece);
     }
 
-    /// Removes a closed stream's queue from the count.
+    /// Subtracts the queued data of a stream from `pending`. Call it once, when the stream is
+    /// removed.
     pub(super) fn forget(&mut self, stream: &Stream) {
         self.pending -= queued_cost(stream.sending.bytes);
     }
@@ -213,8 +217,8 @@ impl Output {
         self.turns.push_front(id);
     }
 
-    /// Whether a message can be sent at once in one frame: it fits into both windows, and its
-    /// stream has nothing queued.
+    /// Whether a message can be sent at once in one frame: it fits into the windows of the
+    /// connection and the stream, its stream has nothing queued, and the buffer is not full.
     fn has_room(&self, stream: &Stream, message: &[u8]) -> bool {
         let length = message.len() as i64;
         let reserved = if self.turns.is_empty() { 0 } else { self.reserved };
@@ -225,7 +229,8 @@ impl Output {
             && !self.is_full()
     }
 
-    /// Writes a successful unary response if it can be sent at once. Returns whether it did.
+    /// Writes a successful unary response if it can be sent at once. Returns whether it did. That
+    /// ends the stream, so the stream's window is not charged.
     pub(super) fn put_unary(&mut self, id: u32, stream: &Stream, message: &[u8]) -> bool {
         if !self.has_room(stream, message) {
             return false;
@@ -414,6 +419,7 @@ impl Output {
         self.table = write(self.table, &mut self.buffer.bytes);
         let length = self.buffer.bytes.len() - block;
         if length <= self.frame_max {
+            // The length is the first three bytes of the frame's header.
             self.buffer.bytes[start..start + 3]
                 .copy_from_slice(&(length as u32).to_be_bytes()[1..]);
             return;

@@ -7,16 +7,17 @@ use super::output::Output;
 /// The payload of the PING with which Go's gRPC client measures the bandwidth-delay product, to
 /// size its windows.
 pub(super) const PROBE: [u8; 8] = [2, 4, 16, 16, 9, 14, 7, 7];
-/// Bytes of DATA between two acknowledgements of that PING. Its windows have at least 64 KiB, and
-/// grow only when two thirds of them arrive within one probe.
+/// The bytes of DATA after which a waiting probe is acknowledged. An earlier acknowledgement would
+/// gain nothing: the client's windows have at least 64 KiB, and grow only when two thirds of a
+/// window arrive within one probe.
 pub(super) const PROBE_BYTES: u64 = 32 * 1024;
 
 /// The client's bandwidth probe.
 ///
 /// The client sends one after any DATA, unless the last one is unacknowledged. Prompt
 /// acknowledgements would cost a wake-up, a read and a write for each response and each watch
-/// event. So the acknowledgement leaves with later data, or at the next tick. Other PINGs, such as
-/// keepalives, are acknowledged at once.
+/// event. So the acknowledgement leaves with later data, or at the connection's next check of its
+/// timeouts, within ten seconds. Other PINGs, such as keepalives, are acknowledged at once.
 #[derive(Default)]
 pub(super) struct Probe {
     /// Whether a probe has arrived and is not acknowledged.

@@ -31,8 +31,8 @@ impl ReceiveWindow {
         self.consumed += length;
     }
 
-    /// Returns the consumed bytes to the window, and their number for a WINDOW_UPDATE. Fewer than
-    /// `bytes_min` are not worth a frame.
+    /// Adds the consumed bytes to the window, and returns their number, which the caller must send
+    /// in a WINDOW_UPDATE. Returns `None` for fewer than `bytes_min`, which are not worth a frame.
     pub(super) fn replenish(&mut self, bytes_min: u32) -> Option<u32> {
         if self.consumed < bytes_min {
             return None;

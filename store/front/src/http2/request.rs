@@ -4,6 +4,9 @@
 //! `content-length`. So a connection remembers its last calls, and a known one costs a comparison
 //! of the fields instead of a header map. A client whose timeout is constant even sends identical
 //! blocks, of some ten bytes, and these are not decoded at all.
+//!
+//! Only calls for the *fast path* are cached: unary gRPC calls that the connection serves without
+//! an `http::Request`. All other requests take the *general path*.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -38,7 +41,7 @@ pub(super) struct UnaryCall {
     pub timeout: Option<Duration>,
     /// The bytes of the `content-length` that have not arrived yet.
     pub length: Option<u64>,
-    /// The uncompressed size of its headers, which bounds the memory of `metadata`.
+    /// The uncompressed size of the call's headers, which bounds the memory of `metadata`.
     pub header_bytes: u32,
 }
 
@@ -137,9 +140,10 @@ pub(super) enum RequestKind {
 /// Whether all successful responses have the same headers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum ResponseHeaders {
-    /// They have, so any unary call may take the fast path.
+    /// The headers are the same for all methods, so they exclude no method from the fast path.
     Constant,
-    /// Responses to writes carry the number of confirmations, which needs the general path.
+    /// Responses to writes carry the number of confirming blocks, as under proof of work, which
+    /// needs the general path.
     WithConfirmations,
 }
 

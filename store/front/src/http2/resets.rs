@@ -6,13 +6,13 @@ use std::collections::BTreeSet;
 /// without a check.
 const RESETS_MAX: usize = 128;
 
-/// The streams that this side has reset. The peer may have sent frames for them before it knew, and
-/// these are ignored. Any other closed stream was closed by the peer, so a further frame is an
-/// error. Calls that end normally never get here, which keeps the fast path free of bookkeeping.
+/// The streams that the server has reset. The client may have sent frames for them before it
+/// learned of the reset, and these are ignored. On any other closed stream, DATA and HEADERS are
+/// errors. Calls that end normally are not recorded, so they cost nothing here.
 #[derive(Default)]
 pub(super) struct Resets {
     recent: BTreeSet<u32>,
-    /// The highest id that was evicted from `recent`.
+    /// The highest ID that was evicted from `recent`, or 0. All streams up to it count as reset.
     evicted: u32,
 }
 

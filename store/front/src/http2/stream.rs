@@ -52,7 +52,7 @@ pub(super) struct SendState {
 pub(super) struct Activity {
     /// The tick at which the stream was opened.
     pub opened: u32,
-    /// The tick at which the client last read some of the response.
+    /// The tick at which response data last left the queue, or began to wait in an empty queue.
     pub last_read: u32,
     /// Whether the response may stay open indefinitely, so that its client has no read timeout.
     pub is_endless: bool,
@@ -63,9 +63,10 @@ pub(super) struct Activity {
 pub(super) struct ResponseSource {
     /// The body, while it waits for room in the queue. It is boxed, because most streams have none.
     pub body: Option<Box<Body>>,
-    /// Aborts the request's future on the general path.
+    /// Aborts the future that is running for this stream: the request's handler, or the poll for
+    /// the body's next frame.
     pub abort: Option<AbortHandle>,
-    /// A watch stream that has more events, to be read once nothing is pending.
+    /// A watch stream that has more events. They are fetched once `SendState::pieces` is empty.
     pub watch: Option<StreamId>,
     /// The request's class, which selects the queue from which the body is polled.
     pub urgency: Urgency,
@@ -73,7 +74,7 @@ pub(super) struct ResponseSource {
 
 /// The state of the request.
 pub(super) enum RequestState {
-    /// A unary call whose message is incomplete.
+    /// A unary call whose client has not ended the stream yet, with the data received so far.
     Collecting(UnaryCall, Option<Box<PartialMessage>>),
     /// A body that is read piece by piece.
     Uploading(Arc<Upload>),
@@ -184,7 +185,8 @@ impl Stream {
         }
     }
 
-    /// Returns consumed bytes to the receive window, in large steps.
+    /// Appends a WINDOW_UPDATE to `control` once half of the receive window has been consumed,
+    /// unless the client has finished sending.
     pub(super) fn replenish(&mut self, id: u32, control: &mut BytesMut) {
         if !self.is_closed_by_peer()
             && let Some(increment) = self.receiving.replenish(STREAM_WINDOW / 2)

@@ -1,4 +1,4 @@
-//! Request bodies that are read piece by piece: streams and JSON.
+//! Request bodies that are read piece by piece, as for streaming calls and the JSON gateway.
 //!
 //! The connection writes received data, the reader takes it, and its length is returned to the
 //! peer's windows. Unread data is thus limited by the stream's window, by the connection's, and by
@@ -36,7 +36,7 @@ struct State {
     waiting: BytesMut,
     /// Counts `waiting` against the memory budget.
     share: Share,
-    /// The content-length.
+    /// The length that the header `content-length` has announced, if any.
     content_length: Option<u64>,
     /// The bytes of all data so far.
     received: u64,

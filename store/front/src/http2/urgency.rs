@@ -1,10 +1,12 @@
-//! Which requests a connection serves while its other work waits for a turn.
+//! Which requests a connection serves while its other work waits for a turn. A connection that has
+//! used up its share of the event loop takes turns with other such connections.
 
 use synod_api::Method;
 
 use crate::http::gateway_path;
 
-/// The class of a request on the general path. Each class has its own queue and its own time.
+/// The class of a request other than an ordinary unary gRPC call. Each class has its own queue and
+/// its own limit of CPU time.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Urgency {
     /// A stream of lease renewals. If it waits too long, the client loses its locks and its keys.

@@ -90,6 +90,7 @@ impl Connection {
         let increment: [u8; 4] = payload.try_into().map_err(|_| {
             violation(reason::FRAME_SIZE_ERROR, "WINDOW_UPDATE must have four bytes")
         })?;
+        // The highest bit is reserved.
         let increment = u32::from_be_bytes(increment) & 0x7fff_ffff;
         if header.stream == 0 {
             if increment == 0 {
@@ -120,7 +121,8 @@ impl Connection {
         Ok(())
     }
 
-    /// Returns consumed bytes to the peer's windows.
+    /// Lets the client send as many bytes again as the server has consumed. To save frames, the
+    /// connection's WINDOW_UPDATE waits until a quarter of its window is due.
     pub(super) fn replenish_windows(&mut self) {
         let bytes_read = std::mem::take(&mut *self.bytes_read.lock());
         for (id, bytes) in bytes_read {

@@ -1,12 +1,12 @@
 //! The Auth service.
 //!
-//! Passwords are hashed and checked here, on background threads; the log gets hashes only. A login
-//! is an operation, too, so every member knows a simple token, as a digest.
+//! Passwords are hashed and checked here, on background threads; the log gets hashes only. The
+//! login for a simple token goes through the log, too, so every member knows the token's digest.
 //!
 //! A *simple token* has etcd's form `LETTERS.INDEX`. The random letters are the secret. The log
 //! index tells a member that lags behind how far it must catch up to know the token.
 //!
-//! Before any handler here runs, `caller` has checked that the user may call its method.
+//! Before any handler here runs, `caller.rs` has checked that the user may call its method.
 
 use std::io::Read;
 
@@ -160,7 +160,7 @@ impl Service {
     ) -> Result<Payload, Status> {
         let request: pb::AuthUserChangePasswordRequest = decode(body)?;
         self.allow(Call::Users, Level::Linearizable)?;
-        // As in etcd, a change to nothing removes the password: no login matches the empty hash.
+        // As in etcd, an empty password removes the password: no login matches the empty hash.
         let password = if request.password.is_empty() && request.hashed_password.is_empty() {
             Bytes::new()
         } else {
@@ -316,6 +316,7 @@ impl Service {
         // The login is applied by now, so any member that has reached this index knows the token.
         let index = match self.backend.place() {
             Place::Index(index) => index,
+            // Without a total order there is no index. With 0, no member waits for the login.
             Place::Vector(_) => 0,
         };
         Ok(format!("{letters}.{index}"))

@@ -6,7 +6,11 @@
 //! ([`synod_kv::auth`]). With authentication disabled this costs one atomic load.
 //!
 //! An operation is *signed* when it carries the name of its user and the auth revision at which it
-//! was checked. No cryptography is involved.
+//! was checked. No cryptography is involved. The *auth revision* counts the changes of users and
+//! roles.
+//!
+//! A *simple token* has the form `LETTERS.INDEX`: a random secret, and a log index at which its
+//! login is applied.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -55,7 +59,7 @@ struct AuthenticatedUser {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Proof {
     /// By a simple token or a certificate. Both outlast a change of roles, and the user's current
-    /// permissions apply.
+    /// permissions apply. The revision in `caller` is 0 and unused.
     Current,
     /// By a JSON Web Token. As in etcd, any change of users or roles outdates it.
     AtRevision,
@@ -142,6 +146,8 @@ fn demand(method: Method) -> Demand {
 }
 
 impl Requester {
+    /// Returns a requester without a user. Its permission checks fail while authentication is
+    /// enabled.
     pub(super) fn anonymous(metadata: &Metadata) -> Requester {
         Requester { user: None, client: metadata.origin.client() }
     }
@@ -213,7 +219,8 @@ impl Service {
         self.auth_switch.load(Relaxed)
     }
 
-    /// Identifies the user of a call, and checks that it may call this method at all.
+    /// Identifies the user of a call, and checks that it may call this method at all. Call it only
+    /// while authentication is enabled.
     pub(super) async fn authorize(
         &self,
         method: Method,
@@ -344,8 +351,9 @@ impl Service {
         Ok(())
     }
 
-    /// Proposes an operation in its caller's name. If users or roles change on the way, it is
-    /// refused without effect when it is applied, and judged and proposed again.
+    /// Proposes an operation in its caller's name. If users or roles change before it is applied,
+    /// the store refuses it without effect. It is then checked and proposed again, up to
+    /// `ATTEMPTS_MAX` times in all.
     pub(super) async fn propose_signed(
         &self,
         who: &Requester,
@@ -365,7 +373,7 @@ impl Service {
     }
 
     /// Returns the time by which simple tokens expire: seconds since the service started, counted
-    /// from 1.
+    /// from 1, because the store uses 0 for a token whose time has not started.
     pub(super) fn auth_seconds(&self) -> u64 {
         self.begun.elapsed().as_secs() + 1
     }

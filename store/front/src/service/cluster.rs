@@ -1,5 +1,5 @@
-//! The Cluster service. The coordinator checks each change and makes it; this module converts the
-//! requests.
+//! The Cluster service. This module converts the requests. The *coordinator*, which is the leader
+//! if the protocol has one, checks each change and makes it.
 //!
 //! A response lists the members after the change. Another member may have made the change, so a
 //! read barrier comes before the list is read.

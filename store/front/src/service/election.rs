@@ -1,5 +1,5 @@
 //! The Election service: the owner of the oldest key in a queue is the leader, and publishes a
-//! value.
+//! value. `queue.rs` describes the queue: each candidate has a key `NAME/LEASE`.
 
 use bytes::Bytes;
 use prost::Message;
@@ -49,7 +49,7 @@ impl Service {
         Ok(Payload::encode(&pb::CampaignResponse { header, leader: Some(leader) }))
     }
 
-    /// Publishes a new value, if the key is still the elected one.
+    /// Publishes a new value, if the given key still exists with the same create revision.
     pub(super) async fn proclaim(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let request: pb::ProclaimRequest = self.decode_write(body)?;
         let leader = request.leader.ok_or_else(status::leader_missing)?;
@@ -59,9 +59,9 @@ impl Service {
         Ok(Payload::encode(&pb::ProclaimResponse { header: Some(self.header(revision).message()) }))
     }
 
-    /// Sets the value of a candidate's key, and returns the new revision. The comparison with
-    /// `create_revision` keeps a former leader from recreating its key, or overwriting a later
-    /// campaign.
+    /// Sets the value of a candidate's key, and returns the new revision. The key must still have
+    /// the create revision `created`. That keeps a former leader from recreating its key, or
+    /// overwriting a later campaign.
     async fn publish_value(
         &self,
         who: &Requester,
@@ -191,6 +191,8 @@ impl Service {
             if let Some(kv) = first_of(oldest.kvs).await? {
                 return Ok(ObservedLeader { revision: oldest.revision, kv });
             }
+            // The queue was empty, so the first key that arrives is the leader. If the watch ends
+            // instead, the queue is read again.
             let WatchOutput::Events { batches, .. } = watcher.next().await else { continue };
             for batch in batches {
                 let events = decode::<WatchResponse>(batch.bytes.clone())?.events;

@@ -65,7 +65,7 @@ pub(super) fn kind_of_read(revision: i64) -> Call {
 struct RequiredGuarantees {
     compares: bool,
     leases: bool,
-    /// The highest revision read.
+    /// The highest revision that a range asks for, or 0 if all read the current one.
     revision: i64,
 }
 
@@ -101,7 +101,7 @@ fn previous_pairs(delete: &DeleteRange) -> Option<RangeRequest> {
     })
 }
 
-/// Whether an operation may return many pairs.
+/// Whether an operation may return many pairs. A nested transaction is assumed to.
 fn reads_several(op: &TxnOp) -> bool {
     match op {
         TxnOp::Range(range) => !range.range_end.is_empty(),
@@ -159,7 +159,7 @@ fn gather_reads(txn: &Txn, reads: &mut Vec<RangeRequest>, compared: &mut Vec<Ran
 /// The reserved memory for a response in one piece.
 struct Reservation {
     share: Share,
-    /// Whether the range is too large to read on the event loop.
+    /// Whether the reads and comparisons are too large to run on the event loop.
     is_broad: bool,
 }
 
@@ -176,6 +176,7 @@ struct FrozenRange {
 }
 
 impl FrozenRange {
+    /// Measures a range, which may visit and sort all of its keys.
     fn count(
         view: Arc<View>,
         range: &RangeRequest,
@@ -187,7 +188,7 @@ impl FrozenRange {
     }
 
     /// Returns a response that is encoded while it is sent, so that it is never in memory as a
-    /// whole. `share` pays for the cursor until then.
+    /// whole. The cursor's memory counts in `share` until the response is sent or dropped.
     fn in_pieces(self, mut share: Share, is_from_disk: bool) -> Result<Payload, Status> {
         let FrozenRange { head, tail, mut cursor, bytes } = self;
         share.set(cursor.held_bytes())?;
@@ -359,7 +360,8 @@ impl Service {
         Ok(txn)
     }
 
-    /// Returns the stored values that a write compares or keeps, if they must be read from disk.
+    /// Returns the *operands* of a write, if some must be read from disk: the stored values that it
+    /// compares, or keeps with `ignore_value`.
     pub(super) fn cold_operands(&self, op: &Op) -> Option<Operands> {
         Operands::of(op).filter(|operands| operands.are_cold(self.backend.store().read().view()))
     }
@@ -469,7 +471,8 @@ impl Service {
         }
     }
 
-    /// Reserves memory for the reads of a transaction.
+    /// Reserves memory for the reads of a transaction. Returns `None` if it compares and returns
+    /// only single keys.
     async fn reserve_for_txn(
         &self,
         who: &Requester,
@@ -492,6 +495,8 @@ impl Service {
         if needs.leases {
             self.allow(Call::WriteLeased, level)?;
         }
+        // These reads go through the log and need no read barrier. With `Eventual`, only the
+        // support for revisions is checked.
         if needs.revision > 0 { self.allow(Call::ReadAt, Level::Eventual) } else { Ok(()) }
     }
 

@@ -85,6 +85,7 @@ impl Service {
         }))
     }
 
+    /// Returns the remaining and the granted TTL of a lease in seconds, and its keys on request.
     pub(super) async fn lease_time_to_live(
         &self,
         who: &Requester,
@@ -114,8 +115,8 @@ impl Service {
     }
 
     /// Checks the access to the keys of a lease. As in etcd, a token that is older than the last
-    /// change of users or roles is good enough for root, and for a lease without keys: a keep-alive
-    /// stream cannot get a new one.
+    /// change of users or roles is accepted for root, and for a lease without keys. A keep-alive
+    /// stream cannot replace its token.
     fn check_lease(&self, who: &Requester, touch: Touch, id: i64) -> Result<(), OpError> {
         let store = self.backend.store().read();
         who.check(&store, |auth, caller| {

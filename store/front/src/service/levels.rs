@@ -1,10 +1,11 @@
 //! Consistency levels: what a read waits for before it accesses the store.
 //!
-//! A linearizable read waits for a read barrier. Sequential and causal reads wait until this
-//! replica has applied up to the client's session tokens. An eventual read waits for nothing,
-//! unless `synod-max-staleness` is given: then a recent read barrier must prove that this replica
-//! was up to date within the bound; one read barrier serves all reads within it. The contract is
-//! checked first.
+//! Every call first waits until this replica has applied up to the client's session tokens, if it
+//! has sent any. Sequential, causal and eventual reads need no more than that. A linearizable read
+//! also waits for a read barrier.
+//!
+//! With `synod-max-staleness`, a read that is not linearizable needs a read barrier that was
+//! requested within that bound. One barrier serves all such reads until it is too old.
 
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
 use std::time::{Duration, Instant};
@@ -41,6 +42,7 @@ impl Freshness {
         Freshness { begun: Instant::now(), known_at: AtomicU64::new(0) }
     }
 
+    /// Returns the nanoseconds since `begun`.
     fn now(&self) -> u64 {
         u64::try_from(self.begun.elapsed().as_nanos()).unwrap_or(u64::MAX)
     }
@@ -59,8 +61,8 @@ impl Service {
         if level == Level::Linearizable { self.refuse_learner() } else { Ok(()) }
     }
 
-    /// Waits until the replica is as fresh as the read requires. `serializable` is the request's
-    /// field.
+    /// Checks that a read is allowed, and waits for a read barrier if it needs one. The caller must
+    /// have waited for the session tokens. `serializable` is the request's field.
     pub(super) async fn ready_to_read(
         &self,
         metadata: &Metadata,

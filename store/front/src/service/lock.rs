@@ -1,4 +1,5 @@
-//! The Lock service: the owner of the oldest key in a queue holds the lock.
+//! The Lock service: the owner of the oldest key in a queue holds the lock. `queue.rs` describes
+//! the queue: each client has a key `NAME/LEASE`.
 
 use bytes::Bytes;
 use synod_api::v3lockpb as pb;

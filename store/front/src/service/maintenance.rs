@@ -37,8 +37,7 @@ const DELETION_STEP_KEYS: usize = 500;
 /// A field after those of etcd's `StatusRequest`, which etcd and earlier releases skip.
 #[derive(Clone, Message)]
 pub struct StatusRequestExtension {
-    /// Whether the response should name the protocol and the release. etcd's clients do not get
-    /// these fields.
+    /// Whether the response should name the protocol and the release. etcd's clients never set it.
     #[prost(bool, tag = "1000")]
     pub wants_software: bool,
 }
@@ -47,7 +46,8 @@ pub struct StatusRequestExtension {
 #[derive(Clone, Message)]
 pub struct StatusExtension {
     /// One line about the continuous backup; empty without one. It is not among the `errors`,
-    /// because tools that manage clusters would take a member with a failing bucket for unhealthy.
+    /// because tools that manage clusters would consider a member unhealthy whose backup storage
+    /// fails.
     #[prost(string, tag = "1000")]
     pub backup: String,
     /// The name of the replication protocol, if the request asked for it.
@@ -154,7 +154,8 @@ impl Service {
         Ok(Payload::encode(&pb::AlarmResponse { header, alarms: alarms.collect() }))
     }
 
-    /// Frees unused space on this member. As in etcd, the response has no header.
+    /// Waits until this member has freed the memory of its last compaction. As in etcd, the
+    /// response has no header.
     pub(super) async fn defragment(&self, body: Bytes) -> Result<Payload, Status> {
         let _: pb::DefragmentRequest = decode(body)?;
         self.backend.defragment().await.map_err(Status::from)?;
@@ -201,7 +202,9 @@ impl Service {
         }))
     }
 
-    /// Computes the hashes of compacted revisions, as long as the service lives.
+    /// Computes the hashes of compacted revisions, as long as the service lives. HashKV can then
+    /// answer for the revision of a recent compaction. The store keeps the state from before a
+    /// compaction in memory until its hash is computed.
     pub(super) fn spawn_compaction_hasher(self: &Arc<Self>) {
         self.backend.store().write().keep_compaction_hashes();
         let service = Arc::downgrade(self);
@@ -225,6 +228,8 @@ impl Service {
         use pb::downgrade_request::DowngradeAction as Action;
         let request: pb::DowngradeRequest = decode(body)?;
         if request.action != Action::Cancel as i32 {
+            // Both cases are refused. A text such as `3.5` or `3.5.0` is an invalid target, and
+            // anything else has the wrong format.
             let parts = request.version.split('.');
             let numbers = parts.clone().filter(|part| part.parse::<u32>().is_ok()).count();
             let is_version = numbers >= 2 && parts.count() <= 3;

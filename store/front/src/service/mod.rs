@@ -1,7 +1,8 @@
 //! The RPC handlers, for any replica.
 //!
-//! All transports call [`Service::unary`], which maps a method and the bytes of its request to the
-//! bytes of its response, or [`Service::stream`] for streaming methods.
+//! [`Service::unary`] maps a method and the bytes of its request to the bytes of its response, and
+//! [`Service::stream`] serves the streaming methods. All transports call them, except on the fast
+//! path in `short.rs`.
 //!
 //! Both check a call's metadata first: the leader requirement, the session tokens, and the user.
 //! The handler then decodes the request and checks it against the protocol's contract. A write is
@@ -168,7 +169,8 @@ impl Service {
         &self.requests_budget
     }
 
-    /// Waits for a permit of the JSON gateway; dropping it admits the next call.
+    /// Waits for a permit of the JSON gateway; dropping it admits the next call. The semaphore is
+    /// never closed, so the result is always `Some`.
     pub(crate) async fn gateway_turn(&self) -> Option<OwnedSemaphorePermit> {
         self.gateway.clone().acquire_owned().await.ok()
     }
@@ -408,7 +410,8 @@ impl Service {
         }
     }
 
-    /// Fails a call with etcd's metadata `hasleader` at once if there is no leader.
+    /// Fails a call with etcd's metadata `hasleader` if there has been no leader for longer than a
+    /// failover should take.
     fn require_leader(&self, metadata: &Metadata) -> Result<(), Status> {
         if metadata.leader_required && self.backend.lacks_leader() {
             Err(status::no_leader())
@@ -430,7 +433,8 @@ impl Service {
         Header { cluster: identity.cluster, member: identity.member.0, revision, term }
     }
 
-    /// A response header with the store's current revision.
+    /// A response header with the store's current revision. The caller must not hold the store's
+    /// lock.
     fn header_now(&self) -> Header {
         let revision = self.backend.store().read().revision();
         self.header(revision)
@@ -446,7 +450,7 @@ impl Service {
         self.propose_as_is(who.client, op).await
     }
 
-    /// Proposes an operation that is signed already, or needs no user.
+    /// Proposes an operation that carries its user already, or needs none.
     async fn propose_as_is(&self, client: ClientId, op: Op) -> Result<(i64, OpReply), Status> {
         if self.would_raise_alarm(&op) {
             Box::pin(self.refuse_without_alarm(&op)).await?;

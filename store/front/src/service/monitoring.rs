@@ -99,7 +99,7 @@ impl Service {
     #[must_use]
     pub fn variables(&self) -> serde_json::Value {
         let status = self.backend.status();
-        // The page needs no login.
+        // The page needs no login, so secret flags are redacted.
         let command = crate::values::without_secrets(std::env::args());
         serde_json::json!({
             "cmdline": command,

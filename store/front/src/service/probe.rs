@@ -123,9 +123,11 @@ impl Service {
         Ok(())
     }
 
-    /// Checks a read at the strongest level of the protocol.
+    /// Checks that this member's disk is neither full nor stalled, and that a read works: after a
+    /// read barrier, if the protocol has them.
     async fn readable(&self) -> Result<(), Status> {
-        // A follower can still read for a while, but soon falls behind.
+        // With a full or stalled disk, a follower can still read for a while, but soon falls
+        // behind.
         if self.backend.is_disk_full() {
             return Err(Status::new(Code::Unavailable, "synod: the disk of this member is full"));
         }

@@ -5,10 +5,11 @@ use std::fs;
 
 use crate::metrics::{Kind, Page};
 
-/// Clock ticks per second in `/proc`, the same on every Linux architecture.
+/// The clock ticks per second in `/proc` (`USER_HZ`).
 const TICKS: f64 = 100.0;
 
-/// The page size. Kernels with another one report a wrong resident set.
+/// The assumed size of a memory page. On a kernel with another size, the reported resident memory
+/// is wrong.
 const PAGE_BYTES: u64 = 4096;
 
 /// Writes the available metrics.
@@ -64,6 +65,7 @@ fn stat() -> Option<ProcessStat> {
     let user_ticks = field(14)?;
     let system_ticks = field(15)?;
     Some(ProcessStat {
+        // Field 24 is the resident set in pages, and field 22 the start in ticks since boot.
         resident_bytes: field(24)? as u64 * PAGE_BYTES,
         start_seconds: boot + field(22)? / TICKS,
         cpu_seconds: (user_ticks + system_ticks) / TICKS,

@@ -201,6 +201,7 @@ impl InternalWatch<'_> {
                 let output = if waits { None } else { store.hub().poll(self.stream) };
                 (output, store.hub().is_lagging())
             };
+            // Watches that lag behind catch up only when the node runs.
             if lagging {
                 self.service.backend.nudge();
             }
@@ -219,7 +220,8 @@ impl Service {
         self.allow(Call::Queue, Level::Linearizable)
     }
 
-    /// Opens a watch stream.
+    /// Opens a watch stream. The caller must not hold the store's lock, now or when it drops the
+    /// stream.
     pub(super) fn open_internal_watch(&self) -> InternalWatch<'_> {
         let opened = HubStream::open(self.backend.store());
         let stream = opened.id;
@@ -227,8 +229,8 @@ impl Service {
         InternalWatch { service: self, stream, _opened: opened, waker }
     }
 
-    /// Enqueues a key for the lease. A lease has one key per queue: a repeated call finds the
-    /// existing one.
+    /// Enqueues a key for the lease, or for a new lease of `LEASE_SECONDS` if `lease` is 0. A lease
+    /// has one key per queue: a repeated call finds the existing one.
     pub(super) async fn enqueue(
         &self,
         who: &Requester,
@@ -279,7 +281,8 @@ impl Service {
         receiver.await.unwrap_or_else(|_| Err(status::stopped()))
     }
 
-    /// Waits until the key is the oldest; fails with `lost` if the key disappears.
+    /// Waits until the ticket's key is the oldest. Fails with `lost` if the key disappears. The
+    /// wait also ends at shutdown, and at the loss of the leader if the client requires one.
     pub(super) async fn wait_for_turn(
         &self,
         who: &Requester,

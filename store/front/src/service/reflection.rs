@@ -47,6 +47,7 @@ fn answer(request: Option<&MessageRequest>) -> MessageResponse {
             Some(file) => with_imports(&file),
             None => missing(&format!("symbol {symbol}")),
         },
+        // The API declares no protobuf extensions.
         Some(MessageRequest::AllExtensionNumbersOfType(name)) => match pool
             .get_message_by_name(name)
         {

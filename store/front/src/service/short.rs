@@ -56,8 +56,8 @@ pub(crate) struct PendingWrite<'a> {
     _pending: GaugeGuard<'a>,
 }
 
-/// A user's unsigned operation, to be checked and proposed again if users or roles change before it
-/// is applied.
+/// An operation and its user, kept so that the operation can be checked and proposed again if users
+/// or roles change before it is applied.
 struct Retry {
     who: Requester,
     op: Op,
@@ -84,12 +84,14 @@ impl PendingRead<'_> {
 /// The state of a call after a step.
 pub(crate) enum Progress<'a> {
     Answered(Answer),
-    /// It waits for [`Service::end_write`].
+    /// The write is submitted. The connection passes its outcome to [`Service::end_write`].
     Proposed(PendingWrite<'a>),
-    /// It waits for a read barrier, and then for [`Service::end_read`].
+    /// The connection must wait for a read barrier, and then call [`Service::end_read`].
     AwaitsBarrier(PendingRead<'a>),
-    /// It waits for [`Service::end_read`], which may take a while.
+    /// The read needs no barrier, but covers a range and may take a while. The connection calls
+    /// [`Service::end_read`] when it is the read's turn.
     Readable(PendingRead<'a>),
+    /// The connection must poll the future for the answer.
     Running(CallFuture<'a>),
 }
 
@@ -276,7 +278,8 @@ impl Service {
         }
     }
 
-    /// Answers a read, after its read barrier if it needs one.
+    /// Answers a read, or continues it as a future if it is large or needs the disk. If the read
+    /// needs a read barrier, the caller must have waited for it.
     pub(crate) fn end_read<'a>(&'a self, read: PendingRead<'a>) -> Progress<'a> {
         let PendingRead { call, who, mut range, admitted } = read;
         if let Some(answer) = self.read_narrow(&who, &range).transpose() {

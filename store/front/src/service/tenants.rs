@@ -19,6 +19,7 @@ use crate::metrics::{Kind, Page};
 use crate::status::{Code, Status};
 
 impl Service {
+    /// Creates or replaces the quota of a prefix, and returns it with its usage.
     pub(super) async fn quota_set(&self, who: &Requester, body: Bytes) -> Result<Payload, Status> {
         let pb::QuotaSetRequest { prefix, max_bytes, max_keys } = decode(body)?;
         if prefix.len() > QUOTA_PREFIX_BYTES_MAX {
@@ -65,6 +66,7 @@ impl Service {
         Ok(Payload::encode(&self.quotas(|_| true)))
     }
 
+    /// Replicates the new limits of a prefix, and logs them. `QuotaLimits::NONE` removes the quota.
     async fn change_quota(
         &self,
         who: &Requester,
@@ -106,6 +108,7 @@ impl Service {
         pb::QuotaResponse { header, quotas }
     }
 
+    /// Returns the recent load of this member's busiest clients.
     pub(super) async fn busiest_clients(&self, body: Bytes) -> Result<Payload, Status> {
         let pb::ClientsRequest {} = decode(body)?;
         let table = self.clients.clone();
@@ -140,8 +143,9 @@ impl Service {
     }
 }
 
-/// Logs the quotas that have refused writes since the last call, whose counts are in `known`. The
-/// client's error cannot name the quota, because it must be etcd's.
+/// Logs the quotas that have refused writes since the last call. `known` holds each prefix's number
+/// of refusals at that call, and is updated. Only this log names the quota, because the client must
+/// get etcd's error.
 fn log_full_quotas(store: &Store, known: &mut BTreeMap<Bytes, u64>) {
     let before = std::mem::take(known);
     for Quota { prefix, limits, bytes, keys, refusals } in store.prefix_quotas() {

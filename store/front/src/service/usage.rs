@@ -25,9 +25,9 @@ pub(super) const USAGE_SCANS_MAX: usize = 1;
 
 /// The levels of a usage report by default.
 pub const USAGE_DEPTH: u32 = 2;
-/// The rows in each of its lists by default.
+/// The default number of rows in each list of a usage report.
 pub const USAGE_ROWS: u32 = 20;
-/// The revisions in which it counts writes by default.
+/// The default number of recent revisions in which a usage report counts writes.
 pub const USAGE_RECENT: u64 = 10_000;
 
 impl Service {

@@ -1,10 +1,10 @@
 //! The Watch service: many watches on one stream.
 //!
-//! The hub guarantees order and completeness: its outputs for a stream are sent in order, one
-//! response each, and the fragments of a response without others in between. The stream reads from
-//! the hub only what its client can receive; the hub limits the rest, and a watcher that falls
-//! behind catches up from the history. A client that does not read the replies to its requests is
-//! not read from either.
+//! The *hub* is the part of the store that matches events to watches and queues them for each
+//! stream. It guarantees order and completeness, provided that its outputs are sent in order. A
+//! stream takes from the hub only what its client can receive. The hub limits the rest, and a
+//! watcher that falls behind catches up from the history. A client that does not read the replies
+//! to its requests is not read from either.
 //!
 //! Over gRPC, the handler only passes requests to the hub, and the HTTP/2 connection fetches the
 //! responses itself ([`Service::drain_watch`]). At the JSON gateway, the handler does both.
@@ -105,6 +105,7 @@ impl Service {
                 waker.woken().await;
             }
         }
+        // Returning would end the stream, but the connection still has events to send.
         std::future::pending().await
     }
 
@@ -151,12 +152,13 @@ impl Service {
         }
     }
 
+    /// Whether the hub can queue the reply to a further request of this stream.
     fn has_room_for_replies(&self, stream: StreamId) -> bool {
         self.backend.store().write().hub().has_room_for_replies(stream)
     }
 
     /// Encodes the next responses of a stream, outside the store's lock, and passes them to `put`.
-    /// Returns whether the hub has more.
+    /// Returns whether more can be taken at once.
     pub(crate) fn drain_watch(
         &self,
         stream: StreamId,
@@ -194,9 +196,11 @@ impl Service {
         let has_more = !waits && hub.has_more(stream);
         let lagging = hub.is_lagging();
         drop(store);
+        // The handler may have stopped reading requests until there is room for their replies.
         if was_full {
             self.backend.wakers().wake_for_room(stream);
         }
+        // Watchers that lag behind catch up only when the node runs.
         if lagging {
             self.backend.nudge();
         }
@@ -265,6 +269,7 @@ impl Service {
                 (revision, Watched { created: true, reason, ..canceled(-1) })
             }
             WatchOutput::Canceled { watch_id, revision } => (revision, canceled(watch_id)),
+            // Applied writes were rolled back, so events that this watch has sent may be invalid.
             WatchOutput::TakenBack { watch_id, revision } => {
                 (revision, Watched { reason: TAKEN_BACK.to_owned(), ..canceled(watch_id) })
             }
@@ -302,7 +307,8 @@ impl Service {
         put(reply::watch(&self.header(revision), &watched, Vec::new()));
     }
 
-    /// Sends progress notifications to idle watches at this interval, as long as the service lives.
+    /// Sends progress notifications at this interval to the idle watches that have asked for them,
+    /// as long as the service lives.
     pub(super) fn spawn_progress_notifier(self: &Arc<Self>, interval: Duration) {
         let service = Arc::downgrade(self);
         tokio::spawn(async move {

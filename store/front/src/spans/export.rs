@@ -21,7 +21,7 @@ const WAIT_MAX: Duration = Duration::from_secs(5);
 /// How long the collector may take for one request, connecting included.
 const ANSWER_MAX: Duration = Duration::from_secs(10);
 
-/// Sends spans until all their senders are gone.
+/// Sends spans until the tracer is dropped. A batch that cannot be sent is lost.
 pub(super) async fn run(options: TraceOptions, mut messages: mpsc::Receiver<ExporterMessage>) {
     let mut collector = Collector { options, connection: None };
     let failed = Throttle::new();
@@ -56,11 +56,13 @@ pub(super) async fn run(options: TraceOptions, mut messages: mpsc::Receiver<Expo
 enum BatchEnd {
     /// It is full, or its first span has waited long enough.
     Due,
+    /// A caller waits on this channel until the batch has been sent, or has failed.
     Flush(oneshot::Sender<()>),
     /// The tracer was dropped.
     Closed,
 }
 
+/// Adds arriving spans to `batch` until it is to be sent.
 async fn fill_batch(
     messages: &mut mpsc::Receiver<ExporterMessage>,
     batch: &mut Vec<FinishedSpan>,
@@ -93,6 +95,7 @@ impl Collector {
     /// Sends a batch. The connection is kept for the next batch unless this one fails.
     async fn send(&mut self, batch: &[FinishedSpan]) -> Result<(), String> {
         let message = otlp::request(&self.options, batch);
+        // gRPC's prefix has five bytes: 0 for no compression, and the length.
         let mut framed = BytesMut::with_capacity(5 + message.encoded_len());
         framed.put_u8(0);
         framed.put_u32(message.encoded_len() as u32);

@@ -1,9 +1,10 @@
 //! Distributed tracing: one span for each call, sent to an OpenTelemetry collector.
 //!
-//! A call whose client is traced continues that trace, and is recorded if its client is. Of the
-//! others, a part is recorded: [`TraceOptions::per_million`]. Names and attributes are those of
-//! Go's `otelgrpc`, which etcd uses. Recorded spans wait in a bounded queue for `export`, on a
-//! thread of its own: when the collector is slow or away, spans are lost, and no call waits.
+//! A call with a `traceparent` header continues the client's trace, and is recorded if the client
+//! has sampled that trace. Other calls are sampled at the rate [`TraceOptions::per_million`]. Names
+//! and attributes are those of Go's `otelgrpc`, which etcd uses. Recorded spans wait in a bounded
+//! queue for the exporter's thread. When the collector is slow or unreachable, spans are lost, and
+//! no call waits.
 
 mod export;
 mod otlp;
@@ -32,7 +33,7 @@ pub struct TraceOptions {
     pub service: String,
     /// The member's name in the traces; empty for none.
     pub instance: String,
-    /// How many of a million calls are recorded whose clients are not traced.
+    /// The number of calls that are recorded, per million calls without a `traceparent` header.
     pub per_million: u32,
 }
 
@@ -41,6 +42,7 @@ pub struct TraceOptions {
 pub(crate) struct Parent {
     trace: u128,
     span: u64,
+    /// Whether the client has set the flag `sampled`.
     is_recorded: bool,
 }
 
@@ -97,15 +99,17 @@ struct FinishedSpan {
 /// A message to the exporter's thread.
 enum ExporterMessage {
     Span(FinishedSpan),
-    /// Asks it to send the current batch at once, and to confirm that.
+    /// Asks the exporter to send the current batch at once, and to confirm that.
     Flush(oneshot::Sender<()>),
 }
 
 /// Records calls.
 #[derive(Debug)]
 pub struct Tracer {
-    /// A trace is recorded if 63 bits of its id are below this.
+    /// The sampling rate, scaled to 2^63. A new trace is recorded if 63 random bits of its ID are
+    /// below this.
     bound: u64,
+    /// The state of the generator of IDs.
     random: AtomicU64,
     queue: mpsc::Sender<ExporterMessage>,
     lost: Throttle,
@@ -127,7 +131,8 @@ impl Tracer {
         Ok(Tracer { bound, random, queue, lost: Throttle::new() })
     }
 
-    /// A random number (SplitMix64), never 0.
+    /// Returns a random number (SplitMix64). It is never 0, which is invalid as the ID of a span or
+    /// a trace.
     fn number(&self) -> u64 {
         const STEP: u64 = 0x9e37_79b9_7f4a_7c15;
         let mut number = self.random.fetch_add(STEP, Relaxed).wrapping_add(STEP);

@@ -1,5 +1,6 @@
-//! The part of OTLP that spans need (`opentelemetry/proto/collector/trace/v1`), and what a call's
-//! span says.
+//! The messages of the OpenTelemetry protocol (OTLP) that spans need, and the attributes of a
+//! call's span. Field numbers are those of `opentelemetry/proto/collector/trace/v1` and its
+//! imports.
 
 use std::time::UNIX_EPOCH;
 
@@ -109,7 +110,7 @@ fn text(key: &str, value: &str) -> KeyValue {
     attribute(key, Value::Text(value.to_owned()))
 }
 
-/// The request that hands these spans over.
+/// Builds the request that exports these spans.
 pub(super) fn request(options: &TraceOptions, ended: &[FinishedSpan]) -> Request {
     let mut attributes = vec![text("service.name", &options.service)];
     if !options.instance.is_empty() {
@@ -122,8 +123,8 @@ pub(super) fn request(options: &TraceOptions, ended: &[FinishedSpan]) -> Request
     Request { resource_spans: vec![ResourceSpans { resource, scope_spans }] }
 }
 
-/// With the attributes of today's semantic conventions, and of those before 1.38, which dashboards
-/// still use.
+/// Converts a finished span. It gets the attributes of OpenTelemetry's current semantic
+/// conventions, and also the older ones from before 1.38, which dashboards still use.
 fn span(ended: &FinishedSpan) -> Span {
     let FinishedSpan { span, took, code } = ended;
     let name = span.method.path().trim_start_matches('/');

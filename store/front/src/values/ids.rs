@@ -5,7 +5,8 @@ use synod_core::NodeId;
 
 use super::Address;
 
-/// The id of a member added at run time; the time makes it unique.
+/// Returns the ID of a member that is added at run time. `nanos` is the current time, so a member
+/// that is added again with the same URLs gets a new ID.
 #[must_use]
 pub fn added_member_id(urls: &[Address], cluster: u64, nanos: u128) -> NodeId {
     let mut hash = Sha256::new();

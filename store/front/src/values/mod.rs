@@ -1,4 +1,5 @@
-//! Parsing of flag values: URLs, durations, numbers, with a one-sentence error for each.
+//! Parsing of flag values: URLs, durations, numbers, with a one-sentence error for each. Also the
+//! derivation of member IDs, and the redaction of secret flags.
 
 mod ids;
 mod secrets;

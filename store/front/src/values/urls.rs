@@ -2,7 +2,7 @@
 
 use synod_net::{Address, ConfigError};
 
-/// The flags with addresses for clients: port 0 leaves the choice to the system.
+/// The flags whose URLs may have port 0, with which the operating system chooses a free port.
 const FREE_PORTS: [&str; 4] = [
     "listen-client-urls",
     "advertise-client-urls",

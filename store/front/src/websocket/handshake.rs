@@ -132,11 +132,12 @@ fn browser_token(request: &Request<()>) -> Option<HeaderValue> {
     HeaderValue::from_str(entries(headers, header::SEC_WEBSOCKET_PROTOCOL).last()?).ok()
 }
 
+/// Whether a header that is a list has this entry, ignoring case.
 fn has_token(headers: &HeaderMap, name: HeaderName, token: &str) -> bool {
     entries(headers, name).any(|entry| entry.eq_ignore_ascii_case(token))
 }
 
-/// The entries of a header that is a list.
+/// The entries of a header that is a list, separated by commas or, as cookies are, by semicolons.
 fn entries(headers: &HeaderMap, name: HeaderName) -> impl Iterator<Item = &str> {
     let values = headers.get_all(name).into_iter().filter_map(|value| value.to_str().ok());
     values.flat_map(|value| value.split([',', ';'])).map(str::trim)

@@ -41,7 +41,8 @@ type Socket = WebSocketStream<TokioIo<Upgraded>>;
 /// The sending end of a call's request body.
 type Requests = mpsc::Sender<Result<Frame<Bytes>, Infallible>>;
 
-/// Serves a call of `method` until either side ends it.
+/// Serves a call of `method` until either side ends it. `request` must have been accepted, and
+/// rewritten to a POST, by `handshake`.
 pub(crate) async fn serve(
     front: &Front,
     method: Method,
@@ -89,7 +90,8 @@ async fn relay(
             }
             room = requests.reserve(), if waiting.is_some() => {
                 let request = waiting.take().expect("this branch needs a waiting request");
-                // Without room, the call needs no more requests.
+                // An error means that the call has dropped its request body, and reads no more
+                // requests.
                 if let Ok(room) = room {
                     room.send(Ok(Frame::data(request)));
                 }
@@ -97,8 +99,8 @@ async fn relay(
             message = socket.next(), if waiting.is_none() => {
                 let Some(message) = message else { return Ok(()) };
                 waiting = request_in(message?)?;
-                // Such a call reads only one request. Waiting for it to read more would hide the
-                // client's close.
+                // A server stream reads only one request, so the excess is discarded. Waiting for
+                // room would hide the client's close.
                 if method.shape() == Shape::ServerStream && requests.capacity() == 0 {
                     waiting = None;
                 }
