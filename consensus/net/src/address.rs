@@ -30,7 +30,7 @@ impl ConfigError {
 
 /// A URL `http://host:port` or `unix://path`.
 ///
-/// Invariant: nothing follows the port. It is 0 only for a Unix socket, or from
+/// Invariant: nothing follows the port. A parsed port is 0 only for a Unix socket, or from
 /// [`Address::parse_with_any_port`].
 ///
 /// Addresses are compared by value, but keep their spelling, because members' IDs are hashes of it.
@@ -153,7 +153,7 @@ impl Address {
     /// The socket address to listen on; `localhost` is the loopback address.
     ///
     /// # Errors
-    /// If the host is a name: listening needs an IP address.
+    /// For a Unix socket, and for any other host name: listening needs an IP address.
     pub fn to_bind(&self, flag: &str) -> Result<SocketAddr, ConfigError> {
         if let Some(path) = self.path() {
             return Err(ConfigError::new(format!(
@@ -172,7 +172,8 @@ impl Address {
         }
     }
 
-    /// The same address, with this port if its own was left to the system.
+    /// Returns the address with `port` in place of the TCP port 0, which leaves the choice to the
+    /// system.
     #[must_use]
     pub fn or_port(&self, port: u16) -> Address {
         let is_unassigned = self.port == 0 && self.path().is_none();

@@ -14,7 +14,7 @@ use crate::Throttle;
 /// File descriptors kept for files and outgoing connections: an eighth of the process's limit, up
 /// to this many.
 const RESERVE_MAX: usize = 1024;
-/// The reserve under a very low limit.
+/// The fewest file descriptors that are kept for files and outgoing connections.
 const RESERVE_MIN: usize = 48;
 /// Connections that a kind of port may have under any limit.
 const SHARE_MIN: usize = 8;

@@ -15,7 +15,7 @@ pub struct Histogram {
 }
 
 impl Histogram {
-    /// `bounds` buckets, the first up to `first`, each twice as wide as the one before.
+    /// Creates a histogram with `bounds` upper bounds: `first`, and then each twice the one before.
     ///
     /// # Panics
     /// For no bounds or more than 63.

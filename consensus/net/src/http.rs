@@ -44,6 +44,7 @@ pub struct Connection {
     sender: SendRequest<Full<Bytes>>,
     host: HeaderValue,
     timeout: Duration,
+    /// The task that does the connection's I/O. Dropping the set aborts it.
     _driver: JoinSet<hyper::Result<()>>,
 }
 
@@ -118,7 +119,8 @@ async fn within<T>(timeout: Duration, work: impl Future<Output = io::Result<T>>)
     tokio::time::timeout(timeout, work).await.map_err(late)?
 }
 
-/// hyper's message omits the cause, such as a TLS alert.
+/// Converts hyper's error and appends its cause, such as a TLS alert, which hyper's own message
+/// omits.
 fn with_cause(error: hyper::Error) -> io::Error {
     match error.source() {
         Some(cause) => io::Error::other(format!("{error}: {cause}")),

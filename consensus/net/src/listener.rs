@@ -41,7 +41,7 @@ pub fn listen(address: SocketAddr, reuse_port: bool) -> io::Result<TcpListener> 
     }
 }
 
-/// Listens at a Unix socket. A file left behind by an earlier process is replaced.
+/// Listens at a Unix socket. A socket file at which no process listens any more is replaced.
 ///
 /// # Errors
 /// The system's, for example if another process listens there.

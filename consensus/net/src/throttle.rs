@@ -12,6 +12,7 @@ pub struct Throttle {
 }
 
 impl Throttle {
+    /// After a logged event, further events are only counted for this long.
     const PAUSE_SECONDS: u64 = 5;
 
     /// A throttle that logs the first event.

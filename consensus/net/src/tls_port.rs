@@ -25,7 +25,9 @@ pub struct TlsPort {
     side: ServerSide,
     /// `client` or `peer`, for the log.
     whose: &'static str,
+    /// Limits the warnings about clients that use plain text.
     plain: Throttle,
+    /// Limits the warnings about failed handshakes.
     failed: Throttle,
 }
 
@@ -37,7 +39,8 @@ impl TlsPort {
     }
 
     /// Waits up to `patience` for the client's first byte, and performs the handshake. Returns
-    /// `None` if that fails, after an alert or error to the client.
+    /// `None` if the client stays silent, disconnects, uses plain text, or fails the handshake. The
+    /// last two cases are logged, with `peer` as the client's address.
     pub async fn accept(
         &self,
         mut socket: Socket,

@@ -39,9 +39,11 @@ pub struct PeerTls {
     pub port: Option<PortTls>,
     /// For dialled connections to `https` addresses.
     pub dialled: ClientFiles,
-    /// The revocation lists, which apply to dialled members too.
+    /// The file of revocation lists for dialled connections. Accepted connections use the file in
+    /// `port`.
     pub revoked: Option<PathBuf>,
-    /// Whether the hosts in a peer's certificate are compared with its address.
+    /// Whether the certificate of a connecting peer must match the IP address that it connects
+    /// from.
     pub checks_hosts: bool,
     /// The local address of dialled connections.
     pub local: Option<IpAddr>,

@@ -27,7 +27,8 @@ pub(crate) fn write(
     jobs: &Jobs,
 ) -> io::Result<()> {
     let at = Index(applied.position.index + 1);
-    // With an identity of its own, founders that restore different backups refuse each other.
+    // The random mark gives each backup a history of its own, so founders that restore different
+    // backups refuse each other. The 0 means that the mark has no digest of the state.
     let mut lineage = Lineage::default();
     lineage.add_mark(at, entropy(), 0);
     let lineage = lineage.saved().map(|saved| saved.to_bytes().to_vec());
@@ -58,7 +59,8 @@ pub(crate) fn write(
     File::open(path.parent().unwrap_or(&path))?.sync_all()
 }
 
-/// Gives a new data directory the snapshot and the log of a founder.
+/// Fills a founder's new data directory from the backup at `path`: its state becomes the snapshot,
+/// and the log gets the records that found a cluster of `founders`.
 pub(crate) fn restore(
     protocol: &'static ProtocolType,
     path: &Path,

@@ -163,7 +163,8 @@ impl Config {
             .map_err(|_| format!("the address {address:?} is not of the form host:port"))
     }
 
-    /// The founders' addresses, and this node's.
+    /// Validates the IDs and addresses. Returns the founders' addresses by ID, and this node's
+    /// address, both without the changes of `moved`.
     pub(crate) fn addresses(&self) -> Result<(BTreeMap<u64, Address>, Address), Error> {
         let mut founders = BTreeMap::new();
         for (id, address) in &self.founders {
@@ -194,6 +195,7 @@ impl Config {
         Ok((founders, own.map_err(Error::Start)?))
     }
 
+    /// Validates the election timeout, and derives the engine's settings.
     pub(crate) fn settings(&self) -> Result<Settings, Error> {
         let timeout = self.election_timeout.unwrap_or(Duration::from_secs(1));
         if !(Duration::from_millis(50)..=Duration::from_secs(60)).contains(&timeout) {

@@ -19,7 +19,8 @@ pub(crate) struct NodeFile {
     id: u64,
     cluster: u64,
     protocol: String,
-    /// Earlier runs used lower command numbers only.
+    /// The number of the first command of the latest run, which is one process of this node. The
+    /// next run chooses a higher number, so that command IDs are not reused.
     pub(crate) first_number: u64,
     /// The peer URLs of each member, by its ID.
     addresses: BTreeMap<u64, Vec<String>>,

@@ -53,7 +53,8 @@ pub trait DiskStateMachine: Send + 'static {
     /// Stores `commit` in that transaction, and ends it.
     fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError>;
 
-    /// What [`Commit::replies`] had last for this client.
+    /// The bytes that were last stored for this client from [`Commit::replies`]; `None` if there
+    /// are none.
     fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError>;
 
     /// Makes all commits so far survive a power failure. The node then drops the log that led to
@@ -109,9 +110,9 @@ pub struct Commit {
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct Position {
     pub(crate) index: u64,
-    /// Counts the proposals in the entry at `index`.
+    /// The number of the proposal within the entry at `index`, from 0.
     pub(crate) part: u64,
-    /// A digest of the proposal's ID, which differs in another history.
+    /// A digest of the proposal's ID. It reveals a log that has another proposal at this place.
     pub(crate) digest: u64,
 }
 
@@ -122,14 +123,14 @@ impl Position {
         self.index
     }
 
-    /// Its stored form.
+    /// Encodes the position for storage.
     #[must_use]
     pub fn to_bytes(self) -> [u8; 24] {
         let numbers = [self.index, self.part, self.digest].map(u64::to_be_bytes);
         std::array::from_fn(|at| numbers[at / 8][at % 8])
     }
 
-    /// Reads its stored form.
+    /// Decodes the result of `to_bytes`.
     #[must_use]
     pub fn from_bytes(bytes: [u8; 24]) -> Position {
         let [index, part, digest] =

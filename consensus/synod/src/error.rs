@@ -42,7 +42,8 @@ impl Error {
         Error::Start(error.to_string())
     }
 
-    /// `None` if the node has stopped.
+    /// Converts the engine's failure. Returns `None` for `Stopped`, because the caller must look up
+    /// why the node has stopped.
     pub(crate) fn of(failure: Failure) -> Option<Error> {
         let reason = match failure {
             Failure::Stopped => return None,

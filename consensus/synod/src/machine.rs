@@ -39,7 +39,7 @@ pub trait StateMachine: Send + 'static {
     /// to date.
     fn snapshot(&self) -> Vec<u8>;
 
-    /// Replaces the whole state with that of a snapshot. A node also calls it with each snapshot
+    /// Replaces the whole state with the one in `snapshot`. A node also calls it with each snapshot
     /// that it has just taken, to prove it readable.
     ///
     /// # Errors
@@ -47,6 +47,8 @@ pub trait StateMachine: Send + 'static {
     fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError>;
 }
 
+/// A state in memory has nothing to commit or sync. The node's own snapshots hold its position and
+/// its stored replies.
 impl<S: StateMachine> DiskStateMachine for S {
     type Command = S::Command;
     type Reply = S::Reply;

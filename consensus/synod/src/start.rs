@@ -38,7 +38,8 @@ const ASK_MAX: Duration = Duration::from_secs(2);
 /// Applying that blocks the node for longer is logged.
 const SLOW_APPLY: Duration = Duration::from_millis(100);
 
-/// Opens the node, and returns its event loop. `position` is that of the state machine's own files.
+/// Opens the node, and returns its event loop. `position` is the last command in the state
+/// machine's own files; its index is 0 if they are new, or if the state is in memory.
 pub(crate) async fn open(
     protocol: &'static ProtocolType,
     shared: &Arc<Shared>,
@@ -317,7 +318,7 @@ fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
 }
 
 /// Hashes the founders' addresses, to distinguish clusters with the same name and IDs. The cluster
-/// ID cannot include the addresses, because it is in stored files.
+/// ID cannot include the addresses, because existing data directories store it without them.
 fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
     let addresses: Vec<String> = founders.values().map(Address::authority).collect();
     crc32c::crc32c(addresses.join(",").as_bytes()).into()

@@ -127,7 +127,7 @@ impl Choices {
     }
 }
 
-/// Why TLS cannot be set up with these choices.
+/// The error for cipher suites of which none suits the chosen TLS versions.
 pub(crate) fn misfit(_: rustls::Error) -> TlsError {
     TlsError::new(
         "--cipher-suites has no suite for the versions of --tls-min-version and --tls-max-version",

@@ -39,14 +39,15 @@ pub(crate) fn check(path: &[&X509Certificate<'_>], depth: usize) -> Result<(), R
     Ok(())
 }
 
-/// Whether there is a constraint, and each is a domain, a mail address or a network with a
-/// contiguous mask.
+/// Whether there is at least one constraint, and all of them are well formed.
 pub(crate) fn are_well_formed(limits: &NameConstraints<'_>) -> bool {
     let mut subtrees =
         limits.permitted_subtrees.iter().chain(&limits.excluded_subtrees).flatten().peekable();
     subtrees.peek().is_some() && subtrees.all(|subtree| is_valid_constraint(&subtree.base))
 }
 
+/// Whether one constraint is well formed. Kinds of name other than domains, mail addresses, URIs
+/// and networks pass unchecked.
 fn is_valid_constraint(base: &GeneralName<'_>) -> bool {
     let is_suffix =
         |text: &str| text.is_empty() || is_domain(text.strip_prefix('.').unwrap_or(text));

@@ -20,6 +20,7 @@ struct CertificateFile {
 
 static FILES: Mutex<BTreeMap<PathBuf, CertificateFile>> = Mutex::new(BTreeMap::new());
 
+/// The earliest expiry in seconds since 1970; 0 if no certificate can be parsed.
 fn earliest(certificates: &[CertificateDer<'_>]) -> i64 {
     let ends = certificates
         .iter()

@@ -18,7 +18,7 @@ use tokio_rustls::{TlsAcceptor, TlsConnector};
 use crate::refusal::explain;
 use crate::socket::{Socket, TlsStream};
 
-/// Handshakes at once; further ones wait for their turn, within their time.
+/// Concurrent TLS handshakes; further ones wait, and the wait counts towards their timeout.
 const HANDSHAKES_MAX: usize = 4096;
 
 static PERMITS: Semaphore = Semaphore::const_new(HANDSHAKES_MAX);

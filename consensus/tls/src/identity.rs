@@ -12,7 +12,8 @@ use crate::{TlsError, expiry, names, pem, profile, refusal, x509};
 /// The log warns of a certificate that expires within this time.
 const EXPIRES_SOON: Duration = Duration::from_secs(14 * 24 * 3600);
 
-/// Reads a certificate with its intermediate CAs, and its key.
+/// Reads a certificate with its intermediate CAs, and its key. Warns if the certificate has expired
+/// or expires soon, and registers it for the expiry metrics.
 pub(crate) fn read(certificate: &Path, key: &Path) -> Result<Arc<SingleCertAndKey>, TlsError> {
     let pair = read_pair(certificate, key)?;
     match names::time_left(&pair.cert[0]) {

@@ -15,7 +15,7 @@ use rcgen::{
 
 use crate::{TlsError, names, pem};
 
-/// A year, as validities are counted.
+/// The unit of a certificate's validity; leap days are ignored.
 const YEAR: Duration = Duration::from_secs(365 * 24 * 3600);
 /// A new certificate is valid from this long ago, because the clocks of a cluster's machines
 /// differ.

@@ -1,4 +1,4 @@
-//! The names in a certificate: its common name, the hosts that it is for, and until when.
+//! The names in a certificate (its common name and its hosts), and the time until it expires.
 
 use std::net::IpAddr;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};

@@ -25,8 +25,8 @@ fn read(path: &Path) -> Result<Vec<u8>, TlsError> {
     fs::read(path).map_err(unreadable)
 }
 
-/// Removes what editors and `cat` leave, and would hide a section: byte order marks, indentation, a
-/// missing line break.
+/// Repairs what editors and `cat` do to PEM files, and what would hide a section from the parser:
+/// byte order marks, indentation, and a missing line break between two sections.
 fn tidy(bytes: &[u8]) -> String {
     let text = String::from_utf8_lossy(bytes)
         .replace('\u{feff}', "")
@@ -74,8 +74,8 @@ pub fn private_key(path: &Path) -> Result<PrivateKeyDer<'static>, TlsError> {
     })
 }
 
-/// The public key in a file, or that of its first certificate: a SubjectPublicKeyInfo, or an RSA
-/// key in PKCS #1.
+/// The first public key in a file, or else the key of its first certificate. The result is in DER:
+/// a SubjectPublicKeyInfo, or an RSA key in PKCS #1.
 ///
 /// # Errors
 /// One sentence that names the file.
@@ -92,10 +92,10 @@ pub fn public_key(path: &Path) -> Result<Vec<u8>, TlsError> {
     })
 }
 
-/// The revocation lists of a file in PEM or DER, one after the other in DER; at least one.
+/// Reads a file of revocation lists in PEM or DER. Returns at least one list, concatenated in DER.
 pub(crate) fn revocation_lists(path: &Path) -> Result<Vec<u8>, TlsError> {
     let bytes = read(path)?;
-    // DER begins with a sequence.
+    // DER begins with 0x30, the tag of a SEQUENCE.
     if bytes.first() == Some(&0x30) {
         return Ok(bytes);
     }

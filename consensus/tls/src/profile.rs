@@ -106,7 +106,8 @@ fn has_rsa_or_ec_key(certificate: &X509Certificate<'_>) -> bool {
     [oids::OID_PKCS1_RSAENCRYPTION, oids::OID_KEY_TYPE_EC_PUBLIC_KEY].contains(algorithm)
 }
 
-/// The size of an RSA key, or of an ECDSA key on a supported curve; `None` for any other key.
+/// The size in bits of an RSA key with the usual parameters and an exponent below 2^31, or of an
+/// ECDSA key on a supported curve; `None` for any other key.
 fn key_bits(certificate: &X509Certificate<'_>) -> Option<usize> {
     let key = certificate.public_key();
     let parameters = key.algorithm.parameters.as_ref()?;
@@ -120,7 +121,7 @@ fn key_bits(certificate: &X509Certificate<'_>) -> Option<usize> {
             }
             Some(8 * (rsa.modulus.len() - first) - rsa.modulus[first].leading_zeros() as usize)
         }
-        // Only uncompressed points.
+        // Only uncompressed points are accepted; their first byte is 4.
         PublicKey::EC(point) if point.data().first() == Some(&4) => {
             let curve = Oid::try_from(parameters).ok()?;
             let curves = [

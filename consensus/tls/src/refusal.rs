@@ -23,7 +23,7 @@ impl From<Refusal> for Error {
             Refusal::Expired => CertificateError::Expired,
             Refusal::Revoked => CertificateError::Revoked,
             // The only error of rustls that carries a text and sends the alert `bad_certificate`,
-            // as etcd does.
+            // as etcd does. `expected` is a placeholder, and `sentence` extracts the text again.
             Refusal::Invalid(why) => CertificateError::NotValidForNameContext {
                 expected: ServerName::from(IpAddr::from([0; 4])),
                 presented: vec![why],
@@ -32,7 +32,8 @@ impl From<Refusal> for Error {
     }
 }
 
-/// Replaces an error of rustls by a sentence. Other errors pass unchanged.
+/// Replaces an error of rustls, or an unexpected end of the stream, by a sentence. Other errors
+/// pass unchanged.
 pub(crate) fn explain(error: io::Error) -> io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref::<Error>()) {
         Some(known) => io::Error::new(error.kind(), sentence(known)),

@@ -8,7 +8,8 @@ use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use crate::TlsError;
 
-/// A file that changed so recently may be in the middle of being written: it is looked at again.
+/// A file that has changed within this time may still be being written, so it is loaded again on
+/// each use.
 const SETTLED_AFTER: Duration = Duration::from_secs(1);
 
 /// A value that is loaded from files, and loaded again when one of them has changed.
@@ -36,6 +37,7 @@ enum Fingerprint {
         device: u64,
         inode: u64,
         length: u64,
+        /// The time of the inode's last change (ctime), in seconds and nanoseconds.
         changed: (i64, i64),
     },
 }

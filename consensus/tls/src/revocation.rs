@@ -46,8 +46,8 @@ impl RevokedSerials {
     }
 }
 
-/// A file of revocation lists, or none. It is reloaded on its own, so that a broken key file cannot
-/// hold it back.
+/// A file of revocation lists, or none. It is reloaded separately from the certificates, so that a
+/// broken key file cannot delay a revocation.
 #[derive(Clone, Debug)]
 pub(crate) struct RevocationFile(Option<Arc<Reloadable<RevokedSerials>>>);
 

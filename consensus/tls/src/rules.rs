@@ -30,8 +30,8 @@ impl Rules {
     }
 }
 
-/// Handshake signatures are verified with the bare key, because rustls parses only certificates of
-/// version 3.
+/// Extracts a certificate's public key, and refuses a weak one. Handshake signatures are verified
+/// with the bare key, because rustls parses only certificates of version 3.
 fn public_key(certificate: &CertificateDer<'_>) -> Result<SubjectPublicKeyInfoDer<'static>, Error> {
     let parsed = x509::parse(certificate)?;
     profile::check_key(&parsed)?;
@@ -71,7 +71,8 @@ pub(crate) fn verify_tls13_signature(
     )
 }
 
-/// The part of a verifier that is the same on both sides.
+/// Defines the methods that check handshake signatures, which are the same in a client's and a
+/// server's verifier.
 macro_rules! checks_signatures {
     ($($version:ident)+) => {
         $( fn $version(

@@ -20,7 +20,7 @@ use crate::{Reloadable, TlsError, choices, identity};
 pub struct ServerFiles {
     /// The port's certificate, followed by its intermediate CAs.
     pub certificate: PathBuf,
-    /// Its key.
+    /// The certificate's private key.
     pub key: PathBuf,
     /// Whether clients must show a certificate.
     pub asks_clients: bool,

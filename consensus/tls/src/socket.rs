@@ -17,6 +17,7 @@ const READ_MAX: usize = 32 * 1024;
 const HANDSHAKE: u8 = 0x16;
 
 thread_local! {
+    /// The buffer for reads from the system, shared by all sockets of a thread.
     static SCRATCH: RefCell<Vec<u8>> = RefCell::new(vec![0; READ_MAX]);
 }
 
@@ -29,7 +30,7 @@ pub(crate) enum Inner {
     Gone,
 }
 
-/// Calls that several threads make on one socket; they never wait.
+/// Forwards a non-blocking call to the TCP or Unix socket, through a shared reference.
 macro_rules! shared {
     ($this:ident, $call:ident($($given:expr),*)) => {
         match $this {
@@ -229,8 +230,8 @@ impl AsyncWrite for Socket {
     }
 }
 
-/// A connection after its handshake. What is written may stay here until a flush, even the first
-/// few bytes.
+/// A connection after its handshake. Written bytes may stay in its buffer, however few they are, so
+/// the caller must flush.
 #[derive(Debug)]
 pub struct TlsStream(pub(crate) tokio_rustls::TlsStream<Socket>);
 

@@ -73,6 +73,7 @@ impl Trust {
         revoked: &RevokedSerials,
         now: UnixTime,
     ) -> Result<(), Refusal> {
+        // The leaf counts towards the limit too.
         if intermediates.len() >= CHAIN_MAX {
             return Err(Refusal::Invalid(format!(
                 "the certificate chain has more than {CHAIN_MAX} certificates"

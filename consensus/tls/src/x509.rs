@@ -17,7 +17,7 @@ pub(crate) fn malformed() -> Refusal {
     Refusal::Invalid("a certificate is not valid X.509: issue it again".to_owned())
 }
 
-/// A refusal that names the certificate at fault.
+/// A refusal that names the certificate at fault. `why` continues "the certificate 'NAME' ...".
 pub(crate) fn refuse(certificate: &X509Certificate<'_>, why: &str) -> Refusal {
     Refusal::Invalid(format!("the certificate '{}' {why}", label(certificate)))
 }

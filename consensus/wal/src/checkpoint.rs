@@ -23,14 +23,15 @@ pub const BATCH_BYTES_MAX: usize = 1 << 30;
 /// A checkpoint is written in pieces of about this size.
 const CHECKPOINT_BATCH_BYTES: usize = 1 << 20;
 
-/// The files that a checkpoint has replaced. Dropping it deletes them, on another thread if need
-/// be. Files that remain, after a crash or a failed deletion, are deleted at the next start.
+/// The files that a checkpoint has replaced. Dropping this value deletes them, which can be slow,
+/// so the caller may move it to another thread first. Files that remain, after a crash or a failed
+/// deletion, are deleted at the next start.
 pub struct Superseded {
     disk: Arc<dyn Disk>,
     segments: Vec<u64>,
-    /// Snapshots before this one are deleted.
+    /// The index of the checkpoint's snapshot, or zero for none. Older snapshots are deleted.
     snapshot: Index,
-    /// The segment whose name the checkpoint has taken.
+    /// The old segment whose name the checkpoint has taken. Dropping it frees its space.
     replaced: Option<Retired>,
 }
 
@@ -100,7 +101,8 @@ impl From<std::io::Error> for CreateError {
     }
 }
 
-/// Appends a record with its length prefix; leaves `buffer` unchanged if the record is too large.
+/// Appends a record with its length prefix. Leaves `buffer` unchanged if the record is too large,
+/// or would make the batch too large.
 pub(crate) fn put_record(
     buffer: &mut BytesMut,
     encode: impl FnOnce(&mut BytesMut),

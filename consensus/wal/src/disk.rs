@@ -34,10 +34,10 @@ pub trait Disk: Send + Sync {
     /// If the directory cannot be read.
     fn list(&self) -> io::Result<Vec<Entry>>;
 
-    /// Makes a new, empty file.
+    /// Creates a new, empty file.
     ///
     /// # Errors
-    /// When there is something of this name already, or the file cannot be made.
+    /// If the name exists already, or the file cannot be created.
     fn create(&self, name: &str) -> io::Result<Box<dyn DiskFile>>;
 
     /// Opens a regular file for reading and writing.
@@ -99,7 +99,7 @@ pub struct Space {
 
 /// An open file.
 pub trait DiskFile: Send + Sync {
-    /// Its length in bytes, preallocated room included.
+    /// The file's length in bytes, including preallocated space.
     ///
     /// # Errors
     /// When the length cannot be found out.

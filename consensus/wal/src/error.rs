@@ -15,9 +15,10 @@ pub(crate) const EIO: i32 = 5;
 
 /// Why the log or a snapshot cannot continue.
 ///
-/// [`LogError::NoSpace`], [`LogError::TooLarge`], [`LogError::MissingSnapshot`] from a checkpoint,
-/// and any error of a snapshot that is being written leave the log usable. Every other error ends
-/// it: see [`LogError::is_fatal`].
+/// [`LogError::NoSpace`], [`LogError::TooLarge`], `NotAsSent`, and [`LogError::MissingSnapshot`]
+/// from a checkpoint leave the log usable. So does an error in writing a snapshot, except a failed
+/// sync of the directory. Every other error *ends* the log: nothing more may be written until it is
+/// opened again. See [`LogError::is_fatal`].
 #[derive(Clone, Debug, thiserror::Error)]
 pub enum LogError {
     /// The operating system returned an error.
@@ -37,9 +38,9 @@ pub enum LogError {
         "{file}: not enough disk space for {bytes} more bytes: free some space; no data is lost"
     )]
     NoSpace {
-        /// The file that could not be made.
+        /// The file that could not be created or extended.
         file: String,
-        /// How much it needs.
+        /// The number of bytes that were needed.
         bytes: u64,
     },
     /// Another process uses this directory.
@@ -101,7 +102,8 @@ pub enum LogError {
         /// The number inside.
         found: u64,
     },
-    /// A file's name is taken by something that is not a regular file.
+    /// A file's name is taken by something that is not a regular file, or the data directory is not
+    /// a directory.
     #[error(
         "{file} is {what}, not a regular file: put the file back, or restore the directory from a copy"
     )]
@@ -139,7 +141,7 @@ pub enum LogError {
         /// The snapshot that was found.
         snapshot: String,
     },
-    /// A record or a snapshot exceeds its limit.
+    /// A record, a batch of records or a snapshot exceeds its limit.
     #[error("{what} of {bytes} bytes is larger than the limit of {max}")]
     TooLarge {
         /// What is too large.
@@ -171,8 +173,9 @@ pub struct Damage {
     pub file: String,
     /// The first byte that cannot be trusted.
     pub offset: u64,
-    /// The sequence of the first record that is lost; every earlier one was recovered. 0 when the
-    /// whole file is concerned: a header, or a snapshot.
+    /// The sequence number of the first record that is lost; every earlier one was recovered. It is
+    /// 0 if the damage is not attributed to records, as for a header, a snapshot, or a finding of
+    /// the scrub.
     pub from_sequence: u64,
     /// The sequence number of the next readable record; `None` if there is none.
     pub to_sequence: Option<u64>,
@@ -227,7 +230,8 @@ impl LogError {
         }
     }
 
-    /// Whether this error ends the log.
+    /// Whether this error ends the log, if a method of the log has returned it. For the errors of a
+    /// snapshot writer, see `SYNCING_DIRECTORY`.
     #[must_use]
     pub fn is_fatal(&self) -> bool {
         !matches!(

@@ -53,7 +53,8 @@ const FREE_SPACE_SHARES: u64 = 8;
 /// The options of the log.
 #[derive(Clone, Copy, Debug)]
 pub struct LogOptions {
-    /// The size of the first segment after a start; each further one is twice as large.
+    /// The bytes that the first segment after a start preallocates. Each further segment is twice
+    /// as large, up to `segment_bytes_max`, unless the disk is nearly full.
     pub segment_bytes_first: u64,
     /// The size of a log file; only a batch or a checkpoint that needs more makes it larger.
     pub segment_bytes_max: u64,
@@ -76,7 +77,8 @@ pub enum OnDamage {
 }
 
 impl OnDamage {
-    /// The choice for a member that has run before, and knows of so many members, itself included.
+    /// The choice for a member that has run before, in a cluster of `members` members including
+    /// itself. A repair needs a peer, and a protocol that supports it.
     #[must_use]
     pub fn among(members: usize, protocol: &synod_core::Properties) -> OnDamage {
         if protocol.is_repairable && members > 1 { OnDamage::Salvage } else { OnDamage::Refuse }
@@ -105,7 +107,7 @@ pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
     pub(crate) identity: Identity,
     options: LogOptions,
-    /// The live segments, ascending.
+    /// The numbers of the live segments, which are those that a restart would read, ascending.
     segments: Vec<u64>,
     /// The last segment; `None` while a damaged log waits for its repair.
     active: Option<ActiveSegment>,
@@ -126,6 +128,7 @@ pub struct Log {
     last_batch: BatchState,
     /// The segment that will follow the checkpoint in progress.
     following: Option<Header>,
+    /// The error that has *ended* the log: every later write returns it.
     fatal: Option<LogError>,
     /// Set if the log was salvaged. Appends are refused until a checkpoint has replaced the log.
     damage: Option<Damage>,
@@ -136,6 +139,7 @@ pub struct Log {
 struct ActiveSegment {
     file: Box<dyn DiskFile>,
     header: Header,
+    /// The cached `header.salt()`, which ties each batch to this segment.
     salt: u32,
     /// The offset of the next batch.
     end: u64,
@@ -174,11 +178,11 @@ pub struct Statistics {
     pub records: u64,
     /// Batches written.
     pub batches: u64,
-    /// Bytes written, without preallocation.
+    /// Bytes of batches and marks that were written. Checkpoints and segment headers do not count.
     pub bytes: u64,
     /// Syncs of log data (one for each batch).
     pub syncs: u64,
-    /// Segments made.
+    /// Segments created.
     pub segments: u64,
     /// Checkpoints written.
     pub checkpoints: u64,
@@ -268,7 +272,8 @@ impl Log {
         self.applied = self.applied.max(at);
     }
 
-    /// The sequence number of the next record; every earlier one is written or being written.
+    /// The sequence number with which the next batch begins. Every earlier record is written, but
+    /// not necessarily synced.
     #[must_use]
     pub fn next_sequence(&self) -> u64 {
         self.next
@@ -448,7 +453,8 @@ impl Log {
     /// Finishes a checkpoint, once the snapshot at `snapshot` is saved: `records`, above it,
     /// replace everything that was appended before the checkpoint began; later records stay. They
     /// are durable when this returns. Returns `None`, and changes nothing, if no checkpoint was
-    /// begun or another one has come since.
+    /// begun, if another one has come since, or if there are more `records` than the log had ever
+    /// been given when the checkpoint began.
     ///
     /// # Errors
     /// As [`Log::checkpoint`].
@@ -702,7 +708,8 @@ impl Log {
         self.fail_on_error("shrinking", number, result)
     }
 
-    /// Takes the files that the checkpoint in segment `base` replaces out of the log.
+    /// Takes the files that the checkpoint in segment `base` replaces out of the log. `snapshot` is
+    /// the index of the snapshot that the checkpoint names.
     fn superseded(&mut self, base: u64, snapshot: Index) -> Superseded {
         let before = self.segments.partition_point(|number| *number < base);
         let segments = self.segments.drain(..before).collect();

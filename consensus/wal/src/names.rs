@@ -95,7 +95,8 @@ pub fn has_log(disk: &dyn crate::Disk) -> std::io::Result<bool> {
     Ok(disk.list()?.iter().any(|entry| number(&entry.name, "log-").is_some()))
 }
 
-/// The positions of a disk's snapshots, with those that this member is still writing.
+/// The indexes of a disk's snapshots, including those that this member is still writing, but not
+/// those that it is receiving from a peer.
 ///
 /// # Errors
 /// If the disk cannot be listed.

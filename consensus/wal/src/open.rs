@@ -21,7 +21,8 @@ impl Log {
     /// deleted.
     ///
     /// # Errors
-    /// See [`LogError`]: each names what is wrong with the directory. Nothing was changed then.
+    /// See [`LogError`]: each names what is wrong with the directory. A log that is refused for its
+    /// content is left unchanged.
     pub fn open(
         disk: Arc<dyn Disk>,
         identity: Identity,

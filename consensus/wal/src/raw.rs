@@ -15,7 +15,8 @@ use crate::snapshot_file::{CHUNK_BYTES, HEADER_BYTES, SUM_BYTES};
 /// Stands for unreadable bytes. Zeros would mean that they were never written.
 const FILLER: u8 = 0xff;
 
-/// The unchecked content of a file. For a snapshot that is its state, and some bytes after it.
+/// The unchecked content of a file. For a snapshot, the content is the state without the header and
+/// the chunks' checksums, possibly followed by the last checksum and the footer.
 pub struct RawFile {
     file: Box<dyn DiskFile>,
     length: u64,
@@ -74,6 +75,7 @@ impl RawFile {
         self.length
     }
 
+    /// Syncs the file and drops it from the page cache, so that reads return what the disk holds.
     pub(crate) fn settle(&self) -> io::Result<()> {
         self.file.settle(0)
     }
@@ -114,7 +116,8 @@ impl RawFile {
     }
 }
 
-/// Splits a buffer for the bytes from `offset` on at the multiples of `unit`.
+/// Splits a buffer that stands for the bytes from `offset` on, at each offset that is a multiple of
+/// `unit`. Yields each piece with its offset.
 fn aligned(offset: u64, bytes: &mut [u8], unit: usize) -> impl Iterator<Item = (u64, &mut [u8])> {
     let (first, rest) = bytes.split_at_mut(bytes.len().min(unit - (offset % unit as u64) as usize));
     let later = (offset + first.len() as u64..).step_by(unit).zip(rest.chunks_mut(unit));

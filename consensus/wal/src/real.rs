@@ -208,6 +208,7 @@ fn lock(folder: &Path, shown: &str) -> Result<File, LogError> {
 /// The error for a locked directory, with the process ID from the lock file if it has one.
 fn in_use(lock: &File, shown: &str) -> LogError {
     let mut owner = String::new();
+    // Twenty bytes hold any process ID.
     let known = lock.take(20).read_to_string(&mut owner).is_ok() && !owner.trim().is_empty();
     let by = if known { format!(" (process {})", owner.trim()) } else { String::new() };
     LogError::InUse { folder: shown.to_owned(), by }
@@ -332,6 +333,7 @@ impl RealFile {
         let skipped = (offset % PAGE_BYTES as u64) as usize;
         let needed = skipped + buffer.len();
         let from = offset - skipped as u64;
+        // One extra page allows for aligning the start, and one for rounding up the length.
         let mut memory = vec![0; needed + 2 * PAGE_BYTES];
         let start = memory.as_ptr().addr().wrapping_neg() % PAGE_BYTES;
         let pages = &mut memory[start..start + needed.next_multiple_of(PAGE_BYTES)];

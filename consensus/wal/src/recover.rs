@@ -2,8 +2,8 @@
 //!
 //! # The rule
 //!
-//! A batch is written only when the batch before it is durable ([`crate::segment`]). So, where the
-//! log cannot be read on at sequence number `s`:
+//! A batch is written only when the batch before it is durable ([`crate::segment`]). So, if the
+//! record with the sequence number `s` is the first that cannot be read:
 //!
 //! 1. **A valid batch or segment header that begins after `s` follows: damage.** The unreadable
 //!    records had been durable. They are never skipped and never forgotten (Alagappan et al.,
@@ -147,7 +147,8 @@ pub(crate) struct LastSegment {
 }
 
 /// Reads the directory without changing it. Passes the snapshot to `ahead` before it reads the
-/// records.
+/// records. The records before the sequence number `synced_before` are known to have been durable;
+/// 0 means that nothing is known.
 pub(crate) fn recover(
     disk: &Arc<dyn Disk>,
     identity: Identity,
@@ -199,7 +200,8 @@ pub(crate) fn recover(
         reader.damaged(&path, last.end as usize, None, what)?;
     }
     if next > NUMBER_MAX / 2 {
-        // Far below the largest possible number, so that additions elsewhere cannot overflow.
+        // The log continues from this number, so it must be far below `NUMBER_MAX`, beyond which
+        // batches are invalid.
         let file = disk.path(&names::segment(*segments.last().unwrap_or(&0)));
         let what = format!("it claims to hold record {next}, which is out of range");
         return Err(LogError::Damaged(Damage::of_file(file, 0, what)));
@@ -269,8 +271,8 @@ impl<'a> Reader<'a> {
         Reader { disk, identity, recovery, expected: 1, buffer: Vec::new() }
     }
 
-    /// Returns the live segments: from the newest one that begins with a checkpoint, or from the
-    /// first, to the last.
+    /// Returns the live segments: from the newest one that begins with a checkpoint, or from
+    /// segment 1, to the last. `numbers` must be ascending and not empty.
     fn live_segments(&mut self, numbers: &[u64]) -> Result<Vec<Segment>, LogError> {
         let mut live: Vec<Segment> = Vec::new();
         for &number in numbers.iter().rev() {
@@ -401,7 +403,8 @@ impl<'a> Reader<'a> {
         Ok(LastSegment { header, file, end: at as u64, data_end: end as u64, length: whole })
     }
 
-    /// The offset of a segment's last batch.
+    /// The offset of a segment's last batch, judged by the batch headers alone. Without a batch, it
+    /// is the end of the segment's header.
     fn last_batch(
         &mut self,
         header: &Header,

@@ -17,6 +17,7 @@ const STEP_BYTES: u64 = 2 << 20;
 #[derive(Debug)]
 pub struct Retired {
     pub(crate) file: File,
+    /// The open directory that contains the file.
     pub(crate) folder: File,
 }
 
@@ -28,7 +29,8 @@ impl Retired {
         if found.len() <= STEP_BYTES || found.nlink() > 0 {
             return Ok(());
         }
-        // So must a file that is being read. Each reader holds a shared lock.
+        // So must a file that is being read. Each handle from `Disk::open` or `Disk::create` holds
+        // a shared lock. The scrub's uncached handles do not, because it ignores replaced files.
         let Ok(()) = self.file.try_lock() else { return Ok(()) };
         // The removal must be durable first. Otherwise a power failure could bring the name back,
         // with a truncated file.

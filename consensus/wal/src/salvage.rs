@@ -2,13 +2,15 @@
 //! is changed.
 //!
 //! A batch's checksum covers its member, segment and offset, so every valid batch is taken,
-//! whatever surrounds it. The [outline](crate::note) stands in for the records before it. The
-//! result is *complete* if the end of the log is certain, and every record up to there is either
-//! outlined or readable.
+//! whatever surrounds it. The *note* is the content of the file `outline`: where the log ended at
+//! some sync, and an [outline](crate::note) that stands in for the records up to there. The result
+//! is *complete* if the end of the log is certain, and every record up to there is either outlined
+//! or readable.
 //!
 //! A wrong "complete" loses data. Suppose that the member has acknowledged entry 9, and the end of
 //! its log is destroyed. If it believed that its log ends with entry 8, it could vote for a leader
-//! that lacks the committed entry 9. With an incomplete log, it first asks every voter.
+//! that lacks the committed entry 9. With an incomplete log, it first asks its peers what it may
+//! have acknowledged.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -49,13 +51,14 @@ struct SalvagedSegment {
     batches: Vec<FoundBatch>,
     /// The end of the last byte that is not zero.
     data_end: usize,
-    /// Whether it has its preallocated room, as only the last segment does.
+    /// Whether the file still has its preallocated space, as only the last segment does.
     has_room: bool,
     /// Whether nothing but a torn write follows its last valid batch.
     ends_cleanly: bool,
 }
 
-/// The valid batches of every segment by file name, for tools that inspect or damage a log.
+/// The valid batches of each segment from the newest checkpoint on, by file name, for tools that
+/// inspect or damage a log.
 ///
 /// # Errors
 /// If a file cannot be opened.
@@ -198,7 +201,7 @@ fn salvage(
     let readable_end =
         batches().map(|batch| batch.header.records.next()).chain(headers).max().unwrap_or(0);
     let noted = note.as_ref().map(|note| note.end).unwrap_or_default();
-    // The log had at least the records before this sequence number.
+    // The log had at least the records before this sequence number. Sequence numbers start at 1.
     let end = readable_end.max(synced_before).max(1);
     let is_end_certain = is_end_certain(live.last(), note.as_ref(), readable_end, end);
 

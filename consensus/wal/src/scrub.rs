@@ -36,6 +36,7 @@ impl Scrubber {
         Scrubber { disk, identity, extent: Arc::default() }
     }
 
+    /// Locks the list of files to check, which the log updates as it writes.
     pub(crate) fn extent(&self) -> MutexGuard<'_, Extent> {
         self.extent.lock().unwrap_or_else(PoisonError::into_inner)
     }
@@ -83,7 +84,8 @@ impl Scrubber {
                 Err(error) if error.kind() == io::ErrorKind::NotFound => {
                     return Err(LogError::MissingSegment { file });
                 }
-                // The log has freed the room of a segment that it no longer writes.
+                // The log has started a new segment, and has shrunk this one during the read. The
+                // next pass checks it.
                 Err(error) if error.kind() == io::ErrorKind::UnexpectedEof => return Ok(()),
                 Err(error) => return Err(LogError::io("reading", file, error)),
             }
@@ -108,7 +110,7 @@ enum SegmentCheck {
 }
 
 /// Checks the records of a segment before the sequence number `until`. Later records may be in the
-/// middle of their write.
+/// middle of their write. `is_last` returns whether the log is still writing to this segment.
 fn check_segment(
     file: &dyn DiskFile,
     number: u64,

@@ -63,8 +63,8 @@ pub(crate) const BATCH_END: u8 = 0xed;
 /// The unit that a disk writes atomically, except where a write was cut off.
 pub(crate) const SECTOR_BYTES: usize = 512;
 
-/// A mark is written to a page of its own, after zeros: a fault that destroys the last batch should
-/// not destroy its proof.
+/// The size of a page. A mark, the empty batch that proves the previous batch durable, is written
+/// at the next page boundary: a fault that destroys the last batch should not destroy its proof.
 pub(crate) const PAGE_BYTES: usize = 4096;
 
 /// The largest number of a segment or a record. No log gets that far, so a larger number is damage,
@@ -207,7 +207,8 @@ impl Header {
         })
     }
 
-    /// The initial value of the checksums of this segment's batches.
+    /// The initial value for the checksums of this segment's batch headers. It makes a batch of
+    /// another segment or member invalid here.
     pub(crate) fn salt(&self) -> u32 {
         let mut salt = crc32c::crc32c(&self.identity.cluster.to_le_bytes());
         salt = crc32c::crc32c_append(salt, &self.identity.node.0.to_le_bytes());
@@ -350,7 +351,7 @@ pub(crate) fn zero_sectors(bytes: &[u8], offset: u64) -> u32 {
     count
 }
 
-/// Whether all of `bytes` are zero; stops at the first that is not.
+/// Whether all of `bytes` are zero.
 pub(crate) fn is_zero(bytes: &[u8]) -> bool {
     // In chunks, so that the compiler can vectorise the check of a segment's long zero tail.
     bytes.chunks(256).all(|chunk| chunk.iter().fold(0, |all, byte| all | byte) == 0)
@@ -493,7 +494,7 @@ pub(crate) fn is_whole(body: &[u8], header: &BatchHeader) -> bool {
     body.last() == Some(&BATCH_END) && crc32c::crc32c(body) == header.body.sum
 }
 
-/// The body of the batch at `offset`.
+/// The body of the batch at `offset`, unchecked; `None` if the segment ends within it.
 pub(crate) fn body<'a>(segment: &'a [u8], offset: usize, header: &BatchHeader) -> Option<&'a [u8]> {
     segment.get(offset + BATCH_HEADER_BYTES..offset.checked_add(header.bytes())?)
 }

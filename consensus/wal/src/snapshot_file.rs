@@ -58,7 +58,8 @@ struct Shared {
     sum: u32,
     /// The header's checksum, which ties the chunks and the footer to this snapshot.
     salt: u32,
-    /// The last chunk that was read and checked; readers take small steps.
+    /// The last chunk that was read and checked, so that small reads do not load it again and
+    /// again.
     cache: Mutex<Cache>,
 }
 
@@ -250,6 +251,7 @@ pub(crate) fn encode_header(cluster: u64, at: Index) -> ([u8; HEADER_BYTES], u32
     (header, sum)
 }
 
+/// The `N` bytes of the number at offset `at`.
 fn number<const N: usize>(bytes: &[u8], at: usize) -> [u8; N] {
     bytes[at..at + N].try_into().expect("the caller stays inside the array")
 }

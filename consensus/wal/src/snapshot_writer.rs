@@ -16,11 +16,12 @@ use crate::snapshot_file::{
     encode_header,
 };
 
-/// The bytes written between two syncs. The log's own syncs wait for them: for 30 ms with 8 MiB,
-/// for 3 ms with this much.
+/// The bytes written between two syncs. A sync of the log waits for the snapshot's unsynced bytes:
+/// 30 ms for 8 MiB, but only 3 ms for this amount.
 const SYNC_EVERY_BYTES: u64 = 256 << 10;
 
-/// The action in the only [`LogError::Io`] of a snapshot that is fatal.
+/// The `action` of the [`LogError::Io`] for a failed sync of the directory. Callers recognize that
+/// error by it, because it is the only fatal error in writing a snapshot.
 pub const SYNCING_DIRECTORY: &str = "syncing the directory of";
 
 /// A snapshot that is being written; dropping it unfinished deletes it.
@@ -34,6 +35,7 @@ pub struct SnapshotWriter {
     name: String,
     cluster: u64,
     at: Index,
+    /// The header's checksum, which ties the chunks and the footer to this snapshot.
     salt: u32,
     /// The chunk that is being filled, with room for its checksum.
     chunk: Vec<u8>,
@@ -52,6 +54,8 @@ pub struct SnapshotWriter {
 }
 
 impl SnapshotWriter {
+    /// Creates the file under the temporary `name`, replacing what an earlier attempt has left
+    /// there.
     pub(crate) fn new(
         disk: &Arc<dyn Disk>,
         cluster: u64,
@@ -121,9 +125,9 @@ impl SnapshotWriter {
     /// Completes the file, syncs it and renames it.
     ///
     /// # Errors
-    /// As [`SnapshotWriter::append`]; the snapshot then does not exist, now or after a restart. The
-    /// exception is a failed sync of the directory, the last step: the snapshot may or may not
-    /// survive, and the error is fatal.
+    /// As [`SnapshotWriter::append`]; the snapshot then does not exist, now or after a restart. Two
+    /// steps follow the rename. If the sync of the directory fails, the snapshot may or may not
+    /// survive, and the error is fatal. If the finished file cannot be opened, it remains on disk.
     pub fn finish(mut self) -> Result<SnapshotFile, LogError> {
         self.check()?;
         if !self.chunk.is_empty() {

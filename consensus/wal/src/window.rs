@@ -1,4 +1,4 @@
-//! A sliding window over a file, for recovery.
+//! A sliding window over a file, for recovery and the scrub.
 //!
 //! A log is read once, from front to back, and most records are copied to memory of their own. So
 //! there is no buffer of the file's size: small batches are copied out of one reused buffer, and
@@ -88,7 +88,7 @@ impl<'a> Window<'a> {
         Ok(Some(bytes.into()))
     }
 
-    /// Whether only zeros follow.
+    /// Whether the file has only zeros from the offset `at` on.
     ///
     /// # Errors
     /// If the file cannot be read.

@@ -181,7 +181,7 @@ impl Refusal {
     }
 }
 
-/// Writes everything at once: TLS may hold something back until it is flushed.
+/// Writes and flushes `bytes`. Without the flush, TLS may hold some of them back.
 async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Result<()> {
     stream.write_all(bytes).await?;
     stream.flush().await
@@ -191,7 +191,7 @@ async fn write(stream: &mut (impl AsyncWrite + Unpin), bytes: &[u8]) -> io::Resu
 enum Opening {
     Hello(Hello),
     Http,
-    /// The connection was closed before the first byte, probably by a port check.
+    /// The connection was closed before a whole preamble, probably by a port check.
     Nothing,
 }
 
@@ -267,6 +267,8 @@ async fn receive_messages(
     let (numbers, mut admitted_process) = {
         let peers = shared.peers.read();
         let Some(peer) = peers.get(&from) else { return Ok(()) };
+        // The peer is up, and has sent its current URLs. The outgoing links retry at once, and try
+        // those URLs too.
         if hello.channel == Channel::Messages {
             let urls = hello.addresses.iter().filter_map(|url| std::str::from_utf8(url).ok());
             let advertised: Vec<Address> =

@@ -1,4 +1,6 @@
-//! Liveness beats, and the thread that repeats them while the runtime's thread is blocked.
+//! Liveness beats, the small periodic messages by which peers know that this member is alive. A
+//! thread repeats them while the runtime's thread is blocked, so that a long apply causes no
+//! election.
 
 use std::convert::Infallible;
 use std::sync::mpsc::{self, RecvTimeoutError};
@@ -65,6 +67,8 @@ pub(super) struct Repeater {
 }
 
 impl Repeater {
+    /// Starts the thread. It repeats a beat that is a fifth of `heartbeat` late, for up to `limit`
+    /// after the node's last own beat.
     pub(super) fn start(
         shared: Weak<Shared>,
         heartbeat: Duration,

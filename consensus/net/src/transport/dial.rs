@@ -22,7 +22,8 @@ use crate::Address;
 pub(super) struct Route {
     /// The peer's URL. With TLS, the peer's certificate must name its host.
     pub(super) address: Address,
-    /// One of the several addresses of that host. Without it, the host is resolved at each attempt.
+    /// One of the IP addresses of the URL's host, if it has several. With `None`, the host is
+    /// resolved at each attempt.
     pub(super) socket: Option<SocketAddr>,
 }
 
@@ -63,7 +64,8 @@ pub(super) enum DialError {
 }
 
 impl DialError {
-    /// Whether nothing listens at the peer's port, as while the peer restarts.
+    /// Whether the error suggests that the peer is down or restarting: its host or port cannot be
+    /// reached, or the connection was closed during the handshake.
     pub(super) fn is_closed_port(&self) -> bool {
         use io::ErrorKind::{
             ConnectionRefused, ConnectionReset, HostUnreachable, NotFound, UnexpectedEof,

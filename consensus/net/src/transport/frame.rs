@@ -28,7 +28,7 @@ pub(super) enum Kind {
     Refused = 3,
     /// A message for the node.
     Data = 4,
-    /// A ping with the sender's clock.
+    /// A ping. A link sends its clock as the payload, and a probe sends no payload.
     Ping = 5,
     /// The response to a ping, with the same bytes.
     Pong = 6,

@@ -39,7 +39,8 @@ pub(super) const ADDRESSES_MAX: u64 = 64;
 pub enum Channel {
     /// Protocol messages: small and urgent.
     Messages,
-    /// Snapshot chunks: large, and separate so that they never delay messages.
+    /// Snapshot chunks and messages between services: large, and separate so that they never delay
+    /// protocol messages. Probes of routes use this kind too.
     Bulk,
     /// Liveness beats: tiny, and separate so that nothing delays them. Releases below
     /// `Level::BEATS` refuse it.
@@ -61,8 +62,8 @@ pub(super) struct Hello {
     pub from: Origin,
     pub to: NodeId,
     pub channel: Channel,
-    /// The addresses of the connecting member, for a peer that cannot reach it, and to help find a
-    /// wrong address.
+    /// The URLs of the connecting member, for a peer that cannot reach it, and to help find a wrong
+    /// address. Further entries carry its feature level and its credentials.
     pub addresses: Vec<Bytes>,
 }
 

@@ -41,8 +41,9 @@ pub(super) struct Link {
     ready: Notify,
     /// Notified when the peer has connected to us, so that a pause between attempts ends early.
     pub(super) peer_is_up: Notify,
-    /// Addresses that the peer gave itself, tried after the known ones. It may have moved before
-    /// the cluster was told, or while this member was down.
+    /// Addresses that are tried after the known ones: those from the peer's own handshake, or its
+    /// previous ones after a change. A peer may move before or after this member learns its new
+    /// address.
     fallbacks: Mutex<Vec<Address>>,
     pub(super) numbers: Arc<PeerNumbers>,
 }
@@ -116,14 +117,15 @@ impl Link {
         self.peer_is_up.notify_one();
     }
 
-    /// The known addresses of the peer, then those that it gave itself.
+    /// The known addresses of the peer, then the fallbacks.
     pub(super) fn all_addresses(&self) -> Vec<Address> {
         let fallbacks = self.fallbacks.lock();
         let further = fallbacks.iter().filter(|address| !self.addresses.contains(address));
         self.addresses.iter().chain(further).cloned().collect()
     }
 
-    /// Queues a message, or drops it if the link is down or its queue full.
+    /// Queues a message, or drops it if the queue is full. While disconnected, the link for
+    /// protocol messages drops it too; the other links queue it and connect.
     pub(super) fn send(&self, due: Urgency, write: impl FnOnce(&mut BytesMut)) {
         let max = match self.channel {
             Channel::Messages => TALK_BYTES_MAX,
@@ -243,8 +245,8 @@ impl Link {
         }
     }
 
-    /// Takes the queue and leaves `spare` in its place. If it is empty, other threads may write to
-    /// the connection.
+    /// Swaps the queued frames with the empty `spare`, for the link's task to write. If there were
+    /// none, other threads may write to the connection until the next call.
     fn take(&self, spare: &mut BytesMut, writer: &Arc<PeerWriter>) {
         let mut queue = self.queue.lock();
         std::mem::swap(&mut queue.frames, spare);

@@ -162,8 +162,8 @@ struct Peer {
     numbers: Arc<PeerNumbers>,
     /// The tasks of the links and the probes, which end when this is dropped.
     _tasks: JoinSet<()>,
-    /// The peer's process that was admitted last. Its own connections close when this changes, or
-    /// is dropped.
+    /// The ID of the peer's process that was admitted last. Connections accepted from the peer
+    /// close when this changes, or is dropped.
     process: watch::Sender<Option<u64>>,
 }
 
@@ -216,7 +216,8 @@ impl Transport {
         self.accepting.shutdown().await;
     }
 
-    /// Sets the peers: links to all others end, and new ones start.
+    /// Sets the peers, each of which must have at least one address. Links to other members are
+    /// closed, and a peer that is new or has other addresses gets new links.
     pub fn set_peers(&self, wanted: &BTreeMap<NodeId, Vec<Address>>) {
         let me = self.shared.identity.me;
         let mut peers = self.shared.peers.write();
@@ -276,7 +277,8 @@ impl Transport {
         }
     }
 
-    /// Sends the message that `write` appends, or drops and counts it.
+    /// Sends the message that `write` appends, or drops and counts it. A message to an unknown peer
+    /// is dropped without being counted.
     pub fn send(&self, to: NodeId, channel: Channel, write: impl FnOnce(&mut BytesMut)) {
         let peers = self.shared.peers.read();
         if let Some(peer) = peers.get(&to) {
@@ -323,7 +325,8 @@ impl Transport {
         }
     }
 
-    /// Encodes a protocol message to be sent later, from any thread.
+    /// Encodes a protocol message to be sent later, from any thread. Returns `None` for an unknown
+    /// peer.
     pub fn prepare(
         &self,
         to: NodeId,

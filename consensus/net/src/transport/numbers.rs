@@ -5,18 +5,18 @@ use std::time::Duration;
 
 use crate::Histogram;
 
-/// Metrics of one peer since the start of the transport.
+/// Metrics of one peer, since it was added or its addresses last changed.
 #[derive(Debug)]
 pub struct PeerNumbers {
-    /// Bytes written to it.
+    /// Bytes written to the peer.
     pub sent_bytes: AtomicU64,
-    /// Bytes read from it.
+    /// Bytes read from the peer.
     pub received_bytes: AtomicU64,
     /// Messages dropped because the link was down or full.
     pub send_failures: AtomicU64,
     /// The round-trip time of pings.
     pub round_trips: Histogram,
-    /// Whether the link to it is connected.
+    /// Whether the link for protocol messages is connected.
     pub connected: AtomicBool,
     /// How often the link for messages has left a route that did not answer.
     pub route_switches: AtomicU64,

@@ -14,7 +14,7 @@ const HEAD_BYTES_MAX: usize = 32 << 10;
 /// The path on the peer port that changes the members, and so takes `POST` instead of `GET`.
 pub const MEMBERSHIP_PATH: &str = "/synod/membership";
 
-/// Answers one request and closes the connection.
+/// Answers one request and closes the connection. `head` has the bytes that were read already.
 pub(super) async fn answer(
     mut stream: impl AsyncRead + AsyncWrite + Unpin,
     mut head: BytesMut,

@@ -39,7 +39,8 @@ pub(super) struct Routes {
     /// Notified when the peer has been reached, so that the probes without a connection try again
     /// at once.
     retry: Notify,
-    /// Notified at the same time, because the peer may have come back with other addresses.
+    /// Notified when the peer has been reached, so that its host names are resolved again: it may
+    /// have come back with other addresses.
     resolve: Notify,
     numbers: Arc<PeerNumbers>,
 }
@@ -59,7 +60,8 @@ impl Routes {
         Time::ZERO + self.started.elapsed()
     }
 
-    /// A connection to or from the peer has been opened.
+    /// Has the probes retry and the names resolved again, because a connection to or from the peer
+    /// has opened.
     pub(super) fn on_peer_reached(&self) {
         self.retry.notify_waiters();
         self.resolve.notify_one();
@@ -182,7 +184,8 @@ fn is_name(address: &Address) -> bool {
     address.path().is_none() && address.host.parse::<IpAddr>().is_err()
 }
 
-/// The routes of these URLs; none if there is only one, because a link then has no choice.
+/// The routes of these URLs; none if there is only one, because a link then has no choice. `known`
+/// are the routes of the last lookup.
 async fn routes_to_probe(addresses: &[Address], known: &[Route]) -> Vec<Route> {
     let mut routes = Vec::new();
     for address in addresses {

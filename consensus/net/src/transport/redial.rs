@@ -131,7 +131,8 @@ impl Redialler {
             biased;
             end = link::pump(link, inbound, stream) => match end {
                 LinkEnd::Idle => RouteEnd::Idle,
-                // The same route at once: the outcome shows whether the peer has died.
+                // Redial the same route at once: the outcome shows whether the peer has died. A
+                // very short connection counts as a failure instead, which prevents a busy loop.
                 LinkEnd::Lost(error) if is_for_messages && opened.elapsed() >= BACKOFF_MIN => {
                     tracing::info!(%peer, address = %route, %error, "the connection to a peer has closed");
                     RouteEnd::ContinueOn(route.clone())

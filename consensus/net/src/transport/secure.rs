@@ -93,9 +93,12 @@ impl PeerSecurity {
         })
     }
 
-    /// The server's part of TLS, and the check of the peer's certificate against its address:
-    /// `from` is its name in the log, `ip` is missing for a Unix socket. `None` if the handshake
-    /// failed, which is logged already.
+    /// Performs the server's part of TLS and, if configured, checks the peer's certificate against
+    /// its address. Returns `None` if there was no successful handshake, which needs no further
+    /// logging.
+    ///
+    /// `from` names the peer in the log. `ip` is `None` for a Unix socket. `members` are the hosts
+    /// that a wildcard in the certificate may stand for.
     pub(super) async fn accept(
         &self,
         stream: Socket,
@@ -116,8 +119,9 @@ impl PeerSecurity {
     }
 }
 
-/// Compares the hosts of a peer's certificate with the address that it dials from. A wildcard is
-/// checked by the hosts of known members that it covers.
+/// Compares the hosts of a peer's certificate with the address that it dials from. A wildcard
+/// cannot be resolved, so the hosts in `members` that it covers are resolved instead. A certificate
+/// that names no host passes.
 async fn check_hosts(
     names: &[String],
     addresses: &[IpAddr],

@@ -33,6 +33,7 @@ pub(crate) enum Format {
 }
 
 thread_local! {
+    /// The format that `encode` writes on this thread; `Format::scope` sets it.
     static FORMAT: Cell<Format> = const { Cell::new(Format::Named) };
 }
 
@@ -75,6 +76,8 @@ impl Format {
         }
         let mut reader = Reader::new(bytes);
         let command = from_named(&mut reader)?;
+        // With tagged enums and `flatten`, serde drops unknown fields unseen. Encoding the command
+        // again reveals them.
         if reader.has_unchecked_fields {
             check_fields(bytes, &self.append(&command, Vec::new())?).map_err(undecodable::<T>)?;
         }
@@ -132,7 +135,8 @@ fn undecodable<T>(error: impl std::fmt::Display) -> BoxError {
 /// If the value's `Serialize` fails.
 #[must_use]
 pub fn encode(value: &impl Serialize) -> Vec<u8> {
-    // Postcard cannot encode every type, so nodes of 0.2 have never had those.
+    // Postcard cannot encode every type. A node of 0.2 cannot have used such a type, so the named
+    // format is safe for it.
     let encoded = FORMAT.get().encode(value).or_else(|_| Format::Named.encode(value));
     encoded.unwrap_or_else(|error| panic!("{error}"))
 }

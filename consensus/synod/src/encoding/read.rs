@@ -68,12 +68,14 @@ impl<'de> Reader<'de> {
         Err(Error::new("a number is too long"))
     }
 
+    /// Reads a length, and then that many bytes.
     #[inline]
     fn bytes(&mut self) -> Result<&'de [u8], Error> {
         let length = self.number()?;
         self.take(length.try_into().unwrap_or(usize::MAX))
     }
 
+    /// Reads a string with its tag.
     fn text(&mut self) -> Result<&'de str, Error> {
         let bytes = match self.array()? {
             [tag @ tag::SHORT_TEXT..tag::UNIT] => self.take((tag - tag::SHORT_TEXT).into())?,
@@ -127,7 +129,8 @@ impl<'de> Reader<'de> {
         if list.0.is_empty() { Ok(value) } else { Err(too_many_items()) }
     }
 
-    /// Adds all keys in the next value whose own values are not empty.
+    /// Consumes the next value, and adds the text keys of all maps in it, at any depth, to `names`.
+    /// A key with an empty value is left out, because dropping it loses nothing.
     pub(super) fn names(&mut self, names: &mut BTreeSet<&'de str>) -> Result<(), Error> {
         while self.skip(tag::SOME) {}
         let is_map = self.skip(tag::MAP);

@@ -4,8 +4,8 @@
 //! a map from its name to its content. Lengths and large numbers are LEB128; everything else is
 //! little-endian.
 
-/// Bytes below this are themselves a number. It and the next 31 are followed by a text of 0 to 31
-/// bytes.
+/// The tag `SHORT_TEXT + n` is followed by a text of `n` bytes, up to 31. A byte below `SHORT_TEXT`
+/// is not a tag, but a number from 0 to 127.
 pub(super) const SHORT_TEXT: u8 = 0x80;
 pub(super) const UNIT: u8 = 0xa0;
 pub(super) const NONE: u8 = 0xa1;
@@ -14,7 +14,7 @@ pub(super) const FALSE: u8 = 0xa3;
 pub(super) const TRUE: u8 = 0xa4;
 pub(super) const BYTE: u8 = 0xa5;
 pub(super) const POSITIVE: u8 = 0xa6;
-/// Followed by the number's complement.
+/// Followed by the bitwise complement of the negative number, so -1 is stored as 0.
 pub(super) const NEGATIVE: u8 = 0xa7;
 pub(super) const F32: u8 = 0xa8;
 pub(super) const F64: u8 = 0xa9;
@@ -27,7 +27,7 @@ pub(super) const LIST: u8 = 0xad;
 pub(super) const MAP: u8 = 0xae;
 pub(super) const END: u8 = 0xaf;
 
-/// Boxed twice, so that a result fits into registers.
+/// An error in encoding or decoding. The `String` is boxed, so that a result fits into registers.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 #[allow(clippy::box_collection)]

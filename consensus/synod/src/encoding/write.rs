@@ -8,7 +8,7 @@ type WriteResult = Result<(), Error>;
 
 pub(super) struct Writer {
     pub(super) out: Vec<u8>,
-    /// Whether maps and hash sets are sorted, so that equal values have equal bytes.
+    /// Whether maps, hash sets and binary heaps are sorted, so that equal values have equal bytes.
     pub(super) sorts: bool,
 }
 
@@ -65,6 +65,7 @@ impl Writer {
     }
 }
 
+/// Defines methods for narrow integers that forward to the method `$wide`.
 macro_rules! widened {
     ($wide:ident: $($method:ident $type:ty),*) => { $(
         #[inline]
@@ -239,7 +240,8 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> WriteResult {
-        // Serde has no notion of a set.
+        // Serde has no notion of a set, so unordered collections are recognized by the names of
+        // their types.
         let is_unordered = |name: &str| name.ends_with("HashSet") || name.ends_with("BinaryHeap");
         if self.sorts && std::any::type_name::<I>().split('<').next().is_some_and(is_unordered) {
             return self.collect(tag::LIST, items, |item, writer| item.serialize(writer));
@@ -308,6 +310,8 @@ impl List<'_> {
         }
     }
 
+    /// Ends the list: with `END`, or by turning it into a `BYTE_LIST` if it has only bytes or is
+    /// empty.
     fn finish(&mut self) -> WriteResult {
         let start = self.start;
         let end = self.writer.out.len();
@@ -318,6 +322,7 @@ impl List<'_> {
         // then moved before them, in place of the tag `LIST`.
         self.writer.number(tag::BYTE_LIST, (end - start) as u128)?;
         let out = &mut self.writer.out;
+        // The tag, and at most ten bytes for a 64-bit length.
         let mut header = [0; 11];
         let header = &mut header[..out.len() - end];
         header.copy_from_slice(&out[end..]);
@@ -328,7 +333,8 @@ impl List<'_> {
     }
 }
 
-/// The last argument closes the map around a variant.
+/// Implements serde's traits for sequences. `$closing` is written after the list, and ends the map
+/// around a variant.
 macro_rules! lists {
     ($($trait:ident $method:ident $closing:expr;)*) => { $(
         impl ser::$trait for List<'_> {
@@ -356,6 +362,8 @@ lists! {
     SerializeTupleVariant serialize_field [tag::END];
 }
 
+/// Implements serde's traits for structs. `$closing` ends the map of fields and, for a variant, the
+/// map around it.
 macro_rules! structs {
     ($($trait:ident $closing:expr;)*) => { $(
         impl ser::$trait for &mut Writer {

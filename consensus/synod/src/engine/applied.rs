@@ -1,12 +1,13 @@
 //! The file `applied`: the last applied index, for the next start from this directory.
 //!
 //! Each batch in the log records the index applied before it; only this file covers the last
-//! batches. It is written after each event loop iteration and never synced, so it survives a killed
-//! process; after a power cut the log's own index is used.
+//! batches. It is overwritten as the index advances, and synced only at a clean shutdown. So it
+//! survives a killed process; after a power failure it may be older than the log's own index, and
+//! the higher one counts.
 //!
 //! An index is written once all records up to it are durable, together with the log's sequence
-//! number at that time. So a log that ends before that number has lost records, and a member does
-//! not start from it. `synod recover` reads what is left, and ignores the file.
+//! number at that time. So a log that ends before that number has lost records: the member is
+//! repaired from its peers, or refuses to start. `synod recover` reads what is left.
 
 use std::fs::File;
 use std::io;
@@ -32,8 +33,8 @@ struct State {
 }
 
 impl AppliedFile {
-    /// Opens or creates the file for a log that continues with `sequence`; returns its index if it
-    /// is valid.
+    /// Opens or creates the file, for a log whose next record has the number `sequence`. Also
+    /// returns the applied index in the file, or zero if it has no valid one.
     ///
     /// # Errors
     /// If the file cannot be opened or created.
@@ -78,7 +79,8 @@ impl AppliedFile {
             .map_or(0, |(_, sequence)| sequence)
     }
 
-    /// The state machine has applied up to `at`, by records up to `written`.
+    /// Notes that the state machine has applied up to `at`. The index is written to the file once
+    /// the log's records up to `written` are durable.
     pub(crate) fn applied(&self, at: Index, written: Lsn) {
         let mut state = self.0.lock();
         if let Some(note) = state.tracker.applied(at, written) {
@@ -86,7 +88,8 @@ impl AppliedFile {
         }
     }
 
-    /// Records up to `upto` are durable, and the log continues with `sequence`.
+    /// Notes that the records up to `upto` are durable, and writes an index that has waited for
+    /// them. `sequence` is the number of the log's next record.
     pub(crate) fn durable(&self, upto: Lsn, sequence: u64) {
         let mut state = self.0.lock();
         if let Some(note) = state.tracker.durable(upto, sequence) {
@@ -96,11 +99,11 @@ impl AppliedFile {
 
     /// Syncs the file, for a clean shutdown.
     pub(crate) fn sync(&self) {
-        // Without it, a restart uses the log's own index.
+        // A failure is harmless: a restart then uses the log's own index.
         let _ = self.0.lock().file.sync_data();
     }
 
-    /// The highest index whose records are all durable.
+    /// The highest applied index whose records are all durable.
     pub(crate) fn noted(&self) -> Index {
         self.0.lock().tracker.note().at
     }

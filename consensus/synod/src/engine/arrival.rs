@@ -104,7 +104,7 @@ impl Inbound for Receiver {
         (self.pages)(path, query)
     }
 
-    // No peer gets this far.
+    // These three are never called, because `intercept` closes every peer's connection.
     fn admit(&self, _: Greeting, _: oneshot::Sender<Result<(), Rejection>>) {}
 
     fn link(&self, _: NodeId, _: LinkEvent) {}

@@ -1,7 +1,9 @@
 //! The member's disk threads, one for each of the [workers](synod_node::workers), with their queues
 //! and metrics.
 //!
-//! After a worker's error its thread reports it and ends, and nothing is acknowledged any more.
+//! The threads report each result to the event loop as a `DiskEvent`, such as `Durable` or `Saved`.
+//! After a worker's fatal error, its thread reports the error and exits, and nothing is
+//! acknowledged any more.
 
 use std::collections::BTreeSet;
 use std::path::PathBuf;
@@ -51,8 +53,8 @@ pub(crate) struct DiskThreads<R, F> {
 }
 
 impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
-    /// Starts the threads of the member `name` for the files in `dirs`: those of the state and of
-    /// the log.
+    /// Starts the threads of the member `name`. `dirs` are the directories whose size is reported
+    /// in the metrics.
     ///
     /// # Errors
     /// If a thread cannot be started.
@@ -105,8 +107,8 @@ impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
         self.gathered.push(LogJob::Append(records, upto));
     }
 
-    /// Records for a restart that the state machine has applied up to `at`, by records up to
-    /// `written`.
+    /// Records for a restart that the state machine has applied up to `at`, once the log's records
+    /// up to `written` are durable.
     pub(crate) fn applied(&self, at: Index, written: Lsn) {
         self.applied.applied(at, written);
     }
@@ -185,7 +187,7 @@ impl<R, F> Drop for DiskThreads<R, F> {
 
 /// Runs a thread's work; a panic stops the member instead of blocking it forever.
 pub(super) fn guarded<W>(inbox: Arc<Inbox<W>>, work: impl FnOnce()) -> impl FnOnce() {
-    // Mutants are set for each thread, so a new thread takes that of its creator.
+    // Mutants are set for each thread, so the new thread must activate its creator's mutant.
     #[cfg(feature = "mutants")]
     let work = {
         let mutant = synod_wal::mutants::Mutant::ALL.iter().copied().find(|mutant| mutant.is_on());
@@ -214,7 +216,8 @@ pub struct DiskNumbers {
     pub log_bytes: AtomicU64,
     /// Bytes of all files in the data directory, measured when the log is idle or truncated.
     pub directory_bytes: AtomicU64,
-    /// The shortest of the last syncs, in microseconds: one slow sync does not make a slow disk.
+    /// The shortest of the last three syncs, in microseconds: one slow sync does not make a slow
+    /// disk.
     pub sync_micros: AtomicU64,
 }
 
@@ -256,7 +259,7 @@ impl<F, W> LogKeeper<F, W> {
         self.applied.sync();
     }
 
-    /// Runs until the queue is closed.
+    /// Runs the log's jobs, until the queue is closed or the log fails.
     fn drive<R: Encode>(
         &mut self,
         worker: &mut LogWorker<R>,
@@ -394,6 +397,7 @@ impl<F: Frozen, W> Saver<F, W> {
         }
     }
 
+    /// Updates the metrics for a finished job, and passes its result to the event loop.
     fn report(&self, event: DiskEvent, took: Duration) {
         if let DiskEvent::Saved(snapshot) = &event {
             self.numbers.snapshot_save.observe(took);

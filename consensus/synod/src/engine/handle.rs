@@ -21,7 +21,8 @@ use super::{
     Parts, Place, Service, Stop,
 };
 
-/// The handle of an engine whose clients wait for commands as `W`; cheap to clone.
+/// The handle of an engine; cheap to clone. `W` is the *writer*: a value that accompanies a
+/// command, and through which the service answers its client.
 ///
 /// Every request fails with [`Failure::Stopped`] once the event loop has ended.
 pub struct Engine<W>(pub(super) Arc<Shared<W>>);
@@ -131,7 +132,8 @@ impl<W: Send + 'static> Engine<W> {
         self.ask(|answer| Event::Reach(places, answer)).await
     }
 
-    /// Sends a request to the coordinator.
+    /// Sends a request to the coordinator: the leader, or the member that has its duties in a
+    /// protocol without one.
     ///
     /// # Errors
     /// If there is no response in time.
@@ -161,7 +163,7 @@ impl<W: Send + 'static> Engine<W> {
         self.ask(|answer| Event::MoveLeader(to, answer)).await
     }
 
-    /// Transfers leadership, if this node leads and another one can take over.
+    /// Transfers leadership, if this node is the leader and another one can take over.
     ///
     /// # Errors
     /// If the chosen successor does not take over.
@@ -276,7 +278,7 @@ impl<W: Send + 'static> Engine<W> {
         &self.0.counters
     }
 
-    /// The metrics of its disk.
+    /// The metrics of the node's disk.
     #[must_use]
     pub fn disk_numbers(&self) -> &DiskNumbers {
         &self.0.disk

@@ -58,6 +58,7 @@ impl<S: Service> Host<S::Machine> for EngineHost<S> {
             peers.addresses.iter().map(|(id, urls)| (*id, parse(urls))).collect();
         let mut cluster = self.shared.cluster.write();
         cluster.addresses.clone_from(&addresses);
+        // A barred peer keeps its published address, but gets no connection.
         addresses.retain(|id, urls| !urls.is_empty() && !barred.contains(id));
         self.transport.set_peers(&addresses);
         cluster.links = self.transport.numbers();
@@ -94,7 +95,7 @@ impl<S: Service> Host<S::Machine> for EngineHost<S> {
     }
 }
 
-/// A receiver may be gone, which needs no action.
+/// A caller may have stopped waiting, so a failure to send its outcome is ignored.
 impl<S: Service> Callers for EngineHost<S> {
     type Reply = <S::Machine as Machine>::Reply;
     type Writer = S::Writer;
@@ -185,6 +186,7 @@ impl<S: Service> Io<S::Machine> for EngineHost<S> {
         tracing::warn!("{text}");
     }
 
+    /// Runs a read from the disk on another thread, and then wakes the event loop.
     fn fetch(&mut self, job: ReadJob) {
         let inbox = self.shared.inbox.clone();
         tokio::task::spawn_blocking(guarded(inbox.clone(), move || {

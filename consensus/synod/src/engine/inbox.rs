@@ -13,7 +13,7 @@ use synod_node::{
 };
 use tokio::sync::{Notify, oneshot};
 
-/// The receiver of a response, which may be gone.
+/// The channel for the response to a request. The caller may have stopped waiting.
 pub(crate) type Answer<T> = oneshot::Sender<Result<T, Failure>>;
 
 /// A function that looks at the protocol's state, after it has downcast that to the concrete type.
@@ -30,7 +30,8 @@ pub(crate) enum Event<W> {
     },
     /// A linearizable read needs a barrier.
     Barrier(Answer<()>),
-    /// A client's session needs this replica to apply up to these positions.
+    /// A client waits until this replica has applied up to these positions, which its session has
+    /// seen.
     Reach(Vec<Place>, Answer<()>),
     /// A request for the coordinator.
     Request(MemberRequest, Answer<MemberReply>),
@@ -48,7 +49,7 @@ pub(crate) enum Event<W> {
     HandOver(Answer<()>),
     /// A request for the leader's view of its peers.
     Peers(Answer<Vec<Peer>>),
-    /// Work of the service.
+    /// A function to run in the event loop, between two batches of commands.
     Run(Box<dyn FnOnce() + Send>),
     /// A look at the protocol's state.
     Inspect(Inspection),
@@ -80,7 +81,8 @@ struct Queue<W> {
     events: Vec<Event<W>>,
     /// Whether the node has been woken since it last took the events.
     is_woken: bool,
-    /// Whether the node waits for the disk.
+    /// Whether a message or a decision waits for a sync, so that `Durable` must wake the node.
+    /// Otherwise that event waits for the next iteration.
     awaits_disk: bool,
     closed: bool,
 }

@@ -96,7 +96,8 @@ pub trait Service: Send + 'static {
     /// A message of a peer's service: see [`Engine::send`].
     fn received(&mut self, _from: synod_core::NodeId, _message: bytes::Bytes) {}
 
-    /// Called before each iteration of the event loop, which takes what this proposes.
+    /// Called at the start of each iteration of the event loop. Commands that it proposes are part
+    /// of that iteration.
     fn before_turn(&mut self, _now: Time) {}
 
     /// Called after each iteration of the event loop; returns when it must be called again at the
@@ -142,17 +143,19 @@ pub struct Parts<S: Service> {
     pub machine: S::Machine,
     /// The program around the engine.
     pub service: S,
-    /// An iteration of the event loop that takes longer is logged.
+    /// An iteration of the event loop is logged if its flush, which applies the commands, takes
+    /// longer than this.
     pub slow_apply: Duration,
 }
 
 /// Why an engine did not start, or has stopped by itself.
 #[derive(Debug, thiserror::Error)]
 pub enum Error {
-    /// The node was removed, or its state machine cannot follow the log.
+    /// The node must stop, for example because it was removed, is on another history, or its state
+    /// machine cannot follow the log.
     #[error("{0}")]
     Stop(#[from] Stop),
-    /// A write or a sync has failed.
+    /// A write or a sync has failed, or a disk thread has panicked.
     #[error("the log has failed: {0}")]
     Disk(String),
     /// A record of the log is invalid.

@@ -10,16 +10,18 @@ use synod_wal::Scrubber;
 
 use super::Engine;
 
+/// The niceness of the scrub's thread, so that clients get most of a contended core.
 const NICENESS: i32 = 5;
-/// The pause before a pass that need not wait for the interval.
+/// The pause between passes soon after a start, and while the log is damaged.
 const SHORT_PAUSE: Duration = Duration::from_secs(10);
-/// Bytes that such passes may read after a start, when a wrong disk or a bad copy is most likely to
-/// show.
+/// Bytes that the scrub reads with short pauses after a start, when a wrong disk or a bad copy is
+/// most likely to show.
 const EARLY_BYTES_MAX: u64 = 64 << 20;
-/// What the first pass reads without a pause, so that a small store is checked by the time that it
-/// serves clients.
+/// Bytes that the first pass reads without a rate limit, so that a small store is checked by the
+/// time that it serves clients.
 const HEAD_START_BYTES: u64 = 128 << 20;
-/// Shorter waits are added up, and longer ones split.
+/// The length of each sleep of the rate limiter. Between two sleeps it notices that the scrub was
+/// stopped.
 const SLEEP_STEP: Duration = Duration::from_millis(100);
 
 /// Limits the rate of reading.
@@ -27,7 +29,7 @@ struct RateLimiter {
     bytes_per_step: u64,
     /// The bytes that may be read without a further sleep.
     credit: u64,
-    /// Gone once the member has stopped.
+    /// Has no strong reference once the future of `Engine::scrub` was dropped.
     is_wanted: Weak<()>,
 }
 
@@ -47,8 +49,9 @@ impl RateLimiter {
 pub type Pace<'a> = &'a mut dyn FnMut(usize) -> bool;
 
 impl<W: Send + 'static> Engine<W> {
-    /// Scrubs at this rate until it is dropped. Each pass begins with `own_files`, for those of the
-    /// state machine.
+    /// Scrubs until the future is dropped, with a pause of `interval` between passes. A rate of 0
+    /// turns the scrub off. Each pass first calls `own_files`, which checks the state machine's
+    /// files.
     pub async fn scrub(
         self,
         log: Scrubber,
@@ -62,7 +65,8 @@ impl<W: Send + 'static> Engine<W> {
             return;
         }
         let mut credit = HEAD_START_BYTES;
-        // By then the event loop shows whether the start has found damage.
+        // If the start has found damage, wait for the repair. The event loop needs a moment to
+        // publish that status.
         tokio::time::sleep(SLEEP_STEP).await;
         if self.status().is_repairing {
             let _ = self.signals().wait_for(|signals| signals.is_open).await;
@@ -77,8 +81,8 @@ impl<W: Send + 'static> Engine<W> {
             let log = log.clone();
             let own_files = own_files.clone();
             let pass = move || engine.scrub_once(&log, limiter, own_files);
-            // A thread cannot get its priority back, so this is not one of the runtime's. The panic
-            // hook reports a failure.
+            // The pass lowers its thread's priority permanently, so it must not run on a thread of
+            // the runtime's pool. The panic hook reports a failure.
             let _ = tokio::task::spawn_blocking(|| std::thread::spawn(pass).join()).await;
             let counters = self.counters();
             // Only a pass shows that a damaged log was replaced.

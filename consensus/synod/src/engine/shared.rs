@@ -29,6 +29,7 @@ pub(super) struct Shared<W> {
 #[derive(Default)]
 pub(super) struct Cluster {
     pub(super) in_force: Members,
+    /// The members that are in the latest configuration, but not yet in the one in force.
     pub(super) joining: Vec<NodeId>,
     pub(super) addresses: BTreeMap<NodeId, Vec<Address>>,
     pub(super) links: Vec<(NodeId, Arc<PeerNumbers>)>,
@@ -41,32 +42,32 @@ pub struct Signals {
     pub is_open: bool,
     /// Whether the cluster knows this node's name and URLs.
     pub is_published: bool,
-    /// See [`NodeStatus::is_isolated`].
+    /// Whether the node reaches neither a leader nor a quorum: see [`NodeStatus::is_isolated`].
     pub is_isolated: bool,
 }
 
 /// Metrics of the node.
 #[derive(Debug, Default)]
 pub struct Counters {
-    /// One if it has started with damaged files.
+    /// How often the node has begun a repair of damaged files.
     pub repairs: AtomicU64,
-    /// The processes of peers that it has found on another history.
+    /// The number of peer processes that the node has found on another history.
     pub history_conflicts: AtomicU64,
-    /// How often a peer has shown its data directory to be an older copy.
+    /// How often a peer has shown this node's data directory to be an older copy.
     pub rollbacks: AtomicU64,
-    /// How often it has continued from the newest copy, after a majority was rolled back.
+    /// How often the node has continued from the newest copy, after a majority was rolled back.
     pub accepted_losses: AtomicU64,
-    /// The leaders that it has seen.
+    /// The number of leaders that the node has seen.
     pub leader_changes: AtomicU64,
-    /// How often it has suspected its leader.
+    /// How often the node has suspected its leader of having failed.
     pub leader_suspicions: AtomicU64,
-    /// How often a peer that it suspected for its silence was alive.
+    /// How often a peer that was suspected for its silence turned out to be alive.
     pub false_suspicions: AtomicU64,
-    /// The silence after which it suspects its leader, in microseconds.
+    /// The silence after which the node suspects its leader, in microseconds.
     pub failure_timeout_micros: AtomicU64,
-    /// How often it has moved leadership to a better placed member.
+    /// How often the node has begun to move leadership to a better placed member.
     pub handovers: AtomicU64,
-    /// The leases that it has revoked because they expired.
+    /// The number of leases that the node has revoked because they expired.
     pub leases_expired: AtomicU64,
     /// Iterations of the event loop that took too long.
     pub slow_applies: AtomicU64,
@@ -74,7 +75,7 @@ pub struct Counters {
     pub scrub_passes: AtomicU64,
     /// Bytes that the scrub has read.
     pub scrub_bytes: AtomicU64,
-    /// How often it has found damage in its files while it ran.
+    /// How often the node has found damage in its files while running.
     pub damage_found: AtomicU64,
     /// Whether the last pass of the scrub has found the log or the snapshot damaged.
     pub is_log_damaged: AtomicBool,

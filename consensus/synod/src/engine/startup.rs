@@ -1,7 +1,8 @@
 //! The steps of a start that the library's node and the store's member have in common.
 //!
-//! [`Directory::open`] opens the log, reads the applied index, and records that a new run begins.
-//! After a forced start, [`continue_alone`] then makes the member a cluster of one.
+//! [`Directory::open`] opens the log, reads the applied index, and records that a new *run* begins:
+//! one process of the member, from its start to its stop. After a forced start, [`continue_alone`]
+//! then makes the member a cluster of one.
 
 use std::hash::{BuildHasher, RandomState};
 use std::io;
@@ -44,7 +45,7 @@ pub struct OpenedDirectory {
 /// Why a data directory does not open.
 #[derive(Debug, thiserror::Error)]
 pub enum DirectoryError {
-    /// Its member has run, its log is gone, and no peer can repair that.
+    /// The member has run before, its log is gone, and no peer can repair that.
     #[error("the log is missing")]
     LostLog,
     /// The log is damaged, or cannot be accessed.

@@ -21,9 +21,9 @@ use super::inbox::Event;
 use super::shared::Shared;
 use super::{Error, Service};
 
-/// How long the thread polls instead of sleeping for a single reading client: during its read
-/// barrier, because peers respond sooner than a sleeping thread wakes up, and before its next
-/// request, if the last one came as soon.
+/// How long the event loop polls instead of sleeping, for a single client that reads. It polls
+/// during the read barrier, because near peers respond sooner than a sleeping thread wakes up. It
+/// also polls after the response, if the client's last request came within this time.
 ///
 /// With several clients there is other work in the meantime. A writing client waits for disks, so
 /// peers on the same machine make better use of the core.
@@ -57,7 +57,7 @@ struct Observations {
     answered_at: Time,
     /// The time between the last response and the request after it.
     gap: Duration,
-    /// Whether that request was a read of a single client.
+    /// Whether the request that ended `gap` was a read, with no other client waiting.
     was_single_read: bool,
     /// When the service wants the next iteration.
     service_due: Option<Time>,
@@ -89,7 +89,7 @@ impl<S: Service> EventLoop<S> {
         }
     }
 
-    /// Runs until the member is told to stop or fails.
+    /// Runs until the member is stopped or fails, and then waits for the disk threads.
     pub(super) async fn run(mut self) -> Result<(), Error> {
         let closing = InboxGuard(self.shared.clone());
         let outcome = self.turns().await;
@@ -164,7 +164,8 @@ impl<S: Service> EventLoop<S> {
         }
     }
 
-    /// Observes whether a single client has sent a request and was answered.
+    /// Records when clients begin and cease to wait. `stays_awake` and `hurry_if_due` predict the
+    /// next event from these times.
     fn note_clients(&mut self, now: Time) {
         let past = &mut self.past;
         let waits = !self.node.is_idle();

@@ -15,7 +15,8 @@ use crate::state::machine_lock::MachineLock;
 use crate::state::replies::Ticket;
 use crate::{Config, DiskStateMachine, Error, RequestId};
 
-/// How often a read lets a slow batch end before it blocks its thread to get a turn.
+/// How often a read waits asynchronously for the applier's current job, before it blocks its thread
+/// on the state machine's lock.
 const READ_ATTEMPTS: usize = 3;
 
 /// A larger buffer for encoding is not kept for the next command.
@@ -98,6 +99,7 @@ impl<S: DiskStateMachine> Node<S> {
         self.submit(Some(id), &command)
     }
 
+    /// Queues a command now, and returns the future of its reply.
     fn submit(
         &self,
         id: Option<RequestId>,

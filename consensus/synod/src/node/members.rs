@@ -46,7 +46,7 @@ impl<S: DiskStateMachine> Node<S> {
         self.change(Edit::Remove(NodeId(id)), Guard::Quorum).await
     }
 
-    /// Tells all nodes a member's new `host:port`. Start that member there with
+    /// Announces a member's new `host:port` to all nodes. Start that member there with
     /// [`moved`](crate::Config::moved).
     ///
     /// # Errors
@@ -60,12 +60,14 @@ impl<S: DiskStateMachine> Node<S> {
     /// Makes the voter `id` the leader.
     ///
     /// # Errors
-    /// [`Error::Refused`] if this node is not the leader, and [`Error::Timeout`] if that one does
-    /// not take over.
+    /// [`Error::Refused`] if this node is not the leader or `id` cannot become the leader, and
+    /// [`Error::Timeout`] if `id` does not take over.
     pub async fn transfer_leadership(&self, id: u64) -> Result<(), Error> {
         self.shared().checked(self.shared().engine.move_leader(NodeId(id)).await).await
     }
 
+    /// Requests a membership change, and waits until it is in force. `guard` selects the check that
+    /// protects the quorum. The library has no separate limit for learners.
     async fn change(&self, edit: Edit, guard: Guard) -> Result<(), Error> {
         let change = MemberChange { edit, guard, learners_max: usize::MAX, is_repeat: false };
         self.shared().checked(self.shared().engine.change_members(change).await).await

@@ -24,7 +24,7 @@ pub struct Follower {
 }
 
 impl<S: DiskStateMachine> Node<S> {
-    /// How far each other member is; empty unless this node is the leader.
+    /// The replication progress of each other member; empty unless this node is the leader.
     pub async fn followers(&self) -> Vec<Follower> {
         let engine = &self.shared().engine;
         let committed = engine.status().decided;

@@ -1,5 +1,5 @@
-//! The two threads of a node beside those of its disk: one runs the protocol, and one the
-//! application.
+//! A node's two main threads: one runs the protocol, and the other the *applier*, which applies
+//! committed commands to the application's state machine. The engine starts the disk threads.
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -24,8 +24,11 @@ use crate::{BoxError, Config, DiskStateMachine, Error, start};
 /// How long dropping a library node waits for its state machine to end the present batch.
 const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// After a batch that took this long, the applier pauses for a waiting read.
+/// After a batch that took this long, the applier pauses so that a waiting read can take the state
+/// machine's lock.
 const SLOW_BATCH: Duration = Duration::from_millis(10);
+/// The applier's pause after a slow batch, and the interval at which `drop` checks whether the node
+/// has stopped.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The owner of a node's threads. Dropping it stops the node.

@@ -19,7 +19,7 @@ use crate::{DiskStateMachine, Error, backup};
 pub struct Comparison {
     /// The digest of each node that has answered.
     pub digests: BTreeMap<u64, u32>,
-    /// The other members, each with the reason.
+    /// The members that have given no digest, each with the reason.
     pub missing: BTreeMap<u64, String>,
 }
 
@@ -42,10 +42,12 @@ impl<S: DiskStateMachine> Node<S> {
         let shared = self.shared();
         shared.barrier().await?;
         if !shared.state.is_named.load(Relaxed) {
-            // The caller relies on a snapshot that other types can read.
+            // The caller may be about to change its types, and then needs a snapshot with field
+            // names. An empty group switches the cluster to that format.
             shared.commit(GroupBuilder::default().payload()).await?;
         }
         let failures = shared.snapshot_failures();
+        // An explicit request ends the pause that follows a failed snapshot.
         *shared.state.snapshots.lock() = SnapshotAttempts::default();
         let index = shared.engine.take_snapshot().await;
         let index = shared.checked(index).await?;

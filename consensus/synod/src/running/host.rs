@@ -34,7 +34,8 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
     }
 
     fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef> {
-        // After a crash, the log deletes a file with such a name.
+        // The file is unlinked at once. If a crash comes first, the log deletes it at the next
+        // start, because of the name's prefix and suffix.
         let path =
             self.shared.config.data_dir.join(format!("snapshot-for-peer-{:x}.tmp", entropy()));
         let spool = Spool(create_private(&path)?);
@@ -64,6 +65,7 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
     }
 }
 
+/// Computes the checksum by which the nodes compare their states.
 fn digest(capture: Result<Capture, String>) -> Result<u32, String> {
     let mut sum = Crc32cWriter::new(io::sink());
     capture?

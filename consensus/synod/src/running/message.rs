@@ -14,7 +14,7 @@ pub(super) type Readings = Result<Vec<Option<Vec<u8>>>, String>;
 pub(super) enum Message<'a> {
     /// The sender's state machine is far behind its log.
     Congested,
-    /// Asks whether the receiver could read this payload.
+    /// Asks how the receiver would read this payload. The number identifies the question.
     Preview(u64, &'a [u8]),
     /// Answers the `Preview` with this number.
     Previewed(u64, Readings),

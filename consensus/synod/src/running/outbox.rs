@@ -1,4 +1,5 @@
-//! Collects the callers' commands into groups, until the protocol's thread takes them.
+//! Collects the callers' commands into groups, until the protocol's thread takes them. Each group
+//! becomes one proposal, so its commands share the protocol's work.
 
 use bytes::Bytes;
 use synod_core::Time;
@@ -10,7 +11,7 @@ use crate::{Error, RequestId};
 
 /// Commands in one group of a library node; their replies arrive together.
 const GROUP_COMMANDS_MAX: u32 = 256;
-/// Bytes of such a group; a larger command is a group of its own.
+/// Bytes of one group of commands in a library node; a larger command is a group of its own.
 const GROUP_BYTES_MAX: usize = 64 << 10;
 /// The memory of commands that a library node holds back; further ones fail with `Busy`.
 const WAITING_BYTES_MAX: usize = 64 << 20;
@@ -21,9 +22,10 @@ pub(crate) struct Proposal {
     pub(super) replies: Replies,
     /// The number of the application's commands in the payload.
     pub(super) count: usize,
-    /// The memory of these commands, in bytes.
+    /// The estimated memory of the payload's commands, in bytes.
     pub(super) load: usize,
-    /// When the proposal fails, if it is still held back.
+    /// When the proposal fails, if it is still held back. `new` leaves it at zero, so set it before
+    /// holding a proposal back.
     pub(super) deadline: Time,
 }
 
@@ -57,9 +59,9 @@ impl Proposal {
 #[derive(Default)]
 pub(super) struct Outbox {
     pub(super) groups: Vec<(GroupBuilder, Replies)>,
-    /// The memory of these groups, and of those that the protocol's thread holds back.
+    /// The bytes of `groups`, plus those of the proposals that the protocol's thread holds back.
     pub(super) load: usize,
-    /// The number of commands in these groups.
+    /// The number of commands in `groups`.
     pub(super) count: usize,
     /// While the protocol's thread waits for the end of a burst: the `count` that wakes it.
     pub(super) awaited: Option<usize>,

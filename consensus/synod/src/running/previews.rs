@@ -1,5 +1,5 @@
-//! While members run different programs, each is asked whether it can read a command before that is
-//! proposed.
+//! Previews: while members run different programs, each is asked whether it can read a command
+//! before the command is proposed.
 //!
 //! A member that cannot read a committed command must stop, so this turns an outage into a refusal.
 //! A member that would read it as another command causes a refusal, too. A member that does not
@@ -48,7 +48,8 @@ pub(super) struct Previews {
 }
 
 impl Previews {
-    /// The members that run another program. Nodes of 0.2 cannot be asked.
+    /// The members that run another program. Nodes of 0.2, whose build is 0, cannot be asked and
+    /// are left out.
     pub(super) fn others(shared: &Shared) -> Vec<(NodeId, Version)> {
         let members = shared.state.members.lock();
         let versions =
@@ -89,6 +90,8 @@ impl Previews {
         });
     }
 
+    /// Records a member's answer to the preview `number`. Even a late answer ends the member's
+    /// silence.
     pub(super) fn on_answer(
         &mut self,
         application: &Application,

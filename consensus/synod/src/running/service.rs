@@ -30,9 +30,11 @@ use crate::state::replies::Replies;
 /// The memory of a library node's commands between proposal and commit; further ones wait.
 const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;
 
-/// How often waiting proposals are looked at.
+/// The interval of the event loop's iterations while proposals are held or in a preview, or a node
+/// is congested.
 const POLL: Duration = Duration::from_millis(2);
-/// A congested node says so at this interval, and is believed for three of them.
+/// A node is *congested* while its state machine is far behind its log. It notifies its peers at
+/// this interval, and each notice counts for three intervals.
 const CONGESTION_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause between two attempts to switch the cluster to the named format.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(1);
@@ -186,7 +188,8 @@ impl Library {
         leader_lags || !majority_keeps_up
     }
 
-    /// Expires old reports of congestion, and notifies the peers if this node is congested.
+    /// Expires old reports of congestion, and notifies the peers if this node is congested. This
+    /// node's own entry in `congested` only limits the rate of those messages.
     fn announce_congestion(&mut self, now: Time) {
         let Shared { engine, state, config, .. } = &*self.shared;
         let me = NodeId(config.id);

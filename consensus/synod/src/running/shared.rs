@@ -19,13 +19,13 @@ use crate::state::replicated::SharedState;
 use crate::state::replies::{Replies, Ticket};
 use crate::{Config, Error, RequestId};
 
-/// The number of steps for which the event loop waits for the end of a burst, at most.
+/// The most steps for which the event loop waits for the end of a burst: see `Shared::await_burst`.
 const BURST_STEPS: usize = 5;
 const BURST_STEP: Duration = Duration::from_micros(60);
 /// A burst has ended if a step brings fewer commands than this.
 const BURST_STEP_COMMANDS: usize = 16;
 
-/// A node, and the digest of its state.
+/// A node's ID, and the digest of its state or the reason why it has none.
 type Digest = (u64, Result<u32, String>);
 
 pub(crate) struct Shared {
@@ -35,7 +35,8 @@ pub(crate) struct Shared {
     pub(crate) engine: Engine<Proposal>,
     pub(crate) runtime: OnceLock<Handle>,
     pub(crate) state: Arc<SharedState>,
-    /// The number of jobs that come from this node's own log.
+    /// The number of the applier's jobs that replay this node's own log at startup. It is set once
+    /// all of them are queued.
     pub(super) replay: OnceLock<u64>,
     /// Set by a read that waits for the state machine's lock, so that the applier pauses after a
     /// slow batch.
@@ -104,8 +105,9 @@ impl Shared {
         ticket
     }
 
-    /// Waits briefly for the end of a burst of commands. Returns how many commands are still
-    /// `expected`.
+    /// Blocks briefly until a burst of commands ends. `expected` is the number of recently
+    /// committed commands, whose callers may propose again. Returns how many commands to expect
+    /// next time: 0 if the burst has ended.
     ///
     /// Callers that got their replies together propose again together. Without the wait, their
     /// first commands would take a sync of their own, and the rest would wait for that sync.
@@ -139,6 +141,7 @@ impl Shared {
         std::mem::take(&mut outbox.groups)
     }
 
+    /// Passes a proposal to the engine.
     pub(crate) fn submit(&self, proposal: Proposal) {
         // A stopped engine returns the proposal, and dropping the proposal notifies its callers.
         let _ = self.engine.propose(proposal.payload.clone(), proposal);
@@ -244,10 +247,12 @@ impl Shared {
         Error::Stopped(self.until(|| self.stop_reason()).await)
     }
 
+    /// Whether the node has begun to stop. Its threads may still run.
     pub(crate) fn is_stopping(&self) -> bool {
         self.state.jobs.progress().is_closed
     }
 
+    /// Why the node has stopped; `None` until all its threads have exited.
     pub(crate) fn stop_reason(&self) -> Option<String> {
         self.ended.get().map(|ended| ended.clone().err().unwrap_or("it was shut down".to_owned()))
     }

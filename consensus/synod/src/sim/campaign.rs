@@ -1,4 +1,5 @@
-//! Runs the seeds of a simulation; shrinks and records the first one that fails.
+//! Runs the seeds of a simulation. The first run that fails is *shrunk* to a smaller run that fails
+//! in the same way, and recorded.
 
 use std::ops::RangeInclusive;
 use std::path::PathBuf;
@@ -22,7 +23,7 @@ use crate::state::mutants::Mutant;
 /// The time after which a failure is not shrunk any further.
 const SHRINK_TIME_MAX: Duration = Duration::from_secs(10);
 
-/// How often a failed run is repeated.
+/// How often a failed run is repeated, to learn whether the seed alone reproduces it.
 const REPETITIONS: usize = 3;
 
 /// The faults that a report lists: the last ones.
@@ -30,7 +31,7 @@ const FAULTS_MAX: usize = 20;
 
 const VALID: &str = "the run's options suit the protocol";
 
-/// A simulation without its types.
+/// The settings of a `Simulation`, with the state machine's type erased.
 pub struct Campaign {
     pub(super) setup: Setup,
     pub(super) seeds: RangeInclusive<u64>,
@@ -165,7 +166,7 @@ fn investigate(
     }
 }
 
-/// One line for each fault of a run.
+/// One line for each of the last faults and repairs of a run.
 fn faults(events: &[TraceEvent]) -> Vec<String> {
     let is_fault = |event: &&TraceEvent| {
         matches!(

@@ -10,7 +10,8 @@ use tempfile::TempDir;
 
 use super::libc_hooks;
 
-/// The content of a directory; `None` stands for a directory in it.
+/// The content of a directory: each relative path with the file's bytes, or with `None` for a
+/// subdirectory.
 #[derive(Clone, Default)]
 pub(super) struct Image(Vec<(PathBuf, Option<Vec<u8>>)>);
 
@@ -50,7 +51,8 @@ impl Image {
     }
 }
 
-/// Chooses one of the crash points, each with the same odds.
+/// A random choice among the crash points so far, each with the same odds. A crash point is a
+/// moment between two writes, and `image` is the directory at the chosen one.
 struct Sample {
     directory: PathBuf,
     rng: Rng,
@@ -73,7 +75,8 @@ fn on_crash_point() {
     });
 }
 
-/// Runs `work`, and returns the directory as it was at a random moment of that.
+/// Runs `work` to its end, with the system clock `clock_offset` seconds ahead. Also returns the
+/// directory as a crash at a random moment during `work` would have left it.
 pub(super) fn interrupted<R>(
     directory: &Path,
     rng: Rng,

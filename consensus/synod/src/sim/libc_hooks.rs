@@ -31,7 +31,7 @@ pub(super) fn scope<R>(
     work()
 }
 
-/// A moment at which the process may be killed.
+/// Marks a moment at which the process may be killed, by calling the hook that `scope` has set.
 pub(super) fn crash_point() {
     // The hook is unset while it runs, so that a write of its own cannot call it again.
     if let Some(hook) = BEFORE_WRITE.take() {
@@ -77,7 +77,8 @@ mod glibc {
         next()
     }
 
-    /// Adds the offset to the seconds that a call has written, which come first in both structures.
+    /// Adds the clock offset to the seconds that a successful call has written, and returns
+    /// `status`. The seconds are the first field of both `timespec` and `timeval`.
     fn shift(status: c_int, seconds: *mut i64) -> c_int {
         if status == 0 && !seconds.is_null() {
             // SAFETY: the C library has just written there.

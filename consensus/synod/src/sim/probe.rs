@@ -1,4 +1,5 @@
-//! The application's state machine, watched: a panic names its command, and syncs are counted.
+//! A wrapper around the application's state machine. It adds the commands to the message of an
+//! error or a panic, counts syncs, and adds a crash point before each commit.
 
 use std::fmt::Debug;
 use std::io::Read;

@@ -60,7 +60,7 @@ pub(super) struct Program {
     pub(super) commands: Box<dyn Fn() -> Generator>,
     /// Decodes a command, and formats it for a report.
     pub(super) describe: fn(&[u8]) -> Result<String, BoxError>,
-    /// The result of an applied command.
+    /// Takes the result of a command without waiting; `Error::Timeout` if there is none.
     pub(super) result: fn(&mut Ticket) -> Result<Reply, Error>,
     pub(super) decode_reply: fn(&[u8]) -> Result<Value, BoxError>,
 }

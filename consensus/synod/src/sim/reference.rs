@@ -18,7 +18,8 @@ use super::setup::{Model, Setup, call};
 use crate::state::payload::Commands;
 use crate::{Error, Position};
 
-/// The proposals between two tests of a snapshot. Nodes restore one only after certain faults.
+/// The number of proposals between two checks that a snapshot restores the state. Without them,
+/// snapshots would be checked only after certain faults.
 const SNAPSHOT_TEST_INTERVAL: usize = 4;
 
 pub(super) type Results = Vec<Result<Value, Error>>;
@@ -26,7 +27,7 @@ pub(super) type Results = Vec<Result<Value, Error>>;
 /// The outcome of a proposal at the first replica that applied it.
 struct Step {
     replica: String,
-    /// The number of its last command among all of the run.
+    /// The number of the proposal's last command; a run's commands are counted from 1.
     number: usize,
     payload: Bytes,
     state: Value,
@@ -36,8 +37,8 @@ struct Step {
 /// The expected state and replies after each proposal of a run.
 pub(super) struct Reference {
     setup: Setup,
-    /// The steps by their whole position, with its digest. An accident may create a second history,
-    /// which has other proposals at the same indexes.
+    /// The steps by their whole position, with its digest. A simulated operator's mistake with a
+    /// data directory may create a second history, which has other proposals at the same indexes.
     steps: BTreeMap<[u8; 24], Step>,
     /// The last position of the history that the model follows.
     last: Position,
@@ -88,13 +89,14 @@ impl Reference {
         self.step(position).is_some()
     }
 
-    /// Whether a proposal after this one continues the history that is checked.
+    /// Whether the reference ends at `position`, so that the next proposal extends it.
     pub(super) fn ends_at(&self, position: Position) -> bool {
         // A snapshot in the format of 0.2 has no position, and is written only before the first
         // command.
         self.last == position || self.steps.is_empty()
     }
 
+    /// Names a step's last command, for a report.
     fn name(&self, step: &Step) -> String {
         format!("command {}, {}", step.number, describe(&self.setup.present, &step.payload))
     }

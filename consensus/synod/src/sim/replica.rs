@@ -31,7 +31,8 @@ use crate::state::replies::{Replies, Ticket};
 use crate::state::version::Version;
 use crate::{Error, Position};
 
-/// By how much a node's system clock may be wrong: up to 30 of one of these units.
+/// The units of the error of a node's system clock, each with its length in seconds. A clock is
+/// between 10 units behind and 30 units ahead.
 const CLOCK_UNITS: [(i64, &str); 5] =
     [(1, "s"), (60, "min"), (3600, "h"), (86_400, "days"), (31_536_000, "years")];
 
@@ -43,7 +44,7 @@ pub(super) struct SharedRunState {
     pub(super) setup: Setup,
     pub(super) reference: RefCell<Reference>,
     pub(super) stopped: RefCell<BTreeMap<NodeId, StoppedProcess>>,
-    /// The most members that a node has known to have published their versions.
+    /// The highest number of members with a published version that any node has seen.
     pub(super) published: RefCell<usize>,
 }
 
@@ -107,7 +108,8 @@ struct Process {
     /// How far the system clock is ahead, in seconds.
     clock_offset: i64,
     queued: Vec<QueuedProposal>,
-    /// Its files at a moment since their last sync, to which a power failure may return them.
+    /// The state machine's files at a moment since their last sync, to which a power failure may
+    /// return them.
     unsynced: Option<Image>,
 }
 
@@ -191,8 +193,8 @@ impl Process {
         });
     }
 
-    /// Runs the application's code. With these odds, also returns its files as a crash meanwhile
-    /// would leave them.
+    /// Runs the application's code under this node's clock. With the probability `crash_odds`, also
+    /// returns the state machine's files as a crash during `work` would have left them.
     fn enter<R>(&mut self, crash_odds: f64, work: impl FnOnce() -> R) -> (R, Option<Image>) {
         let (directory, syncs) = {
             let instance = self.host.0.lock();
@@ -248,6 +250,7 @@ impl Process {
         if progress.done == progress.pushed {
             return results;
         }
+        // The argument only feeds the applied index in a real node's status.
         shared.jobs.release(0);
         let (outcome, crashed) = self.enter(CRASH_SHARE, || host.0.lock().run(&shared.jobs));
         if let Err(error) = outcome {
@@ -408,7 +411,8 @@ impl Application for CheckedMachine {
 }
 
 impl Auditable for CheckedMachine {
-    /// Constant, so that the chain covers the commands alone.
+    /// Returns a constant, so that the simulator's own audit compares only the commands. The
+    /// reference compares the states.
     fn running_digest(&self) -> u64 {
         0
     }

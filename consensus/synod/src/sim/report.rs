@@ -59,7 +59,7 @@ pub enum FailureKind {
 }
 
 impl FailureKind {
-    /// Its name, which is also that of the simulator's property.
+    /// The name of the property that this kind of failure violates, as the simulator reports it.
     pub(super) fn name(self) -> &'static str {
         match self {
             FailureKind::Divergence => "determinism",
@@ -74,6 +74,7 @@ impl FailureKind {
         }
     }
 
+    /// The inverse of `name`. All other properties of the simulator concern the protocol.
     pub(super) fn of(property: &str) -> FailureKind {
         use FailureKind::{
             Divergence, Invariant, NotCrashSafe, NotLinearizable, Panic, Protocol,
@@ -139,8 +140,8 @@ pub struct Failure {
     pub protocol: &'static str,
     /// The seed.
     pub seed: u64,
-    /// The smallest run that fails: a line for the cluster, then one for each fault before the
-    /// failure.
+    /// The smallest run that fails: a line for the cluster, one for each enabled kind of fault, and
+    /// one for each of the last faults before the failure.
     pub schedule: Vec<String>,
     /// The HTML page of that run, if it could be written.
     pub page: Option<PathBuf>,

@@ -32,12 +32,13 @@ pub(super) struct Setup {
     pub(super) model: Option<Rc<dyn Fn() -> Model>>,
     /// Whether this run has thousands of commands, in groups.
     pub(super) is_long: bool,
-    /// The commands that the last run has applied.
+    /// The number of commands that the current or last run has applied.
     pub(super) commands: Rc<Cell<usize>>,
 }
 
 impl Setup {
-    /// The setup of one run, and the faults that suit it.
+    /// The setup of one run, and the faults that suit it. Every fifth seed gives a long run, and
+    /// only odd seeds include the older version.
     pub(super) fn for_seed(&self, seed: u64) -> (Setup, FaultSet) {
         use FaultKind::{Byzantine, Growth, Members, OlderRelease, Revert, Snapshots, Wipe};
         let setup = Setup {
@@ -45,7 +46,8 @@ impl Setup {
             older: if seed % 2 == 1 { self.older.clone() } else { None },
             ..self.clone()
         };
-        // A node's files and its version belong to its ID, and not to its simulated disk.
+        // A node's files and its version belong to its ID, and not to its simulated disk. A fault
+        // that wipes or replaces the disk would not affect them, so such faults are left out.
         let keeps_disks = setup.older.is_some() || self.present.storage == Storage::Files;
         let is_left_out = |kind: &FaultKind| match kind {
             Byzantine | OlderRelease => true,

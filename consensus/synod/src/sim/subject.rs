@@ -30,7 +30,7 @@ const LONG_GROUP: u64 = 200;
 /// The number of applied commands after which the clients choose only reads.
 const LONG_RUN: usize = 5000;
 
-/// The clients of `propose_once`.
+/// The number of clients that send request IDs, as with `propose_once`.
 const CLIENTS: u64 = 16;
 
 /// A client's request: a payload, or `None` for a read.
@@ -185,8 +185,8 @@ impl Subject for MachineSubject {
         self.run.reference.borrow_mut().violation.take()
     }
 
-    /// Each reply has been checked: against the reference at its position, and its position against
-    /// real time.
+    /// Nothing is left to check at the end of a run: the reference has checked each reply, and
+    /// `completed` has checked that none was stale.
     fn judge(&self, _: &str, _: Consistency, _: &[RecordOf<Self>]) -> Result<Judged, Broken> {
         Ok(Judged::Holds)
     }

@@ -28,7 +28,7 @@ const TRANSACTION_BYTES_MAX: usize = 512 << 10;
 enum Lead {
     /// The state machine is not ahead, so the next command is new to it.
     None,
-    /// The files that it has started with contain later commands.
+    /// The state machine has started with files that contain later commands.
     OwnFiles,
     /// A peer has sent its current state, which is newer than the index of the snapshot.
     PeersSnapshot,
@@ -199,7 +199,8 @@ impl<S: DiskStateMachine> Applier<S> {
         if files_cover_snapshot {
             // Keep the files, and take only the sessions and the feature level from the snapshot.
             if own.index <= index {
-                // Neither has a command after `index`, so both must end with the same one.
+                // Neither the files nor the snapshot have a command after `index`, so both must end
+                // with the same command.
                 if own != needed {
                     return Err(io::Error::other(self.foreign_files()));
                 }

@@ -18,14 +18,15 @@ use crate::{Position, StateView};
 /// Bytes of commands that wait for a library node's state machine; with more, it asks all nodes to
 /// hold proposals back.
 const BACKLOG_BYTES_MAX: usize = 16 << 20;
-/// Bytes of such commands beyond which the node ignores its peers, and so falls behind them.
+/// Bytes of commands that wait for a library node's state machine, beyond which the node ignores
+/// its peers, and so falls behind them.
 const LAGGING_BYTES_MAX: usize = 96 << 20;
 
 /// The commands of one committed proposal.
 pub(crate) struct CommittedProposal {
     pub(crate) position: Position,
     pub(crate) commands: Commands,
-    /// Set if this node has proposed them.
+    /// The channel to the waiting callers; set only on the node that has proposed the commands.
     pub(crate) replies: Option<Replies>,
 }
 
@@ -114,7 +115,8 @@ impl Jobs {
         queue.jobs.push_back(job);
     }
 
-    /// Names the receivers of the replies to the commands that were just pushed.
+    /// Adds the channel for the replies to the job that was just pushed. Call it before the next
+    /// push or release.
     pub(crate) fn attach(&self, replies: Replies) {
         let mut queue = self.queue.lock();
         assert!(

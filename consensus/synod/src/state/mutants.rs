@@ -18,8 +18,8 @@ thread_local! {
 }
 
 impl Mutant {
-    /// Activates a mutant for the simulations on this thread, or none. A real node has threads of
-    /// its own.
+    /// Activates a mutant for the simulations on this thread, or none. A real node is not affected,
+    /// because it runs on threads of its own.
     pub fn activate(mutant: Option<Mutant>) {
         ACTIVE.set(mutant);
     }

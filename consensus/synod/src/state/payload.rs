@@ -84,6 +84,7 @@ impl GroupBuilder {
         group.payload()
     }
 
+    /// Appends an encoded command, after its request ID and its length.
     pub(crate) fn push(&mut self, id: Option<RequestId>, command: &[u8]) {
         match (id, command.len()) {
             // The common case, as postcard encodes it: a zero for `None`, and a one-byte length.
@@ -126,11 +127,14 @@ impl Commands {
         }
     }
 
+    /// Parses a payload. Returns `None` for one of the node's own commands, and for an unknown
+    /// header.
     pub(crate) fn of(payload: &Bytes) -> Option<Commands> {
         Header::split(payload).and_then(|(header, body)| Commands::new(&header, body))
     }
 
-    /// Estimates the memory that the commands take while they wait, in bytes.
+    /// Estimates the memory that the commands take while they wait, in bytes. The proposal itself
+    /// counts as two more commands.
     pub(crate) fn load(&self) -> usize {
         self.body.len() + (self.count + 2) * COMMAND_OVERHEAD
     }

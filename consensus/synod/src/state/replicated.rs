@@ -29,7 +29,7 @@ use crate::{Error, Position};
 /// The pause after a snapshot that the application could not take.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(60);
 
-/// Writes a whole snapshot.
+/// A function that writes a whole snapshot to its argument.
 pub(crate) type Filler<'a> = &'a mut dyn FnMut(&mut dyn io::Write) -> io::Result<()>;
 
 /// What differs between a real node and a simulated one.
@@ -41,7 +41,8 @@ pub(crate) trait StateHost: Send + Sync {
     /// the returned reference is dropped.
     fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef>;
 
-    /// A node asks for a digest of the state after the jobs so far.
+    /// Sends the node `_asker` a digest of the state after the jobs so far, for its comparison
+    /// `_number`. A simulated node does not answer.
     fn compare(&self, _asker: NodeId, _number: u64) {}
 }
 
@@ -51,7 +52,8 @@ pub(crate) struct SharedState {
     pub(crate) jobs: Jobs,
     pub(crate) members: Mutex<BTreeMap<u64, MemberAttributes>>,
     pub(crate) snapshots: Mutex<SnapshotAttempts>,
-    /// Whether the cluster has switched to the named format.
+    /// Whether the cluster has switched from postcard, the format of Synod 0.2, to the *named*
+    /// format, which stores the names of fields.
     pub(crate) is_named: AtomicBool,
 }
 
@@ -61,7 +63,8 @@ pub(crate) struct SnapshotAttempts {
     /// Why the content of a snapshot could not be written. A failure to create or sync the file is
     /// not recorded here.
     pub(crate) last_error: Option<String>,
-    /// Set by a failure of the application, and cleared after the pause or by a request.
+    /// Whether snapshots are paused, because the application has failed to take one.
+    /// `SNAPSHOT_PAUSE` or a call of `Node::snapshot` ends the pause.
     pub(crate) is_paused: bool,
 }
 
@@ -85,10 +88,13 @@ pub(crate) struct Replicated {
     shared: Arc<SharedState>,
     host: Arc<dyn StateHost>,
     members: Arc<BTreeMap<u64, MemberAttributes>>,
+    /// The identity and running digest of the history, by which peers detect that their logs have
+    /// diverged.
     lineage: Lineage,
     /// Whether this run has read the postcard format since the last named command.
     has_postcard: bool,
-    /// The log has the postcard format only before this index.
+    /// The index of the last switch from postcard to the named format, or zero. Peers get a
+    /// snapshot in place of the log up to here.
     named_from: Index,
     /// The application's feature level in use.
     level: u64,
@@ -98,7 +104,7 @@ pub(crate) struct Replicated {
     /// Whether an early snapshot is wanted: to replace one that duplicates the state machine's
     /// files, or to replace data in the postcard format.
     wants_snapshot: bool,
-    /// The number of the job that restores the last snapshot of a peer.
+    /// The number of jobs that are done once the applier has restored the last snapshot.
     restoring: u64,
     /// When the current pause of snapshots began.
     paused_at: Option<Time>,
@@ -225,6 +231,7 @@ impl Machine for Replicated {
         let digest = logged.id.number ^ logged.id.origin.0.reverse_bits();
         self.last = Position { index: at.0, part, digest };
         match header {
+            // The 0 means that the mark has no digest of the state.
             Header::Mark(number) => self.lineage.add_mark(at, number, 0),
             _ => self.lineage.add_command(at, logged),
         }
@@ -364,6 +371,8 @@ impl Managed for Replicated {
         Some(&self.lineage)
     }
 
+    /// The level of Synod's own features that the state needs. It is unrelated to the application's
+    /// feature level.
     fn level_in_use(&self) -> Level {
         if self.is_named() {
             Level::NAMED
@@ -403,14 +412,15 @@ impl Managed for Replicated {
     }
 }
 
-/// Ends the applier, and with it every wait for a capture.
+/// Stops the applier, which also ends every wait for a capture.
 impl Drop for Replicated {
     fn drop(&mut self) {
         self.shared.jobs.close();
     }
 }
 
-/// A snapshot that is complete once the applier has come that far.
+/// A snapshot whose application part is still to come. Writing it blocks until the applier has
+/// reached the job that captures that part.
 #[derive(Clone)]
 pub(crate) struct PendingSnapshot {
     cluster: ClusterPart,

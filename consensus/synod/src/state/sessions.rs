@@ -38,7 +38,8 @@ pub(crate) enum RequestStatus<'a> {
 #[derive(Clone, Default, Serialize, Deserialize)]
 pub(crate) struct Sessions {
     by_client: BTreeMap<u64, Session>,
-    /// The clients, in the order of their last requests.
+    /// The client for each `Session::age`, so the first entry is the client that has been idle
+    /// longest.
     by_age: BTreeMap<u64, u64>,
 }
 

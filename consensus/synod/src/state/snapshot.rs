@@ -1,8 +1,9 @@
 //! The format of a node's snapshots: a [`SnapshotHead`] in the postcard format, and then what the
 //! application has written.
 //!
-//! Versions 1 and 2 are for clusters with nodes of 0.2. Version 3 has the length of its head after
-//! the first line.
+//! The first line names the version. Versions 1 and 2 are for clusters with nodes of 0.2: their
+//! head has the members and the sessions, and in version 2 the lineage before them. Version 3 has
+//! the length of its head after the first line.
 
 use std::io::{self, Read, Write};
 
@@ -60,7 +61,7 @@ impl SnapshotHead {
     /// Writes the newest version that all nodes know.
     pub(crate) fn write_compatible(&self, out: &mut dyn Write) -> io::Result<()> {
         let ClusterPart { lineage, members, is_named } = &self.cluster;
-        // The older versions have neither of these two flags.
+        // The older versions can store neither `is_named` nor `has_state`.
         if *is_named || !self.has_state {
             return self.write_to(out);
         }

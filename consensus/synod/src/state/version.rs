@@ -8,7 +8,8 @@ use synod_core::MemberAttributes;
 pub(crate) struct Version {
     /// The application's feature level.
     pub(crate) level: u64,
-    /// Differs between programs whose types may differ.
+    /// A hash of the executable and the state machine's type. Members with different builds may
+    /// read a command differently.
     pub(crate) build: u64,
 }
 

@@ -53,7 +53,7 @@ impl ActiveKeyExchange for CurveExchange {
 pub(super) struct Hybrid;
 
 impl SupportedKxGroup for Hybrid {
-    /// The client's side.
+    /// Begins the client's side: generates both key pairs.
     fn start(&self) -> Result<Box<dyn ActiveKeyExchange>, Error> {
         let kem = DecapsulationKey::generate(&ML_KEM_768).map_err(no_key)?;
         let curve = X25519.start()?;
@@ -62,7 +62,7 @@ impl SupportedKxGroup for Hybrid {
         Ok(Box::new(HybridExchange { kem, curve, share }))
     }
 
-    /// The server's side.
+    /// Performs the server's side: answers the client's key share, and derives the secret.
     fn start_and_complete(&self, share: &[u8]) -> Result<CompletedKeyExchange, Error> {
         let (kem, curve) = split(share)?;
         let kem = EncapsulationKey::new(&ML_KEM_768, kem).map_err(|_| BAD_SHARE)?;
@@ -102,7 +102,7 @@ impl ActiveKeyExchange for HybridExchange {
     }
 }
 
-/// The parts of ML-KEM and of X25519 in a key share.
+/// Splits a key share into its ML-KEM part and the 32 bytes of X25519 at its end.
 fn split(share: &[u8]) -> Result<(&[u8], &[u8; 32]), Error> {
     share.split_last_chunk().ok_or(BAD_SHARE)
 }

@@ -11,6 +11,7 @@ use rustls::sign::{Signer, SigningKey};
 use rustls::{Error, SignatureAlgorithm, SignatureScheme as Scheme};
 use webpki::aws_lc_rs as verifiers;
 
+/// The algorithms for signatures in certificates (`all`), and in handshakes (`mapping`).
 pub(super) static VERIFIERS: WebPkiSupportedAlgorithms = WebPkiSupportedAlgorithms {
     all: webpki::ALL_VERIFICATION_ALGS,
     mapping: &[

@@ -13,7 +13,7 @@ use crate::profile::{self, Purpose};
 use crate::refusal::Refusal;
 use crate::{constraints, x509};
 
-/// A certificate, as both libraries have parsed it.
+/// A certificate, parsed both by `x509_parser` and by AWS-LC.
 pub(crate) struct ParsedCertificate<'a> {
     fields: X509Certificate<'a>,
     x509: X509,
@@ -88,7 +88,8 @@ impl<'a> Certificate<'a> for ParsedCertificate<'a> {
     }
 }
 
-/// The path from the first certificate to the last, which is trusted.
+/// Has AWS-LC find and validate a path from the first certificate to the last, which is trusted,
+/// through any of those between them.
 fn validate<'p, 'a>(
     certificates: &[&'p ParsedCertificate<'a>],
     lookup: Lookup,

@@ -17,6 +17,7 @@ pub(crate) use self::webpki::ParsedCertificate;
 use crate::profile::Purpose;
 use crate::refusal::Refusal;
 
+// Each of these texts continues "the certificate 'NAME' ...".
 const CA_EXPIRED: &str = "of a CA has expired: renew it, or correct the clock";
 const NOT_YET_VALID: &str = "is not yet valid: check the clocks";
 const NOT_A_CA: &str = "may not sign others: it needs basicConstraints CA:TRUE and keyCertSign";
@@ -32,7 +33,8 @@ pub(crate) trait Certificate<'a>: Sized {
     /// Checks a leaf that is trusted itself.
     fn check_alone(&self, purpose: Purpose, now: i64) -> Result<(), Refusal>;
 
-    /// Looks for a valid path from the first certificate of `chain` to `anchor`.
+    /// Looks for a valid path from the leaf to the trusted certificate `anchor`. `chain` must begin
+    /// with the leaf; the rest are the presented intermediate CAs.
     fn search(chain: &[Self], anchor: &Self, purpose: Purpose, now: i64) -> Result<(), Refusal>;
 }
 

@@ -51,6 +51,8 @@ impl File {
 }
 
 impl State {
+    /// Corrupts durable data at a random place, and describes what was hit. Returns `None` if no
+    /// suitable file has data.
     pub(super) fn harm(&mut self, damage: Damage) -> Option<String> {
         if damage == Damage::Wiped {
             self.files.clear();
@@ -95,6 +97,7 @@ impl State {
                 format!("the sector at {sector} of {name} was written at {other}")
             }
             Damage::ZeroedEnd => {
+                // The first sector is spared, so the segment keeps its header.
                 let from = sector.max(SECTOR).min(used);
                 file.durable.put(from, &vec![0; used - from]);
                 format!("{name} reads as zeros from {from} on")

@@ -9,25 +9,25 @@ use std::io;
 pub enum Call {
     /// The directory is read.
     List,
-    /// A file is made.
+    /// A file is created.
     Create,
     /// A file is opened.
     Open,
     /// A file gets another name.
     Rename,
-    /// A name goes.
+    /// A file is removed.
     Remove,
     /// The directory is synced.
     SyncDir,
     /// Room is reserved.
     Preallocate,
-    /// A file is cut off.
+    /// A file is truncated.
     Shrink,
     /// Bytes are written.
     Write,
     /// Bytes are synced.
     SyncData,
-    /// Bytes and all else of a file are synced.
+    /// A file's bytes and metadata are synced.
     SyncAll,
     /// A file is synced, and dropped from the page cache.
     Settle,
@@ -36,7 +36,8 @@ pub enum Call {
 }
 
 impl Call {
-    /// Whether a trap for any write or sync applies; reads change nothing.
+    /// Whether the call changes or syncs anything. Only such calls are crash points, and can
+    /// trigger a trap.
     #[must_use]
     pub fn changes(self) -> bool {
         !matches!(self, Call::List | Call::Open | Call::Read)
@@ -97,7 +98,8 @@ pub enum Effect {
 pub struct Trap {
     /// How many matching calls pass before it triggers.
     pub skip: u64,
-    /// The calls that count; `None`: all that change anything.
+    /// The kind of call that counts, or `None` for all kinds. `List`, `Open` and `Read` never
+    /// count.
     pub only: Option<Call>,
     /// What it does.
     pub effect: Effect,
@@ -147,12 +149,14 @@ pub(super) struct Gate {
     failing: Option<Call>,
     /// The crash point, if the power fails after the present call.
     cut_behind: Option<Site>,
+    /// The crash point at which the power has failed. While it is set, no call passes.
     died_at: Option<Site>,
     /// The counts so far.
     pub(super) coverage: Coverage,
 }
 
-/// The kind of a file, by its name: log, snapshot, or temporary.
+/// The kind of a file, by which crash points are counted. The empty name is the directory, and an
+/// unknown name counts as a segment of the log.
 fn kind_of(name: &str) -> &'static str {
     match name {
         "" => "folder",
@@ -192,7 +196,7 @@ impl Gate {
         self.failing.is_some()
     }
 
-    /// Whether it fails now, or will fail permanently once a trap triggers.
+    /// Whether some kind of call fails permanently now, or will once the trap triggers.
     pub(super) fn is_to_fail(&self) -> bool {
         self.is_failing() || self.trap.is_some_and(|trap| trap.effect == Effect::FailForEver)
     }
@@ -208,7 +212,8 @@ impl Gate {
         if self.died_at.is_some() { Err(dead()) } else { Ok(()) }
     }
 
-    /// Runs before a call's effect.
+    /// Counts a call on the file `name` before its effect, and fails if a fault hits it. After the
+    /// effect of a call that changes anything, the caller must call `leave`.
     pub(super) fn pass(&mut self, call: Call, name: &str) -> io::Result<()> {
         self.calls += 1;
         self.alive()?;
@@ -251,7 +256,7 @@ impl Gate {
         }
     }
 
-    /// Runs after a call's effect.
+    /// Cuts the power after a call's effect, if a `CutAfter` trap has triggered in `pass`.
     pub(super) fn leave(&mut self) -> io::Result<()> {
         match self.cut_behind.take() {
             Some(site) => {

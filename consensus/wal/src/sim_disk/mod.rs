@@ -1,6 +1,6 @@
 //! A simulated disk that guarantees only what real disks guarantee.
 //!
-//! It implements [`Disk`] in memory and tracks, permanentlyy file and for the directory, what was
+//! It implements [`Disk`] in memory and tracks, for every file and for the directory, what was
 //! synced and what was only written. On a power failure ([`SimDisk::power_cut`]) unsynced data may
 //! be lost in any of the ways of real disks and file systems: all of it, a suffix (torn at any
 //! byte), any set of 512-byte sectors, directory entries without their files or files without their
@@ -48,7 +48,7 @@ pub enum Loss {
     Everything,
     /// Writes reached the disk in order up to some byte; the one in flight is torn there.
     Suffix,
-    /// Any set of sectors reached the disk.
+    /// Any set of sectors, and any set of directory changes, reached the disk.
     Sectors,
     /// Whole writes and directory changes survive or are lost independently of one another.
     Reordered,
@@ -225,7 +225,7 @@ impl SimDisk {
         self.state().gate.disarm();
     }
 
-    /// Whether some call fails permanently, until the disk is replaced.
+    /// Whether some kind of call fails permanently, until `disarm` is called.
     #[must_use]
     pub fn is_failing(&self) -> bool {
         self.state().gate.is_failing()
@@ -268,7 +268,9 @@ impl SimDisk {
         self.state().harm(damage)
     }
 
-    /// A copy of the disk, with unsynced data, for experiments.
+    /// A copy of the files, with their unsynced writes, for experiments. Traps and the capacity are
+    /// not copied. Unsynced changes of the directory are visible in the copy, but no sync makes
+    /// them durable there.
     #[must_use]
     pub fn copy(&self, seed: u64) -> SimDisk {
         let copy = SimDisk::new(seed);
@@ -405,7 +407,8 @@ impl State {
         self.files.values().map(|file| file.now.len() as u64).sum()
     }
 
-    /// Drops files that have no name and no open handle.
+    /// Drops files that have no name and no open handle. It does nothing while the directory has
+    /// unsynced changes, because a power failure could bring a name back.
     fn drop_unlinked_files(&mut self) {
         let State { files, names, names_durable, name_changes, .. } = self;
         if files.len() > names.len() && name_changes.is_empty() {

@@ -29,7 +29,8 @@ impl State {
         data.map(|(_, inode)| self.files[inode].now.len() as u64).sum()
     }
 
-    /// The used bytes and the capacity of a file's volume. The sum is skipped without a limit.
+    /// The used bytes and the capacity of a file's volume; `(0, u64::MAX)` if the volume has no
+    /// limit.
     pub(super) fn room(&self, name: &str) -> (u64, u64) {
         let is_on_log_volume = self.is_log_apart && is_log(name);
         if self.capacity == u64::MAX || is_on_log_volume {
