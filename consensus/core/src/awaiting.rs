@@ -20,7 +20,8 @@ impl<T> Default for Awaiting<T> {
 }
 
 impl<T> Awaiting<T> {
-    /// Queues `value` until every record up to `mark` is durable.
+    /// Queues `value` until every record up to `mark` is durable. Panics if `mark` is below the
+    /// mark of a value that still waits.
     pub fn push(&mut self, mark: Lsn, value: T) {
         assert!(
             self.queue.back().is_none_or(|(last, _)| *last <= mark),
@@ -29,7 +30,7 @@ impl<T> Awaiting<T> {
         self.queue.push_back((mark, value));
     }
 
-    /// The next value whose records are all durable.
+    /// Removes the oldest value, if it waits for no record after `durable`.
     pub fn pop(&mut self, durable: Lsn) -> Option<T> {
         match self.queue.front() {
             Some((mark, _)) if *mark <= durable => self.queue.pop_front().map(|(_, value)| value),

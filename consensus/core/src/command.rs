@@ -31,7 +31,7 @@ pub struct Command {
 }
 
 impl Command {
-    /// Its size for budgets: the payload's bytes plus a fixed overhead.
+    /// The command's size for budgets: the payload's bytes plus a fixed overhead.
     #[inline]
     #[must_use]
     pub fn bytes(&self) -> usize {
@@ -52,13 +52,13 @@ pub fn empty_batch() -> Batch {
     Arc::from([])
 }
 
-/// The size of a batch for budgets: that of its commands plus a fixed overhead.
+/// The size of a batch in bytes, for budgets: the sizes of its commands plus a fixed overhead.
 #[must_use]
 pub fn batch_bytes(batch: &Batch) -> usize {
     batch.iter().map(Command::bytes).sum::<usize>() + COMMAND_OVERHEAD
 }
 
-/// The overhead of a command on top of its payload, in memory and roughly on the wire.
+/// The bytes that budgets count for a command or a batch in addition to the payloads.
 const COMMAND_OVERHEAD: usize = 48;
 
 /// Commands in one batch from a peer; more are malformed input.

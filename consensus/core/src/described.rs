@@ -24,7 +24,7 @@ pub trait Described: Protocol {
     /// and not only one that has lost a restart.
     const RECOVERS_LAST: bool = Self::REPAIR.is_some();
 
-    /// How many of `members` may fail for good while the others keep deciding.
+    /// How many of `members` may fail permanently while the others keep deciding.
     #[must_use]
     fn losses_max(members: usize) -> usize {
         members.saturating_sub(1) / 2
@@ -56,12 +56,13 @@ pub trait Described: Protocol {
     /// Sets an option by name. Returns false if there is no such option, or the value is invalid.
     fn set_option(options: &mut Self::Options, name: &str, value: &str) -> bool;
 
-    /// Why the protocol cannot run with this combination of options.
+    /// Why the protocol cannot run with this combination of options; `None` if it can.
     fn conflict_of(_options: &Self::Options) -> Option<String> {
         None
     }
 
-    /// The values of the option `mutant`, each with a description.
+    /// The names of the protocol's mutants (bugs that are planted to test the tests), each with a
+    /// description. They are the values of the option `mutant`.
     #[must_use]
     fn mutants() -> Vec<(&'static str, &'static str)>;
 }
@@ -83,9 +84,10 @@ pub enum Order {
 pub enum Coordinator {
     /// The leader or primary of [`Status`](crate::Status). Without one, nothing can be committed.
     Leader,
-    /// For protocols without a leader that need a majority: the first connected member.
+    /// For protocols without a leader that need a majority: the connected voter with the lowest ID.
+    /// There is no coordinator while no majority is connected.
     Majority,
-    /// For protocols without a leader whose members work alone: the first connected member, or,
-    /// without a total order, each member for itself.
+    /// For protocols without a leader whose members work alone: the connected voter with the lowest
+    /// ID. Without a total order, each member is its own coordinator.
     Anyone,
 }

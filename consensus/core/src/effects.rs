@@ -46,7 +46,7 @@ pub enum Delivery {
     },
     /// The configuration now in force; `at` is its position in the delivery sequence.
     Members {
-        /// Its position.
+        /// The position in this replica's delivery sequence.
         at: Index,
         /// The configuration.
         members: Members,

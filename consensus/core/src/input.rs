@@ -47,7 +47,7 @@ pub enum Input<M> {
     TransferFailed(NodeId),
     /// A hint of the failure detector.
     Hint(Hint),
-    /// The deadline has passed.
+    /// The time that `Protocol::deadline` returned has passed.
     Timeout,
 }
 
@@ -81,7 +81,8 @@ pub enum Hint {
     Alive(NodeId),
     /// This peer's connection has closed, or it has been silent for too long.
     Unreachable(NodeId),
-    /// The leader seems to be gone, and has announced that it uses no lease. Holds until it is
+    /// The leader seems to be gone, and has announced that it uses no leader lease, so an election
+    /// need not wait for a lease to end. The hint holds until the leader is reported as
     /// [alive](Hint::Alive).
     LeaderLost {
         /// The leader.
@@ -101,11 +102,14 @@ pub enum Hint {
     Pace(Pace),
 }
 
-/// How long a step of the protocol takes that needs a quorum's disks; zero on a healthy cluster.
+/// The delay of the voters' disks, by which a protocol lengthens its timeouts. Healthy disks count
+/// as zero.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Pace {
-    /// For the fastest quorum.
+    /// The time for one sync at the slowest member of the fastest quorum. It is also raised while
+    /// elections keep failing, which allows for slow links.
     pub quorum: Duration,
-    /// For the fastest quorum without this replica; [`Duration::MAX`] if there is none.
+    /// The time for one sync in the fastest quorum without this replica; [`Duration::MAX`] if there
+    /// is no such quorum. It shows a slow leader whether the others would do better.
     pub others: Duration,
 }

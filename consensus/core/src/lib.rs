@@ -19,7 +19,7 @@
 //! 4. `members.rs`, `quorum.rs`: configurations and their majorities.
 //! 5. `erased/mod.rs`: how the replica runs a protocol without naming its type.
 //!
-//! Floor 0: this crate imports no other crate of the workspace.
+//! This crate imports no other crate of the workspace.
 
 mod awaiting;
 mod command;

@@ -28,25 +28,27 @@ pub struct DigestAt {
 /// Where a state is in its history.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct LineageHead {
-    /// The first mark.
+    /// The random number of the history's first mark.
     pub identity: u64,
-    /// The last mark.
+    /// The random number of the last applied mark.
     pub mark: u64,
-    /// The last command.
+    /// The position and the digest after the last applied command.
     pub last: DigestAt,
 }
 
+/// An applied mark, with its random number and the position of its batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 struct Mark {
     number: u64,
     at: Index,
-    /// The command before it.
+    /// The position and the digest just before this mark, where the previous mark's stretch of the
+    /// history ends.
     previous: DigestAt,
 }
 
 /// The part of a [`Lineage`] that is in snapshots; equal on all replicas at one position.
 ///
-/// Invariant: marks ascend by position, up to that of `last`.
+/// Invariant: marks ascend by position, and no mark lies after `last.at`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedLineage {
     identity: u64,
@@ -68,6 +70,8 @@ pub struct Lineage {
     recent: VecDeque<DigestAt>,
 }
 
+/// Adds a number to a digest. Members of different releases compare their digests, so this function
+/// must never change.
 fn mix(digest: u64, number: u64) -> u64 {
     (digest.rotate_left(23) ^ number).wrapping_mul(0x9e37_79b9_7f4a_7c15)
 }
@@ -133,7 +137,7 @@ impl Lineage {
         })
     }
 
-    /// Whether this mark was applied.
+    /// Whether the mark with this number is among the last `MARKS_MAX` applied marks.
     #[must_use]
     pub fn has_mark(&self, number: u64) -> bool {
         self.saved
@@ -141,8 +145,8 @@ impl Lineage {
             .is_some_and(|saved| saved.marks.iter().rev().any(|mark| mark.number == number))
     }
 
-    /// Whether `other` is certainly on another history or another branch. Of two branches, the
-    /// longer one can tell.
+    /// Whether `other` is certainly on another history or another branch. False proves nothing: of
+    /// two branches, only the member that has applied at least as much can see the difference.
     #[must_use]
     pub fn contradicts(&self, other: &LineageHead) -> bool {
         let Some(own) = &self.saved else { return false };

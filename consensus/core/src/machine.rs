@@ -67,8 +67,8 @@ pub trait Machine {
     /// stops.
     fn restore(&mut self, source: &SnapshotRef) -> io::Result<()>;
 
-    /// A snapshot of this replica as a peer needs it: with all that [`Frozen::save`] has left in
-    /// local files.
+    /// Returns a self-contained form of this replica's snapshot, to send to a peer. It includes the
+    /// data that [`Frozen::save`] has left in other local files.
     ///
     /// # Errors
     /// If the snapshot or those files cannot be read.
@@ -83,7 +83,7 @@ pub trait Machine {
         Box::new(|| whole)
     }
 
-    /// Goes back to an earlier state of this machine.
+    /// Returns to the earlier view `to`, which is the state after the delivery at `at`.
     ///
     /// # Errors
     /// As [`Machine::restore`].
@@ -115,7 +115,9 @@ pub trait Tuning {
     /// last. True once for each such occasion.
     fn wants_snapshot(&mut self) -> bool;
 
-    /// Peers get a snapshot in place of the log up to here, once a snapshot covers it.
+    /// The position up to which log entries should no longer be sent to peers, for example because
+    /// they have an old format. Once a snapshot covers it, lagging peers get the snapshot instead.
+    /// Zero if no entry is obsolete.
     fn obsolete_log(&self) -> Index {
         Index::ZERO
     }
@@ -159,10 +161,10 @@ pub trait Merging<R, F> {
 /// Whether a client waits for a command's reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Audience {
-    /// A client of this replica waits for it.
+    /// The command came from this replica, so a client may wait for the reply.
     Client,
-    /// No client of this replica waits: the command came from another replica's client, or is
-    /// replayed.
+    /// No client of this replica waits: the command came from another replica, or was already
+    /// answered before a rewind.
     None,
 }
 

@@ -21,7 +21,7 @@ pub trait Managed {
         Arc::new(self.member_table().clone())
     }
 
-    /// The payload of a command of the node itself.
+    /// Encodes a command of the node itself as a payload that this state machine can apply.
     fn encode(command: NodeCommand) -> Bytes;
 
     /// The identity and the digest of the state's history. A state that returns `None` never gets a
@@ -51,7 +51,8 @@ pub trait Managed {
         false
     }
 
-    /// The volume of the state's own files, as last measured. Called with each flush.
+    /// The free space on the volume of the state's own files, as last measured. Called with each
+    /// flush.
     fn space(&self) -> SpaceStatus {
         SpaceStatus::default()
     }
@@ -62,8 +63,8 @@ pub trait Managed {
         true
     }
 
-    /// The command that brings a member's alarm into this state; `None` if it is there, or if there
-    /// are no alarms.
+    /// The command that sets a member's space alarm to the wanted state. `None` if the alarm is in
+    /// that state already, or if this state machine has no alarms.
     fn space_alarm_command(&self, _member: NodeId, _wanted: SpaceAlarm) -> Option<Bytes> {
         None
     }
@@ -88,24 +89,26 @@ pub enum NodeCommand {
     Publish(NodeId, MemberAttributes),
     /// Deletes a member's attributes.
     Forget(NodeId),
-    /// Adds a mark to the [`Lineage`].
+    /// Adds a mark with this random number to the [`Lineage`].
     Mark(u64),
 }
 
-/// The expiry of leases, which only the leader's clock decides.
+/// The timers of leases. Only the leader's clock decides when a lease expires. A follower keeps a
+/// *bound* for each lease: the latest time at which it may end. Timers are not replicated.
 pub trait LeaseKeeper {
     /// Whether this replica decides when leases expire.
     fn is_leading(&self) -> bool;
-    /// Makes this replica decide when leases expire. Every lease lives for at least `extension`,
-    /// and that much longer than it would have.
+    /// Makes this replica decide when leases expire. Each lease ends no earlier than `extension`
+    /// after its bound, or after `now` if the bound has passed.
     fn promote(&mut self, now: Time, extension: Duration);
     /// Stops this replica from deciding when leases expire.
     fn demote(&mut self);
-    /// Leases may have been renewed until now without a command in the log.
+    /// Raises all bounds, because any lease may have been renewed until `now` without this
+    /// replica's knowledge.
     fn assume_renewed(&mut self, now: Time);
-    /// The leader has renewed this lease by now.
+    /// Raises the bound of a lease that the leader has renewed at or before `now`.
     fn note_renewed(&mut self, lease: i64, now: Time);
-    /// As leader, the remaining times of at most `count_max` leases.
+    /// As leader, the IDs and remaining times of at most `count_max` leases.
     fn times_left(&self, now: Time, count_max: usize) -> Vec<(i64, Duration)>;
     /// Notes that the leader lets this lease expire by `end`, unless it is renewed.
     fn note_end(&mut self, lease: i64, end: Time);
@@ -113,10 +116,10 @@ pub trait LeaseKeeper {
     fn renew(&mut self, lease: i64, now: Time) -> Option<Renewal>;
     /// The command that shows every replica that these leases were renewed.
     fn renewal_command(&self, leases: &[i64]) -> Bytes;
-    /// The remaining time of a lease, and its TTL in seconds.
+    /// The remaining time of a lease, and its TTL in seconds; `None` if it does not exist.
     fn time_left(&self, lease: i64, now: Time) -> Option<(Duration, i64)>;
-    /// The commands that are due, for at most `count_max` leases; each with the lease that it
-    /// revokes, if any.
+    /// The commands that revoke expired leases or checkpoint remaining times, for at most
+    /// `count_max` leases. A revocation comes with the ID of its lease.
     fn due_commands(&mut self, now: Time, count_max: usize) -> Vec<(Option<i64>, Bytes)>;
     /// When the next command is due.
     fn deadline(&self) -> Option<Time>;
@@ -125,7 +128,7 @@ pub trait LeaseKeeper {
 /// A renewed lease.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Renewal {
-    /// Its TTL in seconds.
+    /// The lease's TTL in seconds.
     pub ttl: i64,
     /// Whether the log may hold a shorter remaining time, which the renewal command resets.
     pub has_checkpoint: bool,
@@ -160,11 +163,11 @@ impl Level {
 /// The attributes that a member publishes.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct MemberAttributes {
-    /// Its name.
+    /// The name that the operator has given the member.
     pub name: String,
-    /// Its client URLs.
+    /// The URLs at which the member serves clients; empty until its first start.
     pub client_urls: Vec<String>,
-    /// Its peer URLs.
+    /// The URLs at which other members dial the member.
     pub peer_urls: Vec<String>,
 }
 

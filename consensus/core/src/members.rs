@@ -14,8 +14,8 @@ use crate::wire::{Reader, Wire, WireError};
 /// A configuration of the cluster.
 ///
 /// Invariants: no node is voter and learner at once; `learners_next` is a subset of `outgoing`
-/// (voters that become learners when the joint configuration is left); a simple configuration has
-/// both sets empty.
+/// (voters that become learners when the joint configuration is left); in a simple configuration,
+/// `outgoing` and `learners_next` are empty.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
 pub struct Members {
     /// The voters; while joint, the incoming ones.
@@ -69,7 +69,7 @@ impl Members {
         !self.outgoing.is_empty()
     }
 
-    /// Whether this node has a vote, in either half.
+    /// Whether this node has a vote, as an incoming or an outgoing voter.
     #[must_use]
     pub fn is_voter(&self, node: NodeId) -> bool {
         self.voters.contains(&node) || self.outgoing.contains(&node)
@@ -161,7 +161,7 @@ impl Members {
         Ok(Members { voters: self.voters.clone(), learners, ..Members::default() })
     }
 
-    /// Applies the changes to the incoming half.
+    /// Applies the changes to the incoming voters and the learners. The outgoing voters stay.
     fn changed(&self, changes: &[Change]) -> Result<Members, ChangeError> {
         let mut after = self.clone();
         for change in changes {

@@ -6,7 +6,7 @@
 //! switched on for one thread, because a simulated cluster runs on a single thread. Without the
 //! cargo feature `mutants` they are compiled out and cost nothing.
 
-/// How long the name on command lines is: `CommitOldTerm` becomes `commit-old-term`.
+/// The length in bytes of the name that `kebab` returns for this identifier.
 #[doc(hidden)]
 #[must_use]
 pub const fn kebab_len(name: &str) -> usize {
@@ -19,7 +19,8 @@ pub const fn kebab_len(name: &str) -> usize {
     name.len() + hyphens
 }
 
-/// The name on command lines for an identifier.
+/// The name on command lines for an identifier: `CommitOldTerm` becomes `commit-old-term`. `LENGTH`
+/// must be `kebab_len(name)`.
 #[doc(hidden)]
 #[must_use]
 pub const fn kebab<const LENGTH: usize>(name: &str) -> [u8; LENGTH] {

@@ -19,7 +19,7 @@ const OUTLINE_ENTRIES_MAX: u64 = 1 << 24;
 pub struct Epoch {
     /// The term, the view, or the ballot's round.
     pub number: u64,
-    /// The owner of a ballot; zero otherwise.
+    /// The owner of a ballot; `NodeId(0)` for a term or a view, which has no owner.
     pub node: NodeId,
 }
 
@@ -32,7 +32,8 @@ impl From<u64> for Epoch {
 /// How the entries of a log relate to one another.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Layout {
-    /// An entry identifies all before it, and replaces all after it.
+    /// As in Raft: two logs that share an entry also share all earlier entries, and overwriting an
+    /// entry deletes all later entries.
     Chain,
     /// Each slot is an instance of Paxos, and there may be gaps.
     Slots,
@@ -43,20 +44,20 @@ pub enum Layout {
 pub struct Base {
     /// The last index that the snapshot covers; zero without a snapshot.
     pub at: Index,
-    /// The epoch of that entry, in a chain.
+    /// The epoch of the entry at `at`. It has a meaning only in a chain.
     pub epoch: Epoch,
-    /// The configuration there, if the protocol records it.
+    /// The configuration in force at `at`, if the protocol records it.
     pub members: Option<Arc<Members>>,
 }
 
 /// An entry with its identity.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
-    /// Its index.
+    /// The entry's index in the log.
     pub at: Index,
     /// The epoch in which it was proposed.
     pub epoch: Epoch,
-    /// Its content.
+    /// The commands or the configuration.
     pub value: Value,
 }
 
@@ -67,14 +68,14 @@ pub struct Span {
     pub first: Index,
     /// The last index.
     pub last: Index,
-    /// Their epoch.
+    /// The epoch of all entries from `first` to `last`.
     pub epoch: Epoch,
 }
 
 /// The meaning of a log record, in terms that all protocols with a leader share.
 #[derive(Clone, Debug)]
 pub enum Fact {
-    /// The number of an incarnation.
+    /// The number of an incarnation, which lasts from one start of the replica to its stop.
     Life(u64),
     /// All present votes and promises, in the protocol's encoding.
     Promises(Bytes),
@@ -93,11 +94,11 @@ pub enum Fact {
 pub struct Outline {
     /// The number of the last incarnation.
     pub life: u64,
-    /// See [`Fact::Promises`]; empty before the first.
+    /// The replica's votes and promises, as in [`Fact::Promises`]; empty if it has recorded none.
     pub promises: Bytes,
     /// Where the log begins.
     pub base: Base,
-    /// The identities of its entries.
+    /// The indexes and epochs of the log's entries.
     pub spans: Vec<Span>,
     /// The entries that are configurations.
     pub configurations: Vec<(Index, Arc<Members>)>,
@@ -112,7 +113,7 @@ wire_struct!(Span { first, last, epoch });
 wire_struct!(Outline { life in bounded, promises, base, spans, configurations, decided });
 
 impl Span {
-    /// The epoch at an index, among ascending spans.
+    /// The epoch of the entry at `at`; `None` if no span has it. The spans must ascend.
     #[must_use]
     pub fn find(spans: &[Span], at: Index) -> Option<Epoch> {
         let span = spans.get(spans.partition_point(|span| span.last < at))?;
@@ -129,7 +130,7 @@ impl Span {
 }
 
 impl Outline {
-    /// Adds the next record.
+    /// Updates the outline with the meaning of the log's next record.
     pub fn apply(&mut self, layout: Layout, fact: &Fact) {
         match fact {
             Fact::Life(life) => self.life = *life,
@@ -199,7 +200,9 @@ impl Outline {
         }
     }
 
-    /// Moves the base. In a chain, later entries stay only if the log has the same entry there.
+    /// Makes the log begin after a snapshot, and drops the entries that the snapshot covers. In a
+    /// chain, later entries stay only if the log has the snapshot's last entry: otherwise they
+    /// belong to another branch.
     pub fn rebase(&mut self, layout: Layout, base: Base) {
         match layout {
             Layout::Slots if base.at < self.base.at => return,

@@ -40,8 +40,8 @@ pub trait Protocol: Sized {
     const HAS_ONE_ORDER: bool = true;
 
     /// Whether a peer's snapshot can be trusted before the protocol has checked it. If not, it must
-    /// not replace a snapshot of this replica at the same position: the log could then stand on a
-    /// state that was rejected as false.
+    /// not replace a snapshot of this replica at the same position: a restart could then load a
+    /// state that the protocol has rejected as false.
     const PEERS_ARE_HONEST: bool = true;
 
     /// How a replica with damaged files is repaired from its peers. With `None` it refuses to
@@ -106,7 +106,8 @@ pub trait Protocol: Sized {
     /// Keeps delivered entries in memory for peers that continue from a snapshot; `None` ends that.
     fn retain(&mut self, _retention: Option<Retention>) {}
 
-    /// Keeps no entries up to this position for peers. A saved snapshot covers them.
+    /// Stops keeping the entries up to this position for peers, which get a snapshot instead. The
+    /// caller must have a saved snapshot that covers these entries.
     fn forget_log(&mut self, _through: Index) {}
 
     /// The newest configuration that is both decided and in use. [`Status::members`] may be ahead
@@ -131,19 +132,20 @@ pub trait Protocol: Sized {
         false
     }
 
-    /// The protocol's state. Agreement never depends on it.
+    /// The role, term and progress of this replica, for the node and for operators. Agreement never
+    /// depends on them.
     fn status(&self) -> Status;
 }
 
 /// The effects of one or more steps, in order within each lane.
 ///
-/// There is one lane for each kind, so that many inputs merge before anything is sent, and draining
-/// a lane keeps its allocation.
+/// A *lane* is the queue for one kind of effect. The effects of many inputs gather in the lanes
+/// before anything is sent, and draining a lane keeps its allocation.
 #[derive(Clone)]
 pub struct Output<P: Protocol> {
     /// Records to append to the log, in order; the last one is number [`Output::written`].
     pub records: Vec<P::Record>,
-    /// Messages to send, each with the record that must be durable before.
+    /// Messages to send, each with the condition for sending it.
     pub messages: Vec<Outbound<P::Message>>,
     /// Decided batches and configurations, in delivery order.
     pub deliveries: Vec<Delivery>,
@@ -171,7 +173,7 @@ impl<P: Protocol> Default for Output<P> {
 }
 
 impl<P: Protocol> Output<P> {
-    /// The number of the last record in this incarnation.
+    /// The number of the last record since the replica was opened. It may not be durable yet.
     #[must_use]
     pub fn written(&self) -> Lsn {
         self.written
@@ -369,7 +371,8 @@ pub struct Recovered<R> {
     /// The last delivery that the machine is known to have applied, with every record that it
     /// depends on: everything up to here is decided. Zero if unknown; more may have been applied.
     pub applied: Index,
-    /// Whether the files are damaged. A protocol is opened only once they are not.
+    /// Whether the files are damaged. Only the replica reads this: it opens the protocol after any
+    /// damage is repaired.
     pub condition: Condition<R>,
 }
 

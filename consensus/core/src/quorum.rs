@@ -29,10 +29,10 @@ pub fn majority(voters: usize) -> usize {
 /// Sets of voters up to this size are sorted without touching the heap.
 const VOTERS_ON_STACK_MAX: usize = 9;
 
-/// The greatest value that a majority of `voters` has reached; `None` when there are no voters, who
-/// have reached everything.
+/// The greatest value that a majority of `voters` has reached; `None` if there are no voters.
 ///
-/// The value is an index for commitment, a moment for leases and contact.
+/// The value is a log index for commits, and a time for leases and the last contact. For example,
+/// of three voters at the indexes 5, 7 and 9, a majority has reached 7.
 #[must_use]
 pub fn majority_reached<T>(voters: &BTreeSet<NodeId>, value: impl Fn(NodeId) -> T) -> Option<T>
 where
@@ -55,7 +55,8 @@ where
     count.checked_sub(majority(count)).and_then(|place| values.get(place).copied())
 }
 
-/// The greatest value that a quorum of `members` has reached: the lesser of what both halves have.
+/// The greatest value that majorities of both the incoming and the outgoing voters have reached;
+/// `None` if there are no voters.
 #[must_use]
 pub fn joint_reached<T>(members: &Members, value: impl Fn(NodeId) -> T) -> Option<T>
 where

@@ -1,7 +1,8 @@
 //! What a protocol provides so that a replica with damaged files can be repaired from its peers.
 //!
-//! The repair itself is the replica's, and works on [outlines](crate::outline). A protocol
-//! translates its records, and has the rules for its promises.
+//! The replica runs the repair, which works on [outlines](crate::outline). A protocol only
+//! translates its records, and supplies the rules for its *promises*: the terms, votes or ballots
+//! that a replica must never forget. The replica treats promises as opaque bytes.
 
 use std::io::{self, ErrorKind};
 use std::sync::Arc;
@@ -15,31 +16,32 @@ use crate::{Index, Members, NodeId, Protocol};
 pub struct Repairable<P: Protocol> {
     /// The rules, which do not depend on the protocol's types.
     pub rules: Rules,
-    /// The meaning of a record that follows these promises.
+    /// Translates a record into a fact. The second argument is the promises before that record.
     pub fact: fn(&P::Record, &Bytes) -> Fact,
     /// The records that state a fact.
     pub records: fn(Fact) -> Vec<P::Record>,
-    /// What a running replica holds, for this peer.
+    /// Returns what a running replica can supply to the damaged peer with this ID.
     pub holdings: fn(&P, NodeId) -> Holdings<P::Record>,
     /// A peer needs a state at this index. After a [loss](Terms::has_loss), a leader extends its
     /// log to there.
     pub extend: fn(&mut P, Index),
-    /// The message that goes with a snapshot for a repair. It is of no leader, so a running
-    /// protocol ignores it.
+    /// Creates the message that accompanies a snapshot for a repair. It does not come from a
+    /// leader, so a running protocol ignores it.
     pub install: fn(Base) -> P::Message,
-    /// The end of the snapshot that came with a message.
+    /// Reads the end of a snapshot from the message that accompanied it; `None` for a message of
+    /// another kind.
     pub installed: fn(P::Message) -> Option<Base>,
 }
 
 /// A protocol's rules for its promises.
 #[derive(Clone, Copy)]
 pub struct Rules {
-    /// How its entries relate to one another.
+    /// How the entries of the protocol's log relate to one another.
     pub layout: Layout,
     /// Reads the promises of an outline.
     pub terms: fn(&Outline) -> Terms,
-    /// A replica's promises once it has seen a peer's: what any message of that peer could have
-    /// caused.
+    /// Takes a replica's promises and a peer's promises, and returns the replica's new promises.
+    /// They change only as an ordinary message from that peer could have changed them.
     pub learn: fn(&Bytes, &Bytes) -> Bytes,
     /// Infers safe promises for a replica that has lost some, from the promises that it remembers
     /// and those of all other voters. The error says what the inference waits for.
@@ -52,7 +54,7 @@ pub type PeerPromises = [(NodeId, Bytes)];
 /// What a replica's promises mean for a repair.
 #[derive(Clone, Debug, Default)]
 pub struct Terms {
-    /// The epoch that it is in; its log has no entry of a later one.
+    /// The epoch that the replica is in. Its log has no entry of a later epoch.
     pub current: Epoch,
     /// A leader of this epoch or a later one has every entry that this replica has helped to
     /// decide.
@@ -68,19 +70,20 @@ pub struct Terms {
 pub struct Inference {
     /// Promises that contradict none that the replica may have made.
     pub promises: Bytes,
-    /// The peers whose logs, taken together, have all that it may have acknowledged.
+    /// The peers whose logs, taken together, have all that the replica may have acknowledged.
     pub sources: Vec<NodeId>,
 }
 
 /// What a running replica holds in memory.
 pub struct Holdings<R> {
-    /// The records that would rebuild it, from its first entry in memory on.
+    /// The records that would rebuild the replica, from its first entry in memory on.
     pub records: Vec<R>,
-    /// The end of its newest snapshot, if a peer can start from that.
+    /// The end of the replica's newest snapshot, if a peer can start from that snapshot.
     pub snapshot: Option<Base>,
-    /// Whether it leads, and has every entry that an earlier leader may have decided.
+    /// Whether the replica is the leader, and has every entry that an earlier leader may have
+    /// decided.
     pub is_leader: bool,
-    /// The last incarnation of the asking peer that it has seen.
+    /// The number of the asking peer's last incarnation that the replica has seen.
     pub peer_life: u64,
 }
 
@@ -104,10 +107,11 @@ pub struct Salvage<R> {
     pub cause: String,
     /// The stored outline, or an empty one.
     pub outline: Outline,
-    /// Whether the outline and those records reach the end of the log. Otherwise any promise may be
-    /// lost.
+    /// Whether `outline` and `Recovered::records` together reach the end of the log. Otherwise any
+    /// promise may be lost.
     pub is_complete: bool,
-    /// The other records that can be read.
+    /// The readable records that are not in `Recovered::records`. They serve only as copies of
+    /// entries.
     pub others: Vec<R>,
 }
 

@@ -1,6 +1,6 @@
 //! A set of sequence numbers in little memory, for exactly-once processing.
 //!
-//! The numbers of one origin arrive nearly in order. So the set is a floor, below which every
+//! The numbers of one origin arrive nearly in order. So the set is a floor, up to which every
 //! number counts as used, and the few numbers above it. PBFT uses it for requests of replicas
 //! (`synod-protocols`), the store for requests of clients (`synod-kv`).
 

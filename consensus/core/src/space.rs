@@ -8,7 +8,7 @@ pub enum Room {
     Ample,
     /// Only the reserve is left, which is needed to reclaim space and to write a snapshot.
     Reserve,
-    /// Data waits in memory, or soon will.
+    /// The volume is full: new data waits in memory, or soon will.
     Full,
     /// So much data waits in memory that the member must accept no more from its peers.
     Overflowing,

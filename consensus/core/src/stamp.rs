@@ -41,14 +41,14 @@ impl Vector {
         }
     }
 
-    /// Raises each entry to at least that of `other`: the least upper bound.
+    /// Raises each entry to at least the same origin's entry in `other`: the least upper bound.
     pub fn join(&mut self, other: &Vector) {
         for (origin, count) in &other.0 {
             self.raise(*origin, *count);
         }
     }
 
-    /// Whether every entry is at least that of `other`.
+    /// Whether this vector includes every delivery that `other` includes.
     #[must_use]
     pub fn dominates(&self, other: &Vector) -> bool {
         other.0.iter().all(|(origin, count)| self.get(*origin) >= *count)
@@ -133,9 +133,9 @@ impl Wire for Vector {
 /// The metadata of a delivery.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Stamp {
-    /// The replica that created it.
+    /// The replica that created the delivery.
     pub origin: NodeId,
-    /// Its sequence number at its origin; there are no gaps.
+    /// The delivery's sequence number at `origin`; there are no gaps.
     pub number: u64,
     /// The logical clock of its first command; each further command's clock is one higher. Clocks
     /// respect causality: a delivery that may depend on another has a higher clock. Two origins may

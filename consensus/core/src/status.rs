@@ -8,17 +8,17 @@ use crate::types::{Index, NodeId};
 /// A replica's view of itself and its peers. Agreement never depends on it.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Status {
-    /// Its present role.
+    /// The replica's present role.
     pub role: Role,
-    /// The leader that it follows; its own ID if it leads.
+    /// The leader, which may be the replica itself; `None` if it knows no leader.
     pub leader: Option<NodeId>,
-    /// Its term, ballot or view.
+    /// The replica's term, ballot or view.
     pub term: u64,
-    /// The last position that it knows to be decided (Raft's commit index).
+    /// The last position that the replica knows to be decided (Raft's commit index).
     pub decided: Index,
-    /// The last position that it has a value for.
+    /// The last position for which the replica has a value, decided or not.
     pub last: Index,
-    /// The configuration in use.
+    /// The newest configuration, which may not be decided yet.
     pub members: Members,
     /// The leader's view of the other replicas.
     pub peers: Vec<Peer>,

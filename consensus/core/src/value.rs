@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use crate::{Batch, Delivery, Index, Members, batch_bytes, wire_enum};
 
-/// The rough size of a configuration.
+/// The rough size of a configuration in bytes, for budgets.
 const MEMBERS_BYTES: usize = 256;
 
 /// The content of a log entry or a slot.
@@ -29,7 +29,7 @@ impl Value {
         }
     }
 
-    /// Whether a correct replica could have proposed it.
+    /// Whether a correct replica could have proposed this value. Check it for values from peers.
     #[must_use]
     pub fn is_sound(&self) -> bool {
         match self {

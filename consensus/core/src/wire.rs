@@ -177,6 +177,7 @@ impl Reader {
         self.long_u64(what)
     }
 
+    /// The general case of `u64`, for a varint of any length.
     fn long_u64(&mut self, what: &'static str) -> Result<u64, WireError> {
         let mut value = 0u64;
         for (i, &byte) in self.bytes.iter().enumerate().take(10) {
@@ -259,6 +260,7 @@ impl Reader {
     }
 }
 
+/// Implements `Wire` for newtypes that may hold any `u64`, unlike `wire_number!`.
 macro_rules! wire_as_u64 {
     ($($name:ident),*) => {$(
         impl Wire for $name {

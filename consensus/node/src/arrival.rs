@@ -1,9 +1,10 @@
 //! What a process without data does, given what the other members report.
 //!
-//! Two empty disks of three look exactly like a new cluster while the third member is down. So an
-//! initial member starts under its initial ID only when *every* other one has answered, and none
-//! knows that it has run. In every other case it needs a leader, which [admits](crate::succession)
-//! it under a new ID.
+//! Two empty disks of three look exactly like a new cluster while the third member is down. So a
+//! *founder*, which is a member of the initial configuration, starts under its initial ID only when
+//! *every* other founder has answered, and none knows that it has run. A member that an operator
+//! has added starts under the ID that it was given. Any other process needs a leader, which
+//! [admits](crate::succession) it under a new ID.
 //!
 //! A founder that cannot be replaced does not wait for the others, as in etcd. What it misses now,
 //! the [comparison of histories](crate::history) finds when it meets them.
@@ -34,14 +35,15 @@ pub enum PeerReport {
 /// What a member knows of the member at this process's address.
 #[derive(Clone, Copy, Debug)]
 pub struct Listing {
-    /// Whether it has published its name, or has connected.
+    /// Whether the listed member has published its name, or has connected.
     pub has_run: bool,
-    /// Whether it is an initial member.
+    /// Whether the listed member is a founder.
     pub is_founder: bool,
 }
 
 impl PeerReport {
-    /// The report of a member that has applied its whole log.
+    /// The report of a member that has applied its whole log. `listing` is `None` if it knows no
+    /// member at this process's address.
     #[must_use]
     pub fn of(listing: Option<Listing>) -> PeerReport {
         match listing {
@@ -63,29 +65,30 @@ impl PeerReport {
 /// A member that dials this process's address.
 #[derive(Clone, Debug)]
 pub struct Caller {
-    /// Its cluster.
+    /// The caller's cluster ID.
     pub cluster: u64,
-    /// The member that it expects here.
+    /// The member that the caller expects at this address.
     pub to: NodeId,
-    /// What it says of itself.
+    /// What the caller says of itself.
     pub greeting: Greeting,
 }
 
 /// A process that would create a cluster as its only member.
 #[derive(Clone, Copy, Debug)]
 pub struct LoneFounder {
-    /// Its ID.
+    /// The founder's member ID.
     pub id: NodeId,
-    /// The ID of that cluster.
+    /// The ID of the cluster that the founder would create.
     pub cluster: u64,
     /// See [`Settings::founders_digest`](crate::Settings::founders_digest).
     pub founders_digest: u64,
-    /// Its [`name_digest`](crate::name_digest).
+    /// The founder's [`name_digest`](crate::name_digest); zero if it has no name.
     pub name: u64,
 }
 
 impl Caller {
-    /// Whether the caller has known a member with this ID or this name digest at this address.
+    /// Whether the caller has known a member with this ID or this name digest at this address. A
+    /// `name` of zero stands for no name, and matches nothing.
     pub(crate) fn has_known(&self, id: NodeId, name: u64) -> bool {
         let Some(theirs) = self.greeting.credentials else { return false };
         let expects_name = name != 0 && theirs.expected_name == name;
@@ -104,7 +107,8 @@ impl Caller {
         theirs.has_history || theirs.is_restored || theirs.expected_directory.is_some()
     }
 
-    /// What the call shows to the only founder.
+    /// What the call proves to a lone founder. It has no other founder to ask, so only a caller can
+    /// show that it has run before.
     #[must_use]
     pub fn report(&self, founder: LoneFounder) -> PeerReport {
         mutant!(AsksOnlyFounders => return PeerReport::Unknown);
@@ -141,6 +145,7 @@ impl Caller {
 ///
 /// Members that join later are often started without the token, and a restore often gets a new one.
 fn is_same_name(one: u64, other: u64) -> bool {
+    // The upper 32 bits of a digest are the checksum of the cluster token.
     const NAME_BITS: u64 = 0xffff_ffff;
     one & NAME_BITS == other & NAME_BITS
 }
@@ -173,7 +178,8 @@ pub enum Arrival {
 }
 
 impl Arrival {
-    /// Decides with one report for each other member.
+    /// Decides how the process starts, from one report for each other member. The first rule that
+    /// matches wins, so one report that the process has run outweighs all other reports.
     #[must_use]
     pub fn choose(past: Past, reports: &[PeerReport]) -> Arrival {
         let is_unanimous = reports

@@ -8,27 +8,29 @@ use synod_core::wire::{Reader, put_u64};
 use synod_core::{NodeId, Wire, WireError};
 
 /// A sign of life, with the sender's view of the cluster. Nothing in it is a promise, except for
-/// `uses_leases`.
+/// `uses_leases`. If that is false in a leader's beat, its followers may replace it without waiting
+/// for a lease to end.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Beat {
     /// The sender's term.
     pub term: u64,
-    /// The leader of that term, unless the sender suspects it or knows none.
+    /// The leader of `term`. `None` if the sender knows no leader, suspects it, or is an isolated
+    /// leader itself.
     pub leader: Option<NodeId>,
     /// Whether the sender relies on a lease when it leads.
     pub uses_leases: bool,
-    /// The end of its log.
+    /// The last index of the sender's log.
     pub last: u64,
-    /// Its priority for leadership.
+    /// The sender's priority for leadership; the higher value is preferred.
     pub priority: u64,
-    /// How long its disk takes for a sync.
+    /// How long the sender's disk takes for a sync, or how long a recent write has waited.
     pub sync_time: Duration,
-    /// The peers that it cannot reach.
+    /// The peers that the sender cannot reach.
     pub unreachable: Vec<NodeId>,
 }
 
 impl Beat {
-    /// Whether both say the same of the leader and of the peers.
+    /// Whether both beats name the same term, the same leader and the same unreachable peers.
     pub(crate) fn has_same_view(&self, other: &Beat) -> bool {
         (self.term, self.leader, &self.unreachable)
             == (other.term, other.leader, &other.unreachable)
@@ -38,6 +40,7 @@ impl Beat {
 impl Wire for Beat {
     fn encode(&self, out: &mut BytesMut) {
         let micros = u64::try_from(self.sync_time.as_micros()).unwrap_or(u64::MAX);
+        // Zero, which is no member's ID, stands for no leader.
         let leader = self.leader.unwrap_or_default().0;
         for number in [self.term, leader, self.last, self.priority, micros] {
             put_u64(out, number);

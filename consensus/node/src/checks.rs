@@ -1,10 +1,10 @@
 //! Whether a membership change is allowed, by etcd's rules.
 //!
-//! With `--strict-reconfig-check`, a change must leave a quorum of members that have started and
-//! are connected. A member must have been connected for some time, because a new connection may
-//! soon fail. To promote a learner, all members only have to be connected now: a learner that
-//! caught up was connected long enough. A new learner counts like a new voter, which it is meant to
-//! become.
+//! With `--strict-reconfig-check`, a change must leave a quorum of members that have started
+//! (`check`) and are connected (`keeps_quorum`). A member must have been connected for some time,
+//! because a new connection may soon fail. For the promotion of a learner, a member counts as soon
+//! as it is connected: a learner that caught up was connected long enough. In `keeps_quorum`, a new
+//! learner counts like a new voter, which it is meant to become.
 
 use std::time::Duration;
 
@@ -52,6 +52,7 @@ pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<CheckOutco
     Ok(CheckOutcome::Allowed)
 }
 
+/// Checks the ID and the addresses of a new member, and that the cluster can take it.
 fn check_addition(
     roster: &Roster,
     change: &MemberChange,
@@ -97,8 +98,8 @@ fn check_free(roster: &Roster, id: NodeId, urls: &[String]) -> Result<(), Declin
     if is_taken { Err(Decline::UrlTaken) } else { Ok(()) }
 }
 
-/// Whether a quorum of connected members remains after the change. A member that `is_silent` never
-/// counts, even if its connection is open.
+/// Whether a quorum of connected members remains after the change. A remaining member that
+/// `is_silent` does not count, even if its connection is open.
 pub(crate) fn keeps_quorum(
     roster: &Roster,
     now: Time,
@@ -117,8 +118,8 @@ pub(crate) fn keeps_quorum(
     }
     may_change(members, &[judged], |node| match roster.connected_for(now, node) {
         None => false,
-        // The member to be removed counts as soon as it is connected: otherwise it could be
-        // removed as a lost one.
+        // The member to be removed counts as soon as it is connected. Otherwise it would pass as
+        // disconnected, and a disconnected member may always be removed.
         Some(_) if change == Change::Remove(node) => true,
         Some(since) => since >= steady_after && !is_silent(node),
     })

@@ -12,25 +12,28 @@ use crate::runs::{PromisedPosition, RunId, Witnessed};
 pub struct Credentials {
     /// The ID of the process, which is random for each run.
     pub process: u64,
-    /// The ID of its data directory.
+    /// The random ID of the sender's data directory; zero if the directory has none.
     pub directory: u64,
-    /// Whether its history has an identity.
+    /// Whether the sender has applied a first mark, which gives its history an identity.
     pub has_history: bool,
-    /// Whether its history began with a restore.
+    /// Whether an operator began the sender's history, by a restore or by forcing a new cluster.
     pub is_restored: bool,
     /// See [`Settings::founders_digest`](crate::Settings::founders_digest).
     pub founders_digest: u64,
-    /// The data directory that it remembers the receiver to have.
+    /// The ID of the receiver's data directory, as the sender remembers it; `None` if the sender
+    /// has no record of the receiver.
     pub expected_directory: Option<u64>,
-    /// The [`name_digest`] of the receiver; zero if it knows no name.
+    /// The [`name_digest`] of the receiver; zero if the sender knows no name for it.
     pub expected_name: u64,
-    /// Whether it is connected to a majority of its voters.
+    /// Whether the sender takes part in the protocol, and is connected to a majority that does.
     pub has_quorum: bool,
-    /// Its exchanges with the receiver; `None` if its release does not count them.
+    /// The sender's exchanges with the receiver; `None` if its release does not count them.
     pub exchanges: Option<ExchangeCounts>,
 }
 
 /// Identifies a member across restores and replacements, which change its ID. Zero without a name.
+/// The upper 32 bits are the checksum of the cluster token, and the lower 32 bits are the checksum
+/// of the name.
 #[must_use]
 pub fn name_digest(token: &str, name: &str) -> u64 {
     if name.is_empty() {
@@ -103,13 +106,15 @@ impl<T: Wire> Wire for LastField<T> {
 /// them.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(crate) enum ClaimVerdict {
-    /// They are on different histories.
+    /// The two members are on different histories.
     Conflict,
     /// No claim has been judged yet.
     Pending,
-    /// They are on one history, but this member may lack what it has promised. Enough for a repair.
+    /// The two members are on one history, but the judging member may lack what it has promised.
+    /// That is enough for a repair, but not for the protocol.
     SameHistory,
-    /// They are on one history, and this member has all that the peer remembers of it.
+    /// The two members are on one history, and the judging member has all that its peer remembers
+    /// of it.
     Accepted,
 }
 

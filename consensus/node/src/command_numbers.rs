@@ -4,9 +4,9 @@
 //! that is reverted with its memory continues the same run, and gives out the numbers again that it
 //! had used after the machine's snapshot.
 
-/// How far ahead of a reverted process its forgotten commands are expected, and how far it jumps to
-/// get past them. Other runs of the member begin further away: this is one millisecond of the clock
-/// that their numbers follow.
+/// How many numbers after its last one a reverted process may have used and forgotten. It skips
+/// that many when it notices the revert. Other runs of the member begin further away: a run's first
+/// number follows the clock, which advances by this much each millisecond.
 const FORGOTTEN_RANGE: u64 = 1 << 20;
 
 /// The command numbers of one run.

@@ -16,6 +16,7 @@ pub(crate) struct DiskWatch {
     /// How long a sync takes, according to the host.
     sync_time: Duration,
     is_full: bool,
+    /// The present wait; `None` while all records are durable.
     wait: Option<DiskWait>,
     /// How long the previous wait lasted. It counts as a delay until `last_wait_counts_until`.
     last_wait: Duration,
@@ -50,8 +51,9 @@ impl DiskWatch {
             && wait.durable != durable
         {
             let waited = now.since(wait.since);
-            // Elections wait for this figure, and without a leader no write may come to correct it.
-            // So it must expire soon, even after a very long wait.
+            // A finished wait counts for four times its length. But it lengthens election timeouts,
+            // and without a leader no write may come to correct it. So that time is capped, and
+            // even a very long wait is soon forgotten.
             let counts_for = (waited * 4).min(settings.stall_after() * 10);
             mutant!(RemembersHungDisk => let counts_for = waited * 4);
             self.last_wait = waited;

@@ -27,7 +27,7 @@ pub(crate) enum Effect {
 
     /// Passes a finding of the failure detector to the protocol.
     Hint(Hint),
-    /// Stops the replica's timeouts, so that it does not campaign.
+    /// Holds back the replica's proposals, reads and timeouts, so that it does not campaign.
     PauseReplica,
     ResumeReplica,
     /// Lets a repair in progress ask all known peers.
@@ -60,6 +60,7 @@ pub(crate) enum Effect {
 pub(crate) enum Origin {
     /// A client of this member.
     Here(u64),
+    /// A peer that has forwarded the request.
     Peer(NodeId, u64),
     /// A peer of an older release. It has published the new member's address itself, and knows
     /// fewer reasons for a refusal.

@@ -48,8 +48,9 @@ pub(crate) struct Exchanges {
 struct PeerCounts {
     /// The number of exchanges that this process has completed with the peer.
     count: u64,
-    /// The peer's process that was heard last, and its highest count.
+    /// The ID of the peer's process that was heard last; zero if none was heard.
     heard_process: u64,
+    /// The highest count that `heard_process` has sent.
     heard: u64,
 }
 

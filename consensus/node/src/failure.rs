@@ -8,13 +8,13 @@ use crate::Decline;
 /// Why a node cannot continue.
 #[derive(Debug, thiserror::Error)]
 pub enum Stop {
-    /// It was removed from the cluster.
+    /// The member was removed from the cluster.
     #[error("this member was removed from the cluster")]
     Removed,
-    /// Its state machine cannot follow the log.
+    /// The member's state machine cannot follow the log.
     #[error("{0}")]
     Halted(#[from] Halt),
-    /// Its data directory must not be used.
+    /// The member's data directory must not be used.
     #[error("{0}")]
     Excluded(Exclusion),
     /// This peer is connected to another process of the same member.
@@ -22,12 +22,13 @@ pub enum Stop {
         "another process runs as this member, and member {0} is connected to it: this data directory or machine is a copy. To add a member, give it a new ID and an empty data directory"
     )]
     Duplicate(NodeId),
-    /// Its machine was reverted or cloned together with its memory.
+    /// The member's machine was reverted or cloned together with its memory.
     #[error(
         "this machine was reverted or cloned together with its memory, so this member has forgotten what it has told its peers. Start it again, and it is repaired from them. If the machine is a clone, leave the member stopped"
     )]
     Reverted,
-    /// Its repair waits for a peer that is gone, and the others can replace it; with the obstacle.
+    /// The member's repair waits for a peer that is gone, and the others can replace the member.
+    /// The text says what the repair waits for.
     #[error("the repair stays blocked: {0}")]
     RepairBlocked(String),
 }
@@ -35,22 +36,22 @@ pub enum Stop {
 /// Why a data directory must not be used, with the peer that has shown it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Exclusion {
-    /// It has commands that the cluster has not.
+    /// The directory has committed commands that are not in the cluster's history.
     #[error(
         "this member is on another history than member {0}: a data directory was wiped, not mounted, put back from a copy, or missed by a restore"
     )]
     OtherHistory(NodeId),
-    /// It is new, and the member has had another.
+    /// The directory is new, and the member has run on another directory before.
     #[error(
         "this member has started with an empty data directory, but member {0} knows that it has run before, so it must not vote"
     )]
     LostData(NodeId),
-    /// It is an older copy, and the protocol has no repair.
+    /// The directory is an older copy or its machine was reverted, and the protocol has no repair.
     #[error(
         "this member's data directory is older than what it has promised to member {0}, so it must not vote"
     )]
     RolledBack(NodeId),
-    /// It was removed, or another member was forced to continue alone.
+    /// The member was removed, or another member was forced to continue alone.
     #[error("member {0} knows that this member was removed from the cluster")]
     Removed(NodeId),
     /// A restored cluster serves at a peer's address.
@@ -58,7 +59,8 @@ pub enum Exclusion {
         "this member is on another history than member {0}, which was restored from a backup and serves without it"
     )]
     Superseded(NodeId),
-    /// It was restored as a cluster of one, in the place of a member of a cluster that serves.
+    /// The directory was restored as a cluster of one, in the place of a member whose cluster still
+    /// serves.
     #[error(
         "this member was restored as a cluster of one, but member {0} and a quorum of the old cluster still serve"
     )]
@@ -81,7 +83,8 @@ impl Exclusion {
         peer
     }
 
-    /// Whether the fault may have been the peer's, so that a later start may pass a probation.
+    /// Whether the fault may have been the peer's, for example a wrong volume there. A later start
+    /// may then continue if the peers accept this member again.
     pub(crate) fn may_be_lifted(self) -> bool {
         matches!(self, Self::OtherHistory(_) | Self::Removed(_) | Self::Superseded(_))
     }
@@ -102,7 +105,8 @@ pub enum Failure {
     NotLeader,
     /// This member reaches neither a leader nor a quorum; the command was not proposed.
     Isolated,
-    /// The leader changed before the outcome was known.
+    /// The outcome is unknown, usually because the leader changed. A command also fails this way if
+    /// a snapshot has replaced its entry, or if the machine was reverted.
     LeaderChanged,
     /// Too many proposals are in flight; this one was not queued.
     Busy,
@@ -130,7 +134,8 @@ pub enum Failure {
     TooManyLearners,
     /// The cluster has as many members as it may.
     TooManyMembers,
-    /// This member may not know the command.
+    /// The member with this ID may run a release that does not know the command, which was not
+    /// proposed.
     OlderMember(NodeId),
     /// The command exceeds the log's record size.
     TooLarge,

@@ -12,9 +12,10 @@ use crate::{Envelope, Failure, KnownPeers, MemberReply};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
-    /// Sends a request, a response or a beat (the failure detector's heartbeat) to a peer; it may
-    /// be lost. Beats should not wait behind other messages, and a host may repeat the last one for
-    /// two election timeouts while the node's thread is busy.
+    /// Sends a message of the node to a peer: a request, a response, a claim, a lease message, or a
+    /// beat (the failure detector's heartbeat). It may be lost. Beats should not wait behind other
+    /// messages, and a host may repeat the last beat for two election timeouts while the node's
+    /// thread is busy.
     fn post(&mut self, to: NodeId, envelope: Envelope);
 
     /// Stores `peers` for the next start, and keeps connections with exactly those that are not
@@ -48,7 +49,8 @@ pub trait Callers {
         outcome: Result<Self::Reply, Failure>,
     );
 
-    /// Ends a wait.
+    /// Delivers the outcome of a read barrier, of a wait for a session's position, or of a
+    /// leadership transfer.
     fn released(&mut self, waiter: Self::Waiter, outcome: Result<(), Failure>);
 
     /// Delivers the coordinator's response.
@@ -62,7 +64,7 @@ pub trait Callers {
 
 /// A state machine that a node can run.
 pub trait Application: Machine {
-    /// The part of it that the node manages.
+    /// The part of the state machine that the node manages.
     type State: Managed;
 
     /// Runs `work` with the state, to read it or to change what is not replicated.
@@ -78,7 +80,7 @@ pub enum Report<'a> {
     Refused(CommandId, &'a Refusal),
     /// The protocol did not begin a membership change or a leadership transfer.
     Declined(&'a Refusal),
-    /// This command revokes this lease, which has expired.
+    /// The command with this ID revokes the expired lease with this ID.
     Expiring(CommandId, i64),
     /// This configuration was delivered at this position.
     Configured(Index, &'a Members),
@@ -110,8 +112,8 @@ pub enum Report<'a> {
 pub enum DiskEvent {
     /// All records up to this one are durable.
     Durable(Lsn),
-    /// The log was truncated to the snapshot at this index, and all records up to this one are
-    /// durable.
+    /// The log was truncated to the snapshot at this index, and all records up to this sequence
+    /// number are durable.
     Checkpointed(Index, Lsn),
     /// The log waits for disk space.
     LogFull,

@@ -1,8 +1,10 @@
-//! What members send each other: the replica's packets, and requests for the coordinator with their
-//! responses.
+//! What members send each other: the replica's packets, requests for the coordinator with their
+//! responses, beats, claims and lease messages. The first byte of an envelope says which it is.
 //!
-//! The first byte of an envelope tells them apart. Releases that announce no level know all of this
-//! but [`MemberRequest::Change`] and the reasons from [`Decline::NoMember`] on.
+//! The *coordinator* is the member that keeps the time of leases and orders membership changes,
+//! usually the leader. Of the requests, a release that announces no feature level knows only
+//! `Renew`, `TimeLeft` and `Reconfigure`. It does not know the reasons from [`Decline::NoMember`]
+//! on.
 
 use std::time::Duration;
 
@@ -43,27 +45,28 @@ pub enum MemberRequest {
 /// A process without data that wants to become a member.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applicant {
-    /// An ID under which it has never run.
+    /// An ID under which the applicant has never run.
     pub id: NodeId,
-    /// Its name.
+    /// The applicant's name, which must match the name of a member that it replaces.
     pub name: String,
-    /// Its addresses.
+    /// The applicant's addresses.
     pub peer_urls: Vec<String>,
-    /// Whether the leader's host has reached this very process at these addresses. It is not
-    /// encoded.
+    /// Whether the leader's host has reached this very process at `peer_urls`. The field is not
+    /// encoded, so that a sender cannot set it.
     pub is_verified: bool,
 }
 
-/// A membership change, with the rules of the member that a client asked.
+/// A membership change. It carries the limits of the member that the client asked, and the
+/// coordinator checks it against these.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberChange {
     /// The change.
     pub edit: Edit,
-    /// Its condition.
+    /// Whether the change must leave a quorum of connected members.
     pub guard: Guard,
     /// The number of learners that the cluster may have.
     pub learners_max: usize,
-    /// Whether it was sent before, and may have taken effect.
+    /// Whether the change was sent before, and may have taken effect.
     pub is_repeat: bool,
 }
 
@@ -74,9 +77,9 @@ pub enum Edit {
     Add {
         /// A new ID.
         id: NodeId,
-        /// Its addresses.
+        /// The new member's addresses.
         peer_urls: Vec<String>,
-        /// Whether it has no vote.
+        /// Whether the new member has no vote.
         is_learner: bool,
     },
     /// Gives a learner a vote.
@@ -97,12 +100,12 @@ pub enum Edit {
 pub enum Guard {
     /// A quorum of connected members must remain.
     Quorum,
-    /// No condition: `--strict-reconfig-check=false`.
+    /// No condition, as with `--strict-reconfig-check=false`.
     None,
 }
 
 impl Edit {
-    /// The member that it is about.
+    /// The member that is added, promoted, removed or updated.
     #[must_use]
     pub fn member(&self) -> NodeId {
         let (Edit::Add { id, .. } | Edit::Promote(id) | Edit::Remove(id) | Edit::Update { id, .. }) =
@@ -123,7 +126,9 @@ impl Edit {
 }
 
 impl MemberChange {
-    /// The meaning of [`MemberRequest::Reconfigure`], without the address.
+    /// Converts a [`MemberRequest::Reconfigure`]. Its sender has already published the address and
+    /// checked the number of learners, so the result has no URLs and no limit. The request does not
+    /// say whether it was sent before, so it counts as a repeat.
     pub(crate) fn published(change: Change, guard: Guard) -> MemberChange {
         let edit = match change {
             Change::AddLearner(id) => Edit::Add { id, peer_urls: Vec::new(), is_learner: true },
@@ -146,7 +151,7 @@ pub enum MemberReply {
         /// The granted TTL, in seconds.
         granted: i64,
     },
-    /// The member is not the coordinator.
+    /// The member is not the coordinator, or cannot answer as the coordinator yet. Try again.
     NotLeader,
     /// The change is in force.
     Changed,
@@ -157,13 +162,15 @@ pub enum MemberReply {
 /// Why a configuration change was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Decline {
-    /// The change did not end in time, and may still take effect.
+    /// The change has not ended, and may still take effect: it has timed out, or needs further
+    /// steps. This is also the answer if too many changes are waiting.
     Busy,
     /// Too few voters would remain, or too few that have started.
     NotEnoughStarted,
     /// The protocol does not support this change.
     Unsupported,
-    /// The learner lags too far behind.
+    /// The learner has not started, or lags too far behind. For `Join`: the applicant is not
+    /// verified.
     NotReady,
     /// The member is not a learner.
     NoLearner,
@@ -228,6 +235,8 @@ pub enum Envelope {
 
 impl Wire for MemberRequest {
     fn encode(&self, out: &mut BytesMut) {
+        // Every request begins with a tag and the ID of a lease or a member. `Scale` has no ID, and
+        // sends zero.
         let (tag, number) = match self {
             MemberRequest::Renew(lease) => (0, *lease as u64),
             MemberRequest::TimeLeft(lease) => (1, *lease as u64),

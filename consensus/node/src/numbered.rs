@@ -1,4 +1,5 @@
-//! A map for ascending numbers that leave in about the same order, as those of commands do.
+//! A map whose keys are added in ascending order and removed in about that order, such as the
+//! numbers of waiting commands.
 //!
 //! Neighbours lie side by side in memory, where a hash map would miss the cache for each.
 

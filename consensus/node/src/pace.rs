@@ -30,7 +30,7 @@ pub(crate) struct PaceWatch {
     pace: Pace,
     /// Since when a quorum has been reachable without a leader.
     electing_since: Option<Time>,
-    /// The age of that election at its last log line.
+    /// How long the present election had lasted when it was last logged.
     logged_age: Duration,
 }
 
@@ -67,11 +67,14 @@ impl PaceWatch {
         }
         let age = self.electing_since.map_or(Duration::ZERO, |since| view.now.since(since));
         self.log_long_election(age, for_disks, timeout);
+        // The allowance for slow links begins after four election timeouts without a leader, and
+        // then grows by a sixteenth of the further time.
         let for_links = (age.saturating_sub(timeout * 4) / 16).min(timeout * GROWTH_ELECTIONS_MAX);
 
         let quorum = for_disks.max(for_links);
         mutant!(ElectionsIgnoreSlowness => let quorum = Duration::ZERO);
         // A leader with a slow disk should step down only if the others would do better.
+        // `Duration::MAX` says that they have no quorum without this member.
         let others = fastest_quorum(view, liveness, Some(view.me)).unwrap_or(Duration::MAX);
         mutant!(SlowLeaderStepsDown => let others = Duration::ZERO);
         let pace = Pace { quorum, others };
@@ -96,7 +99,8 @@ impl PaceWatch {
     }
 }
 
-/// The disk delay of the fastest reachable quorum, optionally `without` one member.
+/// The disk delay of the fastest reachable quorum, optionally `without` one member. `None` if no
+/// quorum is reachable.
 fn fastest_quorum(view: &View, liveness: &Liveness, without: Option<NodeId>) -> Option<Duration> {
     let delay_of = |id| {
         if Some(id) == without || !liveness.reaches(view, id) {

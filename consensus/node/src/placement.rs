@@ -27,7 +27,8 @@ pub(crate) struct Placement {
     candidate_since: Time,
     /// The transfers that this leader has tried.
     attempts: u32,
-    /// The commit index at the previous beat: a successor must have reached it.
+    /// The commit index at the previous beat. A successor must have reached it; under load no
+    /// follower may have the present commit index.
     previous_commit: u64,
 }
 
@@ -89,7 +90,8 @@ fn better_leader(view: &View, liveness: &Liveness) -> Option<(NodeId, &'static s
 fn advantage(view: &View, own: &Beat, theirs: &Beat) -> Option<&'static str> {
     let slow = view.settings.heartbeat / 2;
     let has_much_faster_disk = own.sync_time > slow.max(theirs.sync_time.saturating_mul(4));
-    // These margins are half as wide, so that a small change does not move leadership back.
+    // These margins are half as wide as the margins above, so that a small change does not move
+    // leadership back.
     let has_slower_disk = theirs.sync_time > (slow / 2).max(own.sync_time * 2);
     let has_spare_voter = view.quorum().is_exceeded_by(|id| !own.unreachable.contains(&id));
 

@@ -56,6 +56,7 @@ impl<'a> Quorum<'a> {
         voters / 2 + 1
     }
 
+    /// `size` maps a number of voters to the number that a quorum needs.
     fn new(members: &'a Members, size: impl Fn(usize) -> usize) -> Quorum<'a> {
         let threshold =
             |voters: &'a BTreeSet<NodeId>| Threshold { voters, needed: size(voters.len()) };
@@ -92,6 +93,7 @@ impl<'a> Quorum<'a> {
         longest
     }
 
+    /// The one threshold of a simple configuration, or both thresholds of a joint configuration.
     fn thresholds(&self) -> impl Iterator<Item = Threshold<'a>> {
         std::iter::once(self.incoming).chain(self.outgoing)
     }

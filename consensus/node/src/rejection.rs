@@ -29,7 +29,8 @@ pub enum Rejection {
     /// The peer's cluster has the same name and the same IDs, at other addresses.
     #[error("member {0} belongs to a cluster that was founded at other addresses")]
     OtherFounders(NodeId),
-    /// A restored cluster has replaced the peer's cluster. The peer stops when it learns that.
+    /// A restored cluster has replaced the peer's cluster. The peer stops when it learns that,
+    /// unless it has a quorum or its protocol allows for liars.
     #[error("member {0} belongs to a cluster that a restore has superseded")]
     Superseded(NodeId),
     /// The peer's process has forgotten messages that it has sent. Only a release that knows this

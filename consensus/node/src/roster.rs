@@ -30,9 +30,9 @@ const LINK_STEADIES: u32 = 3;
 /// What a member remembers of the others between runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct KnownPeers {
-    /// The peer URLs of each, and of the member itself.
+    /// The peer URLs of each peer, and of the member itself.
     pub addresses: BTreeMap<NodeId, Vec<String>>,
-    /// The feature level that each has announced.
+    /// The feature level that each peer has announced.
     pub levels: BTreeMap<NodeId, Level>,
 }
 
@@ -41,28 +41,30 @@ pub struct KnownPeers {
 pub struct Greeting {
     /// The peer.
     pub from: NodeId,
-    /// Its peer URLs.
+    /// The peer's URLs.
     pub addresses: Vec<String>,
-    /// What its release understands.
+    /// The feature level of the peer's release.
     pub level: Level,
-    /// Its process and its data directory; older releases do not say.
+    /// The peer's process and data directory; `None` if it compares no histories, as in older
+    /// releases.
     pub credentials: Option<Credentials>,
 }
 
 /// A change of the connection that this member has opened to a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum LinkEvent {
-    /// The peer has accepted it, and announced this level.
+    /// The peer has accepted the connection, and announced this level.
     Up(Level),
     /// The peer has answered a ping.
     Answered,
-    /// It has closed.
+    /// The connection has closed.
     Down,
-    /// The first attempt to open it again has failed.
+    /// The first attempt to open the connection again has failed.
     Gone,
-    /// The peer refused it, because this member was removed.
+    /// The peer refused the connection, because this member was removed.
     Removed,
-    /// The peer refused it, because another process is connected as this member, or has been.
+    /// The peer refused the connection, because another process is connected as this member, or
+    /// because this process seems to be reverted or cloned.
     Duplicate,
     /// A restored cluster serves at the peer's address.
     Superseded,
@@ -98,6 +100,7 @@ pub(crate) struct Roster {
     /// What this member's release understands.
     level: Level,
     steady_after: Duration,
+    /// False under a protocol whose members never change.
     admits_guests: bool,
     /// The configuration with which the cluster began.
     founders: Members,
@@ -128,8 +131,9 @@ pub(crate) struct Roster {
 /// The facts about a node that decide who is barred or forgotten.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Context {
-    /// Whether it has been up to date at some time in this run.
+    /// Whether the node has been up to date at some time in this run.
     pub(crate) has_caught_up: bool,
+    /// The node's coordinator, which is the leader if the protocol has one.
     pub(crate) leader: Option<NodeId>,
 }
 
@@ -178,6 +182,7 @@ impl Roster {
         self.latest.is_joint() || self.latest != self.in_force
     }
 
+    /// Whether the cluster began with this member as its only voter.
     pub(crate) fn is_only_founder(&self) -> bool {
         self.founders.is_only_voter(self.me)
     }
@@ -197,6 +202,7 @@ impl Roster {
         self.table.values()
     }
 
+    /// Whether the member `id` has published its client URLs, which it does at its first start.
     pub(crate) fn has_started(&self, id: NodeId) -> bool {
         self.attributes(id).is_some_and(MemberAttributes::has_started)
     }
@@ -242,7 +248,7 @@ impl Roster {
         all.filter(|id| self.has_left(*id) && !self.has_tombstone(*id)).collect()
     }
 
-    /// Whether this member keeps a connection to that peer.
+    /// Whether this member has the address of `id`, and so dials it unless it is barred.
     pub(crate) fn is_known(&self, id: NodeId) -> bool {
         self.known.addresses.contains_key(&id)
     }
@@ -252,10 +258,12 @@ impl Roster {
         self.barred.contains(&id)
     }
 
+    /// All IDs with a known address, including guests and this member itself.
     pub(crate) fn known_peers(&self) -> impl Iterator<Item = NodeId> {
         self.known.addresses.keys().copied()
     }
 
+    /// The feature level that a peer has announced, in this run or before; `None` if it is unknown.
     pub(crate) fn level_of(&self, id: NodeId) -> Option<Level> {
         self.known.levels.get(&id).copied()
     }
@@ -265,7 +273,8 @@ impl Roster {
         if self.level < needed {
             return Some(self.me);
         }
-        // Every older release is barred then.
+        // From `HISTORIES` on, `is_barred` disconnects every release below the level in use, so no
+        // such release can get the command.
         if self.level_in_use >= needed.max(Level::HISTORIES) {
             return None;
         }
@@ -278,14 +287,14 @@ impl Roster {
         members.find(|id| *id != self.me && may_be_below(*id))
     }
 
-    /// Whether all members know this level. A barred one counts, because its publication may be in
-    /// flight.
+    /// Whether all members know this level, and none is barred. A barred member may only seem not
+    /// to have started: the publication of its attributes may be in flight.
     pub(crate) fn is_upgraded_to(&self, level: Level) -> bool {
         self.member_below(level).is_none() && !self.barred.iter().any(|id| self.is_member(*id))
     }
 
-    /// A barred member that the first command of this level would stop: a peer that lags may still
-    /// pass it on.
+    /// A barred member that does not know this level. A peer that lags may not bar that member yet,
+    /// and may send it the first command of the level, which would stop it.
     pub(crate) fn barred_below(&self, needed: Level) -> Option<NodeId> {
         mutant!(GateIgnoresBarred => return None);
         let is_below = |id: &NodeId| {
@@ -308,8 +317,9 @@ impl Roster {
     fn is_barred(&self, id: NodeId, announced: Level, context: Context) -> bool {
         mutant!(IgnoresOlderMembers => return false);
         let is_below_state = announced < self.level_in_use;
-        // A release that announces no level may know users all the same. So a low level bars a
-        // peer only if it was downgraded, or if the state has marks, which no such release knows.
+        // A release that announces no level may still know the commands of `Level::USERS`. So a low
+        // level bars a peer only if it was downgraded, or if the state uses `Level::HISTORIES`,
+        // which no such release knows.
         let is_downgraded = self.level_of(id).is_some_and(|was| announced < was);
         let is_level_reliable = is_downgraded || self.level_in_use >= Level::HISTORIES;
         if is_below_state && is_level_reliable {
@@ -321,7 +331,8 @@ impl Roster {
         can_judge && context.leader != Some(id) && announced < self.level && self.is_joining(id)
     }
 
-    /// Decides about a peer that connects.
+    /// Decides whether a peer may connect, and notes its address and level. The caller must call
+    /// `update` afterwards, also after a refusal.
     pub(crate) fn admit(
         &mut self,
         now: Time,
@@ -352,6 +363,7 @@ impl Roster {
         if self.is_barred(from, level, context) { Err(Rejection::Older(from)) } else { Ok(()) }
     }
 
+    /// Tracks since when a peer is connected, and when it last responded.
     pub(crate) fn on_link(&mut self, now: Time, peer: NodeId, event: LinkEvent) {
         match event {
             LinkEvent::Up(level) => {
@@ -376,7 +388,7 @@ impl Roster {
         }
     }
 
-    /// Whether this member can send to that one.
+    /// Whether this member can send to the member `id`. It always can to itself.
     pub(crate) fn is_connected(&self, now: Time, id: NodeId) -> bool {
         id == self.me
             || self
@@ -385,7 +397,8 @@ impl Roster {
                 .is_some_and(|link| now.since(link.heard) <= self.steady_after * LINK_STEADIES)
     }
 
-    /// How long a member has been connected; `None` if it is not, or does not respond.
+    /// How long a member has been connected; `None` if it is not, or does not respond. This member
+    /// itself has always been connected: `Duration::MAX`.
     pub(crate) fn connected_for(&self, now: Time, id: NodeId) -> Option<Duration> {
         if id == self.me {
             return Some(Duration::MAX);

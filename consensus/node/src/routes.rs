@@ -37,8 +37,10 @@ struct RouteHealth {
     round_trip: Duration,
     /// Whether a connection was moved away from this route because of the ping that is outstanding.
     is_abandoned: bool,
-    /// How often the margin has doubled, and when that count last changed.
+    /// How often the margin has doubled. The *margin* is how much later another route's ping must
+    /// have been sent to overtake this route; it starts at two probe intervals.
     doublings: u32,
+    /// When `doublings` last changed.
     doublings_changed: Time,
 }
 
@@ -50,7 +52,8 @@ impl<R: Clone + PartialEq> RouteTable<R> {
     }
 
     /// The pause between an answer and the next ping. A dead route is overtaken within four such
-    /// intervals, and the shortest failure timeout is nine.
+    /// intervals. So the connection moves before the peer is suspected, which takes at least three
+    /// heartbeats, or nine intervals.
     #[must_use]
     pub fn probe_interval(&self) -> Duration {
         (self.heartbeat / 3).max(PROBE_INTERVAL_MIN)

@@ -1,5 +1,5 @@
-//! The files `runs` and `peers` of a data directory: the member's own [runs](crate::runs), and
-//! those of its peers.
+//! The files `runs` and `peers` of a data directory. `runs` lists the member's own
+//! [runs](crate::runs), and `peers` holds the last run and promise of each peer.
 //!
 //! ```text
 //! magic and version "SYNODRN1" · CRC-32C of the body u32 · its length u32 · the body, in the wire encoding
@@ -48,12 +48,13 @@ impl RunWrite {
         RunWrite { kind: WriteKind::Runs, body: runs.to_bytes() }
     }
 
+    /// A write of the file `peers`. `kind` must be `Peers` or `PeersSynced`.
     pub(crate) fn of_peers(kind: WriteKind, peers: &BTreeMap<NodeId, Witnessed>) -> RunWrite {
         RunWrite { kind, body: Vec::from_iter(peers.clone()).to_bytes() }
     }
 
-    /// Makes the write. After a failure the member detects fewer rollbacks, and nothing else is
-    /// lost.
+    /// Makes the write, and tolerates a failure. No data is lost by that, but the member may detect
+    /// fewer rollbacks, and its next start may not know why it was stopped.
     pub fn apply_or_log(&self, disk: &dyn Disk) {
         match self.apply(disk) {
             // The frequent write would flood the log.
@@ -80,6 +81,8 @@ impl RunWrite {
         content
     }
 
+    /// Makes the write. `runs` is written under another name and then renamed, so that a crash
+    /// leaves either the old or the new file.
     pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
         let name = if self.kind == WriteKind::Runs { RUNS_NEW } else { PEERS };
         let file = match disk.open(name) {
@@ -114,6 +117,7 @@ fn read<T: Wire>(disk: &dyn Disk, name: &str, offset: usize) -> Option<T> {
     T::decode_all(body.into()).ok()
 }
 
+/// Reads the file `runs`. If it is missing or damaged, the result has no runs and no directory ID.
 pub(crate) fn read_runs(disk: &dyn Disk) -> Runs {
     read(disk, RUNS, 0).unwrap_or_default()
 }

@@ -19,13 +19,13 @@ const RUNS_MAX: usize = 256;
 /// that showed the rollback knows, and other peers may remember those.
 const RUNS_SKIPPED: u64 = 1 << 16;
 
-/// How far a member's disk has come: its term, and a committed index that its log has. It never
-/// decreases.
+/// A term and a log index, ordered by the term first. It is either what a member has promised to
+/// keep on its disk, or the end of a log, which is compared with such a promise.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub struct PromisedPosition {
-    /// The term, under protocols that keep it on disk.
+    /// The term; zero under protocols that do not keep it on disk.
     pub term: u64,
-    /// The index.
+    /// In a promise, a committed index that the log has, or zero. Otherwise the log's last index.
     pub index: Index,
 }
 
@@ -43,9 +43,9 @@ pub struct RunId {
 pub struct Witnessed {
     /// The ID of the peer's data directory.
     pub directory: u64,
-    /// Its last run that the member has accepted.
+    /// The peer's last run that the member has accepted.
     pub run: RunId,
-    /// The most that it has promised in that run.
+    /// The most that the peer has promised in `run`.
     pub promise: PromisedPosition,
 }
 
@@ -91,6 +91,7 @@ impl Runs {
         self.runs.push((RunId { number, process }, None));
     }
 
+    /// The present run. `begin` must have been called.
     pub(crate) fn current(&self) -> RunId {
         self.runs.last().expect("a run has begun").0
     }
@@ -112,8 +113,9 @@ impl Runs {
         has_changed
     }
 
-    /// Forgets all earlier runs, also unknown ones up to `witnessed`: a repair covers whatever they
-    /// have promised.
+    /// Forgets all earlier runs, because a repair covers whatever they have promised. `witnessed`
+    /// is the run number that a peer remembers, or zero. The present run gets a number far above
+    /// it, so that `lacks` no longer counts the lost runs.
     pub(crate) fn forget_earlier(&mut self, witnessed: u64) {
         let current = self.current();
         self.runs =

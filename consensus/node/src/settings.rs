@@ -8,7 +8,7 @@ use synod_replica::Limits;
 
 use crate::start::StartedRun;
 
-/// Everything that a node is told apart from its protocol's options.
+/// The configuration of a node, apart from its protocol's options.
 #[derive(Clone, Debug)]
 pub struct Settings {
     /// The protocol's heartbeat interval; retries follow it.
@@ -27,10 +27,11 @@ pub struct Settings {
     pub replaces_itself: bool,
     /// This run of the member. Without it, the member does not compare its history with its peers'.
     pub run: Option<StartedRun>,
-    /// A digest of the founders' addresses, unless the cluster ID depends on them.
+    /// A digest of the founders' addresses, which distinguishes clusters with the same cluster ID.
+    /// Zero if the cluster ID already depends on these addresses.
     pub founders_digest: u64,
-    /// The operator's name for the cluster: a member of another cluster with the same token may be
-    /// its rival.
+    /// The operator's name for the cluster (`--initial-cluster-token`). Together with a member's
+    /// name, it identifies that member after a restore has changed all IDs.
     pub token: String,
     /// How long a starting member waits for peers that have not connected.
     pub listen_at_start: Duration,
@@ -38,7 +39,8 @@ pub struct Settings {
     pub compare_interval: Duration,
     /// How long a client waits for a command, a read barrier or the coordinator.
     pub request_timeout: Duration,
-    /// Whether a request that finds no leader waits for one; otherwise it fails at once.
+    /// Whether a client's command or a read barrier that finds no leader waits for a leader;
+    /// otherwise it fails at once. Requests for the coordinator wait in both cases.
     pub waits_for_leader: bool,
     /// How often the protocol's status is read under load: that costs more than a flush.
     pub status_interval: Duration,
@@ -55,7 +57,8 @@ pub struct Settings {
     /// Peer URLs that replace the stored ones, because these members have moved while the cluster
     /// was down.
     pub moved: BTreeMap<NodeId, Vec<String>>,
-    /// Earlier runs used no higher command number.
+    /// This run numbers its commands above this value. No earlier run may have used a higher
+    /// number: see `first_command_number`.
     pub first_number: u64,
     /// The limits of the replica.
     pub limits: Limits,

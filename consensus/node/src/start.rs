@@ -13,19 +13,19 @@ use crate::mutants::Mutant;
 use crate::run_files::{RunWrite, read_runs, read_witnessed};
 use crate::runs::{Runs, Usability, Witnessed};
 
-/// More commands than a member proposes in one run.
+/// The command numbers that are reserved for one run: more than a member ever proposes in it.
 const RUN_COMMANDS: u64 = 1 << 40;
 
 /// What the host knows of the data directory.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum DirectoryState {
-    /// No member has run on it.
+    /// No member has run on the directory.
     New,
-    /// A restore has created it, and no member has run on it.
+    /// A restore has created the directory, and no member has run on it.
     Restored,
-    /// Its member has run before.
+    /// The member has run on the directory before.
     Used,
-    /// Its member is to continue alone, whatever its peers have said.
+    /// The operator forces the member to continue alone, whatever its peers have said.
     Forced,
 }
 
@@ -104,12 +104,12 @@ impl StartedRun {
     }
 }
 
-/// The number after which a run numbers its commands, if the last run that the directory knows
-/// began after `last`.
+/// Returns the value above which a new run numbers its commands. `last` is the value of the last
+/// run that the data directory knows.
 ///
-/// It follows the clock, because the directory may be an older copy: a number that is used twice
-/// would get the reply of the earlier command. Where the clock is behind, `entropy` keeps the runs
-/// of two copies apart.
+/// The value follows the clock, with 2^20 numbers for each millisecond, because the directory may
+/// be an older copy: a number that is used twice would get the reply of the earlier command. Where
+/// the clock is behind, `entropy` keeps the runs of two copies apart.
 #[must_use]
 pub fn first_command_number(last: u64, unix_millis: u64, entropy: u64) -> u64 {
     let by_clock = unix_millis << 20;

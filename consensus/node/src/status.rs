@@ -5,31 +5,33 @@ use synod_core::{NodeId, Role};
 /// A member's view of the cluster and of its own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its role.
+    /// The member's role in its protocol.
     pub role: Role,
-    /// The leader, possibly itself.
+    /// The leader, which may be this member.
     pub leader: Option<NodeId>,
-    /// The member that expires leases and compacts: the leader, if the protocol has one, otherwise
-    /// the first connected member. `None` without a known quorum, and while the leader is
-    /// suspected.
+    /// The member that expires leases and compacts: the leader if the protocol has one, this member
+    /// under causal broadcast, and otherwise the connected voter with the lowest ID. `None` while
+    /// the protocol lacks a leader or a majority that it needs, and while the leader is suspected.
     pub coordinator: Option<NodeId>,
-    /// Its term.
+    /// The member's term, ballot or view.
     pub term: u64,
     /// The highest log position known to be committed.
     pub decided: u64,
     /// The highest log position applied.
     pub applied: u64,
-    /// The position of the newest saved snapshot.
+    /// The position of the newest saved snapshot; zero if there is none.
     pub snapshot: u64,
-    /// Whether its disk has completed no write for two election timeouts.
+    /// Whether records have waited for two election timeouts in which the disk completed no write.
     pub is_disk_stalled: bool,
     /// Whether writes wait or are refused for lack of disk space.
     pub is_disk_full: bool,
-    /// Whether it reaches neither a leader nor a quorum, and refuses requests that need one.
+    /// Whether the member reaches neither a leader nor a quorum, and refuses requests that need
+    /// them.
     pub is_isolated: bool,
-    /// Whether it has had no coordinator for longer than a failover should take.
+    /// Whether the member has no coordinator, and no early election is expected to provide one
+    /// soon.
     pub lacks_leader: bool,
-    /// Whether it takes no part until its damaged files are repaired.
+    /// Whether the member takes no part until its damaged or outdated files are repaired.
     pub is_repairing: bool,
 }
 

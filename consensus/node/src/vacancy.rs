@@ -23,7 +23,7 @@ pub struct Vacancy {
     pub peer_urls: Vec<String>,
     /// The new member.
     pub successor: NodeId,
-    /// Whether it is promoted once it has caught up.
+    /// Whether the new member is promoted to a voter once it has caught up.
     pub has_vote: bool,
 }
 
@@ -31,7 +31,7 @@ impl Vacancy {
     /// The vacancy in an entry of the table of members, if it is one.
     #[must_use]
     pub fn read(stored: &MemberAttributes) -> Option<Vacancy> {
-        // A real member may have any name.
+        // A real member may have any name, even one that looks like a vacancy.
         if stored.has_started() {
             return None;
         }
@@ -66,6 +66,7 @@ pub(crate) fn store_wanted(peer_urls: &[String]) -> NodeCommand {
     entry(WANTED, "wanted members".to_owned(), peer_urls)
 }
 
+/// The command that stores an entry without client URLs in the table of members.
 fn entry(key: NodeId, name: String, peer_urls: &[String]) -> NodeCommand {
     NodeCommand::Publish(
         key,
@@ -83,7 +84,7 @@ impl Roster {
         self.entries().filter_map(Vacancy::read)
     }
 
-    /// The peer URLs that the cluster was last scaled to.
+    /// The peer URLs that the cluster was last scaled to. `None` if it was never scaled.
     pub(crate) fn wanted(&self) -> Option<&[String]> {
         self.attributes(WANTED).map(|stored| stored.peer_urls.as_slice())
     }

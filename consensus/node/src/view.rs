@@ -58,7 +58,8 @@ impl View<'_> {
         Quorum::to_decide(self.roster.latest(), self.protocol)
     }
 
-    /// Whether this member and the peers for which `counts` is true are such a quorum.
+    /// Whether this member and the peers for which `counts` is true are enough for the protocol to
+    /// decide.
     pub(crate) fn is_quorum_with(&self, counts: impl Fn(NodeId) -> bool) -> bool {
         self.quorum().is_met_by(|id| id == self.me || counts(id))
     }
@@ -95,7 +96,7 @@ pub(crate) trait ReplicaView {
 
     // These read the protocol's status, which allocates.
 
-    /// The term and the last index of the log.
+    /// The protocol's present term (zero if it keeps none on disk), and the last index of the log.
     fn log_end(&self) -> PromisedPosition;
     /// Whether the replica is the leader.
     fn is_leader(&self) -> bool;

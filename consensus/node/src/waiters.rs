@@ -2,7 +2,7 @@
 //!
 //! All have the same timeout, so a queue in order of arrival is enough. A command that a protocol
 //! refused, and so certainly did not commit, is proposed again while its client waits: an election
-//! costs latency, not an error.
+//! costs latency, not an error. A wait that is set aside for such a retry is *parked*.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -39,11 +39,13 @@ pub(crate) enum Reader<W> {
 pub(crate) enum BarrierPurpose {
     /// The request with this number, which is sent after the barrier.
     Request(u64),
-    /// This member as the leader that inherited the log up to this position.
+    /// A new leader checks that it has applied the log that it inherited, which ended at this
+    /// index.
     Inheritance(u64),
-    /// The renewals in the notice with this number.
+    /// The lease renewals in the notice with this number are acknowledged after the barrier.
     Notice(u64),
-    /// The command with this number, which not every release knows.
+    /// A command that not every release knows waits for the list of members. The number is its key
+    /// in `GatedCommands`.
     Gate(u64),
     /// The first mark of the history, with its number.
     FirstMark(u64),
@@ -63,7 +65,7 @@ struct Request<R> {
 }
 
 /// The end of a wait of the node itself. Most arise while the replica is at work, so the node
-/// handles them later in the flush. The numbers are those of commands.
+/// handles them later in the flush. Each `u64` is the number of the command that has ended.
 pub(crate) enum Completion {
     ChangeStep(u64, Result<(), Failure>),
     ChangeForwarded(Result<MemberReply, Failure>),
@@ -108,7 +110,8 @@ pub(crate) struct Waiters<C: Callers> {
 }
 
 impl<C: Callers> Waiters<C> {
-    /// Requests get numbers above `last_request`.
+    /// Creates an empty set. Requests get numbers above `last_request`, which should differ between
+    /// runs, so that a late response matches no new request.
     pub(crate) fn new(settings: &Settings, last_request: u64) -> Self {
         Waiters {
             timeout: settings.request_timeout,
@@ -177,6 +180,7 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
+    /// Passes a command's outcome to its writer. Does nothing if nobody waits for the command.
     pub(crate) fn end_command(
         &mut self,
         number: u64,
@@ -196,6 +200,7 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
+    /// Passes a read barrier's outcome to all readers that share it.
     pub(crate) fn end_barrier(
         &mut self,
         barrier: ReadId,
@@ -211,6 +216,7 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
+    /// Queues the outcome of a read barrier for the node's own task.
     fn end_own_barrier(
         &mut self,
         purpose: BarrierPurpose,
@@ -232,6 +238,7 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
+    /// Passes the coordinator's response to the requester. Does nothing if the wait has ended.
     pub(crate) fn end_request(
         &mut self,
         number: u64,
@@ -301,7 +308,8 @@ impl<C: Callers> Waiters<C> {
         parked
     }
 
-    /// The command to propose again; `None` if its client no longer waits.
+    /// The payload to propose again; `None` if its client no longer waits. The wait of a client
+    /// that has disconnected ends here.
     pub(crate) fn payload(&mut self, number: u64, callers: &mut C) -> Option<Bytes> {
         let command = self.commands.get(number)?;
         if matches!(&command.writer, Writer::Client(writer) if callers.is_gone(writer)) {
@@ -340,7 +348,7 @@ impl<C: Callers> Waiters<C> {
         }
     }
 
-    /// When the oldest request without a response was sent.
+    /// When the oldest request in `sent` was sent. It may have been answered since `park_sent` ran.
     pub(crate) fn first_sent(&self) -> Option<Time> {
         self.sent.front().map(|(at, _)| *at)
     }
@@ -355,7 +363,7 @@ impl<C: Callers> Waiters<C> {
         self.commands.is_empty() && self.barriers.is_empty()
     }
 
-    /// Whether the only waiting client waits for a barrier.
+    /// Whether exactly one reader waits for a barrier, and nobody waits for a command.
     pub(crate) fn is_one_read(&self) -> bool {
         self.commands.is_empty()
             && self.barriers.len() == 1

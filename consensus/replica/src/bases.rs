@@ -1,15 +1,15 @@
 //! The snapshots that the log may refer to after a crash.
 //!
-//! A checkpoint becomes durable some time after it was handed to the disk. A crash before that
-//! leads back to an earlier checkpoint, and so to an earlier snapshot than the newest. Snapshot
-//! files are named after their position: if a different snapshot took one of these names, the log
-//! would stand on a state that it does not belong to.
+//! A *checkpoint* restarts the log above a snapshot. It becomes durable some time after it was
+//! handed to the disk. A crash before that leads back to an earlier checkpoint, and so to an
+//! earlier snapshot than the newest. Snapshot files are named after their position: if a different
+//! snapshot took one of these names, a restart would replay the log on the wrong state.
 
 use std::collections::VecDeque;
 
 use synod_core::Index;
 
-/// The positions of those snapshots.
+/// The positions of the snapshots that a restart may need.
 ///
 /// Invariant: the first belongs to the last durable checkpoint, if any; the others belong to
 /// checkpoints in flight, in the order in which the disk gets them.
@@ -38,7 +38,7 @@ impl Bases {
         }
     }
 
-    /// Whether the log may stand on a snapshot with this position.
+    /// Whether a restart may need the snapshot at this position.
     pub(crate) fn contains(&self, at: Index) -> bool {
         self.positions.contains(&at)
     }

@@ -42,7 +42,7 @@ pub(crate) struct Growth {
     policy: CompactionPolicy,
     /// The position of the last snapshot.
     since: Index,
-    /// The size of the batches that were applied after it.
+    /// The bytes of the batches that were applied after `since`.
     bytes: u64,
     /// The size of the last snapshot that was saved or installed.
     snapshot_bytes: u64,
@@ -71,7 +71,8 @@ impl Growth {
         self.snapshot_bytes = snapshot_bytes;
     }
 
-    /// Whether the log is short enough to be kept as a precaution.
+    /// Whether the log is still short enough to postpone a snapshot, in case the log helps to
+    /// repair a damaged value.
     pub(crate) fn may_hold_log(&self) -> bool {
         self.bytes < HELD_LOG_BYTES_MAX
     }

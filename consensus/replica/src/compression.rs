@@ -8,6 +8,7 @@ use synod_core::WireError;
 const PLAIN_BYTES_MIN: usize = 512;
 /// A chunk of a snapshot after decompression; a larger one is sent plain.
 const PLAIN_BYTES_MAX: usize = 4 << 20;
+/// The fastest of Zstandard's regular compression levels.
 const LEVEL: i32 = 1;
 
 /// Compresses a chunk. Returns `None` if its size is out of range, or if it would not get shorter.
@@ -23,6 +24,7 @@ pub(crate) fn compress(plain: &[u8]) -> Option<Bytes> {
 
 /// Decompresses a chunk from a peer. The frame is not trusted.
 pub(crate) fn decompress(frame: &[u8]) -> Result<Bytes, WireError> {
+    // A frame that declares no valid length counts as `u64::MAX`, and is refused as too long.
     let length = zstd::zstd_safe::get_frame_content_size(frame).ok().flatten().unwrap_or(u64::MAX);
     // The declared length is checked first, so that a small frame cannot cause a huge allocation.
     if length <= PLAIN_BYTES_MAX as u64

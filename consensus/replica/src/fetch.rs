@@ -9,7 +9,8 @@ use synod_core::ReadJob;
 pub(crate) struct Fetch<T>(Receiver<T>);
 
 impl<T: Send + 'static> Fetch<T> {
-    /// Wraps `work` as such a job.
+    /// Wraps `work` as a job, and returns the handle for its result with it. The caller must pass
+    /// the job to `Io::fetch`.
     pub(crate) fn of(work: impl FnOnce() -> T + Send + 'static) -> (Fetch<T>, ReadJob) {
         let (sender, result) = sync_channel(1);
         // The replica may not need the result any more.

@@ -34,10 +34,12 @@ impl<F: Clone> History<F> {
         History { views: vec![(at, view)], batches: VecDeque::new(), answered: BTreeSet::new() }
     }
 
+    /// The position of the oldest view, which is as far as a rewind can go back.
     fn oldest(&self) -> Index {
         self.views[0].0
     }
 
+    /// The position of the last applied batch.
     fn newest(&self) -> Index {
         Index(self.oldest().0 + self.batches.len() as u64)
     }
@@ -50,7 +52,9 @@ impl<F: Clone> History<F> {
         self.thin(at);
     }
 
-    /// Drops views that are closer together than their age justifies. The oldest view stays.
+    /// Drops a view if the gap that this leaves is at most half the gap's distance from the
+    /// position `now`. So the number of views grows only logarithmically. The oldest and the newest
+    /// view stay.
     fn thin(&mut self, now: Index) {
         let mut place = self.views.len().saturating_sub(2);
         while place >= 1 {
@@ -112,7 +116,8 @@ impl<F: Clone> History<F> {
         self.answered.remove(&id)
     }
 
-    /// Drops everything before the view at `at`, and returns that view.
+    /// Drops everything before the view at `at`, and returns that view. `at` must be a position
+    /// that `view` has returned.
     pub(crate) fn forget_before(&mut self, at: Index) -> F {
         let place = self
             .views

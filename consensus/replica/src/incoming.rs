@@ -18,6 +18,7 @@ const REPEATING_PATIENCES: u32 = 6;
 #[derive(Debug)]
 pub(crate) struct Incoming {
     current: Option<PartialSnapshot>,
+    /// The retry interval of a sender, assumed to be this replica's `TransferLimits::patience`.
     patience: Duration,
 }
 
@@ -65,7 +66,8 @@ impl Incoming {
         self.current.as_ref().map(|current| current.at)
     }
 
-    /// How much of this transfer was passed to the disk, if it is the incoming one.
+    /// How many bytes of this transfer were passed to the disk; `None` if it is not the incoming
+    /// transfer.
     pub(crate) fn given(&self, from: NodeId, transfer: TransferId) -> Option<u64> {
         let current = self.current.as_ref()?;
         current.belongs_to(from, transfer).then_some(current.given)
@@ -132,7 +134,8 @@ impl Incoming {
         ChunkAction::Stage(Piece { from, transfer, at, total, offset, data, sum })
     }
 
-    /// The whole snapshot is on disk: returns the message that came with it.
+    /// Ends a transfer whose snapshot is completely on disk, and returns the protocol's message
+    /// that came with it. `None` if the transfer was replaced or aborted meanwhile.
     pub(crate) fn finish(&mut self, from: NodeId, transfer: TransferId) -> Option<AnyMessage> {
         let current = self.current.take_if(|current| current.belongs_to(from, transfer))?;
         current.message

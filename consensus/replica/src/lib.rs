@@ -24,7 +24,7 @@
 //! 6. `repair/mod.rs`, `replica/repairing.rs`: how damaged files are repaired from peers.
 //! 7. `replica/special.rs`, `history.rs`: deliveries that can be undone or have no total order.
 //!
-//! Floor 1: knows core alone.
+//! Of the workspace, this crate imports only `synod-core`.
 
 mod bases;
 mod change;

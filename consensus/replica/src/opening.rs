@@ -12,10 +12,10 @@ use synod_core::{ReadId, Refusal, Time, mutant};
 
 use crate::mutants::Mutant;
 
-/// The ID of that read barrier; clients' reads begin with 1.
+/// The ID of the read that a starting replica makes itself. Clients' reads must not use it.
 pub(crate) const BARRIER: ReadId = ReadId(0);
 
-/// The delay before another read barrier is requested, after a change of leader.
+/// The delay before another read barrier is requested, after a temporary refusal.
 const ASK_AGAIN_AFTER: Duration = Duration::from_millis(10);
 
 /// Whether a replica may serve clients.
@@ -81,7 +81,7 @@ impl Opener {
     /// to serve local data.
     pub(crate) fn refused(&mut self, now: Time, reason: &Refusal) {
         match reason {
-            // `Invalid`: it has not been added to the cluster yet, so it has never served clients.
+            // `Invalid` means that the replica has not been added to the cluster yet.
             Refusal::Busy
             | Refusal::LeaderChanged
             | Refusal::NotLeader { .. }

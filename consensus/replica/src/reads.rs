@@ -14,6 +14,7 @@ pub(crate) struct Reads {
     barriers: BTreeMap<ReadId, Vec<ReadId>>,
     /// Reads with a read barrier, by the position that must be applied first.
     confirmed: BTreeMap<Index, Vec<ReadId>>,
+    /// The number of read barriers so far, which is also the ID of the last barrier.
     barriers_made: u64,
 }
 

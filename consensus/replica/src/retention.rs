@@ -26,12 +26,14 @@ pub(crate) struct LaggingPeers {
 #[derive(Debug)]
 struct LaggingPeer {
     needs: Retention,
+    /// Whether the snapshot is still on its way to the peer.
     is_receiving: bool,
+    /// The checks in a row at which the peer had made no progress.
     idle_checks: u32,
 }
 
 impl LaggingPeers {
-    /// Progress is checked at this interval.
+    /// Creates an empty set, which checks the peers' progress once in `interval`.
     pub(crate) fn new(interval: Duration) -> LaggingPeers {
         LaggingPeers {
             peers: BTreeMap::new(),
@@ -45,8 +47,8 @@ impl LaggingPeers {
         self.peers.is_empty()
     }
 
-    /// Takes the transfers in progress (receiver, position, size), and returns what all peers need
-    /// together.
+    /// Takes the transfers in progress (receiver, position, size in bytes), and returns the entries
+    /// to keep for all peers together; `None` if no peer is catching up.
     pub(crate) fn update(
         &mut self,
         now: Time,

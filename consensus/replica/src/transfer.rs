@@ -24,14 +24,14 @@ pub(crate) const WINDOW_CHUNKS: u64 = 4;
 /// How often a piece of a snapshot is sent to a peer again, without any progress, before the
 /// transfer is given up.
 const RETRIES_MAX: u32 = 10;
-/// How many of these are not counted because the peer answers: it may be indexing its files, or
-/// saving the state.
+/// How many retries of a snapshot transfer are not counted because the peer still answers. It may
+/// be indexing its files, or saving the state.
 const ANSWERED_RETRIES_MAX: u32 = 600;
 /// No timeout or pause is longer than this many times [`TransferLimits::patience`].
 const LONGEST_PATIENCES: u32 = 8;
 
-/// The assumed size of a snapshot while it is prepared for a peer: the replica's own form may only
-/// name other files.
+/// The size that is assumed, for retaining the log, while a snapshot is prepared for a peer. The
+/// replica's own form may be far smaller, because it may only name other files.
 const UNOPENED_BYTES: u64 = 512 << 20;
 
 /// How snapshots are sent.
@@ -90,9 +90,9 @@ type ChunkData = (Bytes, Option<Bytes>);
 #[derive(Debug, Default)]
 struct Pause {
     until: Time,
-    /// The number of snapshots that it has rejected in a row.
+    /// The number of snapshots that the peer has rejected in a row.
     rejections: u32,
-    /// Whether the protocol is told of a failure at the end.
+    /// Whether a failed transfer is reported to the protocol when the pause ends.
     has_failed: bool,
 }
 
@@ -130,7 +130,8 @@ struct Outgoing {
 }
 
 impl Transfers {
-    /// `first_id` keeps the transfer IDs of two incarnations apart.
+    /// Creates a sender without transfers. `first_id` must differ between starts, so that a late
+    /// answer matches no new transfer.
     pub(crate) fn new(limits: TransferLimits, first_id: TransferId) -> Self {
         Transfers {
             limits,
@@ -142,7 +143,8 @@ impl Transfers {
         }
     }
 
-    /// Starts a transfer, unless one to this peer is in progress or has just ended.
+    /// Starts a transfer, unless one to this peer is in progress or has just ended. `for_peer`
+    /// creates the job that turns the replica's `own` snapshot into a self-contained form.
     pub(crate) fn start(
         &mut self,
         now: Time,
@@ -224,8 +226,9 @@ impl Transfers {
         }
     }
 
-    /// The peer has the whole snapshot. Loading it takes a while, in which the protocol may ask to
-    /// send it again.
+    /// Ends a transfer that the peer has received completely. While the peer loads the snapshot,
+    /// the protocol may ask to send it again. So a pause follows, which lasts as long as the
+    /// transfer did, up to a limit.
     pub(crate) fn on_arrived(&mut self, now: Time, from: NodeId, transfer: TransferId) {
         let Some(ended) = self.end(from, transfer) else { return };
         let loading = now.since(ended.begun_at).min(self.limits.patience * (LONGEST_PATIENCES / 2));
@@ -351,8 +354,9 @@ impl Outgoing {
             self.sent = self.held;
             self.has_sent_chunk = false;
             if self.sent == self.snapshot.bytes && self.sent > 0 {
-                // The receiver has everything, but its `Arrived` was lost: sending the last chunk
-                // again makes it repeat that.
+                // The receiver has reported every byte, but no `Arrived` has come. The last chunk
+                // is sent again to get an answer. A receiver that has already ended the transfer
+                // treats it as a new transfer.
                 self.sent = (self.snapshot.bytes - 1) / chunk * chunk;
             }
         }

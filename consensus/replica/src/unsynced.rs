@@ -14,19 +14,21 @@ use synod_core::Lsn;
 pub(crate) struct Unsynced {
     held: VecDeque<(Lsn, usize)>,
     bytes: usize,
-    /// Whether the state machine holds too much that waits for its own files.
+    /// Whether the state machine holds too much data in memory because its own volume is full.
     pub(crate) is_overflowing: bool,
 }
 
 impl Unsynced {
-    /// What a record counts for without its commands: itself, and the messages that wait for it.
+    /// The bytes that are counted for a record apart from its commands: an estimate for the record
+    /// itself and the messages that wait for it.
     pub(crate) const RECORD_BYTES: usize = 256;
 
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
 
-    /// Counts bytes until the record `written` is durable; records ascend.
+    /// Counts bytes until the record `written` is durable. `written` must not decrease between
+    /// calls.
     pub(crate) fn add(&mut self, written: Lsn, bytes: usize) {
         self.bytes += bytes;
         match self.held.back_mut() {

@@ -124,7 +124,7 @@ pub trait Io<M: Machine> {
 /// Identifies a snapshot transfer at its sender.
 pub type TransferId = u64;
 
-/// A packet between replicas: a message of the protocol, or a part of a snapshot transfer.
+/// A packet between replicas: a message of the protocol, of a snapshot transfer, or of a repair.
 #[derive(Clone, Debug)]
 pub enum Packet {
     /// A message of the protocol.
@@ -143,7 +143,8 @@ pub enum Packet {
         /// Which transfer.
         transfer: TransferId,
     },
-    /// The receiver cannot take this snapshot: no room, or the checksum does not match.
+    /// The receiver cannot take this snapshot: the write has failed, the checksum does not match,
+    /// or the file would replace a snapshot that the receiver needs.
     Rejected {
         /// Which transfer.
         transfer: TransferId,
@@ -191,7 +192,7 @@ pub struct Piece {
     pub sum: Option<u32>,
 }
 
-/// The kind of a packet with a compressed chunk.
+/// The first byte of a packet with a compressed chunk.
 const COMPRESSED_CHUNK: u8 = 16;
 
 impl Chunk {

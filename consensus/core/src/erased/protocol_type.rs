@@ -13,7 +13,9 @@ use crate::{
     Config, Described, Index, Members, NodeId, Properties, Recovered, Time, Wire, WireError,
 };
 
+/// The erased form of `Protocol::open`.
 type Open = fn(&Config<AnyOptions>, Recovered<AnyRecord>, Time) -> Box<dyn AnyProtocol>;
+/// The erased form of `Described::alone`.
 type Alone = fn(NodeId, &Members, &[AnyRecord]) -> Option<Vec<AnyRecord>>;
 
 /// Stands for a protocol such as Raft in code that is compiled once for all protocols.
@@ -141,6 +143,7 @@ pub struct AnyRepairable {
 }
 
 impl AnyRepairable {
+    /// Erases the repair functions of `P`; `None` if `P` has no repair.
     const fn of<P: Described + 'static>() -> Option<AnyRepairable> {
         // A function pointer captures nothing, so each one looks up the typed function again.
         fn typed<P: Described>() -> Repairable<P> {

@@ -9,6 +9,7 @@ use bytes::BytesMut;
 
 use crate::wire::{Encode, Reader, Wire, WireError};
 
+/// The panic message for a box that holds a value of another protocol.
 pub(super) const OWN_PROTOCOL: &str = "a value is only given to the protocol that it belongs to";
 
 /// What every message and record can do.

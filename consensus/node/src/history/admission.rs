@@ -20,8 +20,9 @@ use crate::{Greeting, LinkEvent, Rejection, Stop};
 /// A process is alive until it has missed this many of its claims.
 const CLAIMS_MISSED: u32 = 3;
 
-/// A process stops when it has been refused as a duplicate for this many election timeouts. For a
-/// shorter time a peer may not have noticed the end of the member's last run.
+/// A process stops when it has been refused as a duplicate for at least this many election
+/// timeouts. A shorter refusal proves nothing: the peer may not have noticed yet that the member's
+/// last run has ended.
 const REFUSED_ELECTIONS: u32 = 4;
 
 /// The first and the last time that a peer has refused this process as a duplicate.
@@ -117,6 +118,7 @@ impl HistoryGuard {
         out: &mut Effects,
     ) {
         let Some(credentials) = credentials else {
+            // An older release sends no credentials and no claims, so it has to be trusted.
             self.contacts.remove(&from);
             self.unchecked.insert(from);
             return;
@@ -129,7 +131,8 @@ impl HistoryGuard {
             }
             return;
         }
-        // The peer may stop before it has sent a claim, so the alert cannot wait for that.
+        // The peer may stop before it has sent a claim, so the alert cannot wait for that. A
+        // directory ID of zero means that the directory has none.
         let has_another_directory = credentials.directory != 0
             && self.records.get(from).is_some_and(|known| known.directory != credentials.directory);
         if has_another_directory {

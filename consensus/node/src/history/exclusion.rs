@@ -48,7 +48,8 @@ impl HistoryGuard {
         self.store_usability(usability, out);
     }
 
-    /// Ends the probation if the peers accept this member, and stops it if the time is over.
+    /// Ends the probation if the peers accept this member, and stops the member if the time is
+    /// over.
     pub(super) fn judge_probation(&mut self, view: &View, out: &mut Effects) {
         assert_eq!(self.phase, Phase::Probation);
         let Usability::Suspended(why) = self.runs.usability else { return };

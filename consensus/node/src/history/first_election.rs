@@ -29,7 +29,7 @@ pub(super) struct HoldBack {
 }
 
 impl HoldBack {
-    /// Begins the time of the first election.
+    /// Allows holding back from now on, for `HOLD_BACK_ELECTIONS` election timeouts.
     pub(super) fn allow(&mut self, view: &View) {
         // The protocols that can be repaired are those that elect a leader among honest members.
         if view.protocol.is_repairable {

@@ -1,5 +1,5 @@
-//! Proposes the [marks](synod_core::Lineage) of a history: one for each leadership, or without
-//! leaders, for each run.
+//! Proposes the [marks](synod_core::Lineage) of a history. Each leader proposes one in its term.
+//! Under Paxos, which has no leader, each member proposes one in each run.
 //!
 //! A mark is a command with a random number. Two branches of a history get different marks, so
 //! members can tell them apart long after the entries have left the log.
@@ -60,6 +60,7 @@ impl HistoryGuard {
             Coordinator::Majority
                 if view.status.coordinator.is_some() && view.replica.is_open() =>
             {
+                // Without leaders, the whole run counts as one term.
                 0
             }
             _ => return,
@@ -83,7 +84,8 @@ impl HistoryGuard {
         out.push(Effect::Flush);
     }
 
-    /// The barrier before the first mark has passed, so the roster has all present members.
+    /// Proposes the first mark after its read barrier. The roster now has all present members, so
+    /// their releases are checked again.
     pub(crate) fn on_first_mark_barrier(&self, view: &View, number: u64, out: &mut Effects) {
         if view.roster.is_upgraded_to(Level::HISTORIES) {
             out.push(Effect::Propose(NodeCommand::Mark(number)));

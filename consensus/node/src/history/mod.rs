@@ -53,7 +53,8 @@ use crate::start::StartedRun;
 use crate::view::View;
 use crate::{Envelope, Stop};
 
-/// A member with nothing new repeats its claims after this many heartbeats.
+/// A member with nothing new repeats its claims after this many heartbeats, which shows that its
+/// process is alive.
 const IDLE_HEARTBEATS: u32 = 5;
 
 /// A peer's process that has connected in this run.
@@ -112,7 +113,8 @@ struct Announcement {
 pub(crate) struct HistoryGuard {
     /// The content of the file `runs`.
     runs: Runs,
-    /// Whether `runs` says what this run has found on the disk. Only then can it show a rollback.
+    /// Whether `runs` has recorded the end of the log that this run found on the disk. Only then
+    /// can `runs` show a rollback.
     has_closed_runs: bool,
     /// The content of the file `peers`.
     records: PeerRecords,
@@ -175,7 +177,8 @@ impl HistoryGuard {
         }
     }
 
-    /// Whether this message of a peer may have an effect.
+    /// Whether this message of a peer may have an effect. `is_repairing` says whether this member's
+    /// replica is being repaired.
     pub(crate) fn accepts(&self, from: NodeId, envelope: &Envelope, is_repairing: bool) -> bool {
         if self.stop.is_some() {
             return false;
@@ -231,7 +234,8 @@ impl HistoryGuard {
         }
     }
 
-    /// The regular comparison.
+    /// Runs the periodic comparison: updates this member's promise, exchanges claims, saves what
+    /// the peers have promised, and schedules the next comparison.
     fn compare(&mut self, view: &View, out: &mut Effects) {
         self.check_at = view.now + view.settings.heartbeat;
         if self.phase == Phase::Replaying {

@@ -67,6 +67,7 @@ impl HistoryGuard {
         }
     }
 
+    /// Chooses the phase after the replay, by what earlier runs have stored about the directory.
     fn end_replay(&mut self, view: &View, out: &mut Effects) {
         // Peers got no claim during the replay, so the time for their answers begins only now.
         if !self.contacts.is_empty() || !view.is_only_voter() {
@@ -75,7 +76,8 @@ impl HistoryGuard {
         let next = match self.runs.usability {
             Usability::Usable => Phase::Listening,
             Usability::RolledBack => {
-                // The run that found the rollback has ended, and so have its metrics.
+                // The rollback is reported again, because the metrics of the run that found it are
+                // gone.
                 out.push(Effect::Report(Report::RolledBack));
                 Phase::RolledBack
             }
@@ -84,6 +86,7 @@ impl HistoryGuard {
         self.enter(next, out);
     }
 
+    /// Marks the repaired directory as usable, and lets the member take part again.
     fn end_repair(&mut self, out: &mut Effects) {
         // A member that was excluded during its repair stays excluded.
         if self.runs.usability != Usability::RolledBack {
@@ -119,6 +122,8 @@ impl HistoryGuard {
         self.has_heard_all_voters(view) || view.now >= self.listen_until
     }
 
+    /// Whether the comparison with every other voter has a result, so that waiting longer is
+    /// useless.
     fn has_heard_all_voters(&self, view: &View) -> bool {
         if view.is_only_voter() {
             // The cluster may have grown since this directory was copied, so unknown voters may

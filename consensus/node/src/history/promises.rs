@@ -65,7 +65,7 @@ impl OwnPromise {
     }
 }
 
-/// The last run and the highest promise of each peer.
+/// The last run and the highest promise of each peer: the content of the file `peers`.
 pub(super) struct PeerRecords {
     peers: BTreeMap<NodeId, Witnessed>,
     /// The write that the changes since the last save need.
@@ -130,7 +130,9 @@ impl HistoryGuard {
         }
         let term = view.status.term;
         for follower in view.followers.iter().filter(|follower| follower.matched > Index::ZERO) {
-            // Only the follower can say that a term is on its disk, so its promised term stays.
+            // Only the follower can say that a term is on its disk, so its promised term stays. An
+            // index may still be noted under an earlier term, if no failover loses committed
+            // entries.
             let promised_term = self.records.get(follower.id).map_or(0, |known| known.promise.term);
             let outlives_term = promised_term < term && !view.replica.may_lose_decisions();
             if promised_term == term || outlives_term {

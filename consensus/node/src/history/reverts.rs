@@ -115,8 +115,8 @@ impl HistoryGuard {
     /// compares no histories has no `guard`, and only logs it.
     pub(crate) fn on_forgotten_command(guard: Option<&mut Self>, view: &View, out: &mut Effects) {
         let evidence = "the log has a command of this process that it does not remember";
-        // Where peers may lie, or anybody may mine a block, a forged command must not stop a
-        // member.
+        // Where peers may lie, a forged command must not stop a member. The same holds under proof
+        // of work, where a node has no guard.
         if let Some(guard) = guard
             && view.protocol.peers_are_honest
         {

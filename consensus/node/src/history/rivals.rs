@@ -53,6 +53,7 @@ impl HistoryGuard {
         {
             self.restored_elsewhere.insert(peer, view.now);
         }
+        // Zero stands for a member without a name.
         let own_name =
             settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
         if !caller.has_known(view.me, own_name) {
@@ -84,7 +85,8 @@ impl HistoryGuard {
         self.judge_predecessor(view, from, theirs, out)
     }
 
-    /// Decides between a restored member and a member of the cluster that was here before.
+    /// Decides which side stops, if this member was restored and the caller belongs to the cluster
+    /// from before the restore. Returns an error if the caller is to stop.
     fn judge_predecessor(
         &mut self,
         view: &View,
@@ -103,7 +105,8 @@ impl HistoryGuard {
             }
             return Ok(());
         }
-        // The old member must stop before it finds a quorum, but only for a cluster that works.
+        // The old member must stop before it finds a quorum, but only if the restored cluster
+        // serves.
         let can_commit = view.is_only_voter() || self.has_quorum(view);
         let serves = can_commit && self.stop.is_none() && view.replica.head().is_some();
         if serves { Err(Rejection::Superseded(from)) } else { Ok(()) }

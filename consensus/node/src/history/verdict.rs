@@ -144,7 +144,8 @@ impl HistoryGuard {
         }
     }
 
-    /// Stops a member whose earlier directory is gone, unless an operator has restored it.
+    /// Stops a member whose earlier directory is gone, if it is still empty or has founded a
+    /// cluster of one. A member that an operator has restored is not stopped here.
     fn on_lost_directory(
         &mut self,
         view: &View,
@@ -161,14 +162,15 @@ impl HistoryGuard {
                 return;
             }
         }
-        // It has founded a second cluster on the empty directory.
+        // This member has founded a second cluster on the empty directory.
         if claim.witnessed.is_some() && self.is_lone(view) {
             self.exclude(Exclusion::OtherHistory(from), out);
         }
     }
 
     /// The second question: does this member still have all that the peer remembers of it? Returns
-    /// `Accepted` if so. Otherwise it returns `SameHistory`, and may begin a repair or a stop.
+    /// `Accepted` if so, and also while all accusers could be liars. Otherwise it returns
+    /// `SameHistory`, and may begin a repair or a stop.
     fn check_own_promises(
         &mut self,
         view: &View,
@@ -208,6 +210,7 @@ impl HistoryGuard {
         ClaimVerdict::SameHistory
     }
 
+    /// Whether enough peers accuse this member of having lost data that one of them must be honest.
     pub(super) fn believes_accusers(&self, view: &View) -> bool {
         includes_honest_peer(view, self.accusers.len())
     }
@@ -287,7 +290,7 @@ impl ConflictReports {
 
     /// Reports a peer's process, unless it was reported recently.
     pub(super) fn report(&mut self, peer: NodeId, process: u64, reason: &str, out: &mut Effects) {
-        // Callers from other clusters can have any number of IDs.
+        // Callers from other clusters can have any number of IDs, so the map must be bounded.
         if self.processes.len() > 2 * MEMBERS_MAX {
             self.processes.clear();
         }

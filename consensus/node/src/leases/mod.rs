@@ -12,7 +12,9 @@
 //!
 //! Renewals are usually [shared](sharing) in memory, which needs no sync. They go through the log
 //! under PBFT, while a member is of an older release, and for a long lease whose remaining time is
-//! in the log. All renewals before a flush share one notice or command.
+//! in the log. All renewals before a flush share one notice or command. Where a failover may lose
+//! committed entries anyway, the leader acknowledges a renewal alone, and its successor gives every
+//! lease its full TTL.
 //!
 //! The [timers] themselves are in the state machine.
 
@@ -37,9 +39,10 @@ use crate::waiters::BarrierPurpose;
 
 /// Leases revoked at a time, twice a second; further expired ones live a little longer.
 pub(crate) const REVOKES_MAX: usize = 500;
+/// The pause between two rounds of revocations.
 const REVOKE_EVERY: Duration = Duration::from_millis(500);
 
-/// Renewals in one command or notice.
+/// The most renewals in one command or notice.
 pub(crate) const RENEWALS_PER_COMMAND: usize = 4096;
 
 /// A request to renew a lease, and who waits for the response.
@@ -88,8 +91,8 @@ pub(crate) struct Leases {
     leader_known_at: Time,
     /// Whether, at the last status, a leader could acknowledge renewals that only it knows.
     had_private_renewals: bool,
-    /// The end of the log when this member became leader, until a barrier has shown that all
-    /// decisions of earlier leaders are applied.
+    /// The last index of the log when this member became leader. `None` on a follower, and once a
+    /// read barrier has shown that all decisions of earlier leaders are applied.
     inherited: Option<u64>,
 }
 
@@ -148,7 +151,8 @@ impl Leases {
         !self.sharing.is_surveying()
     }
 
-    /// The barrier has passed that this member began when it had inherited the log up to `end`.
+    /// Notes that this leader has applied the log that it inherited up to `end`. A barrier from an
+    /// earlier leadership, with another `end`, is ignored.
     pub(crate) fn on_inheritance_barrier(&mut self, end: u64) {
         if self.inherited == Some(end) {
             self.inherited = None;
@@ -194,7 +198,7 @@ impl Leases {
         self.proposed.insert(number, RenewalBatch { term, requests });
     }
 
-    /// The command with this number was applied, or has failed.
+    /// Answers the renewals in the command with this number, which was applied or has failed.
     pub(crate) fn on_command_ended(
         &mut self,
         view: &View,

@@ -1,4 +1,7 @@
 //! The messages by which members [share lease renewals](super::sharing).
+//!
+//! A *notice* names the leases that a leader has renewed. From the notices, a follower keeps a
+//! *bound* for each lease: the latest time at which the lease may end.
 
 use synod_core::{NodeId, wire_enum, wire_struct};
 
@@ -8,6 +11,7 @@ pub struct NoticeId {
     pub(super) term: u64,
     /// Under Multi-Paxos, two leaders may follow each other in one term.
     pub(super) leader: NodeId,
+    /// Counts the notices that the leader has sent since its start.
     pub(super) number: u64,
 }
 
@@ -18,7 +22,7 @@ pub enum LeaseMessage {
     Notice {
         /// This notice.
         id: NoticeId,
-        /// The one before it, unless the leader may lack earlier renewals.
+        /// The notice before `id`; `None` if the leader may lack earlier renewals.
         previous: Option<NoticeId>,
         /// The IDs of the leases.
         leases: Vec<u64>,
@@ -29,11 +33,11 @@ pub enum LeaseMessage {
     Missed,
     /// The leader's answer to [`LeaseMessage::Missed`].
     TimesLeft {
-        /// Its last notice.
+        /// The leader's last notice, which the times include.
         last: Option<NoticeId>,
-        /// Its applied index.
+        /// The leader's applied index. A receiver that has applied more ignores the times.
         applied: u64,
-        /// Leases with their remaining milliseconds.
+        /// The IDs of leases, each with its remaining milliseconds.
         leases: Vec<(u64, u64)>,
     },
     /// The new leader of this term asks for the receiver's last notice.

@@ -52,6 +52,7 @@ pub(super) struct Sharing {
     survey: Option<Survey>,
 }
 
+/// The renewals of a notice that was sent at `at`.
 struct SentNotice {
     at: Time,
     batch: RenewalBatch,
@@ -60,6 +61,7 @@ struct SentNotice {
 /// A new leader's question whether it has missed a renewal.
 struct Survey {
     term: u64,
+    /// When the leader stops waiting for answers, and gives every lease its full TTL.
     until: Time,
     /// The peers that have no later notice.
     covered: BTreeSet<NodeId>,
@@ -172,6 +174,8 @@ impl Leases {
         if !uses_notices(view) {
             return;
         }
+        // The answers are compared with this member's last notice from its predecessor. Without
+        // such a notice, or without a peer that must answer, a survey would prove nothing.
         let has_heard_predecessor =
             self.sharing.last.is_some_and(|last| last.term == previous_term);
         let is_quorum_alone = view.is_quorum_with(|_| false);
@@ -185,6 +189,7 @@ impl Leases {
         broadcast(view, &LeaseMessage::Ask(term), out);
     }
 
+    /// Processes a peer's message about renewals.
     pub(crate) fn on_message(
         &mut self,
         view: &View,
@@ -230,6 +235,7 @@ impl Sharing {
         self.survey.is_some()
     }
 
+    /// Whether any renewal waits for a quorum to note it.
     pub(super) fn has_unnoted(&self) -> bool {
         !self.unnoted.is_empty()
     }

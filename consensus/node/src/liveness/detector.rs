@@ -1,8 +1,9 @@
 //! The failure detector for one peer: how long it may be silent, judged by the gaps between its
 //! beats.
 //!
-//! The timeout is the longest recent gap plus two heartbeats, doubled for each recent false
-//! suspicion, and never more than the election timeout.
+//! With adaptive detection, the timeout is the longest recent gap plus two heartbeats, doubled for
+//! each recent false suspicion, and never more than the election timeout. With fixed detection, and
+//! until enough gaps are measured, it is the election timeout.
 
 use std::time::Duration;
 
@@ -37,11 +38,13 @@ pub(super) struct Detector {
 }
 
 impl Detector {
+    /// Measures the gap since the previous beat, and lets old false suspicions expire.
     pub(super) fn on_beat(&mut self, now: Time, settings: &Settings) {
         self.is_beating = true;
         let gap = self.last_beat.map(|last| now.since(last));
         self.last_beat = Some(now);
-        // A longer silence was an outage by any standard.
+        // A gap of an election timeout or more is an outage, and says nothing about the usual
+        // delay.
         if let Some(gap) = gap.filter(|gap| *gap < settings.election_timeout) {
             self.samples = self.samples.saturating_add(1);
             self.longest_gap = gap.max(self.longest_gap - self.longest_gap / GAP_MEMORY);
@@ -53,6 +56,7 @@ impl Detector {
         }
     }
 
+    /// Falls back to the election timeout until a beat arrives, because the connection has changed.
     pub(super) fn on_reconnect(&mut self) {
         self.last_beat = None;
         self.is_beating = false;

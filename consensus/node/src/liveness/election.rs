@@ -24,7 +24,7 @@ const RECONNECT_HEARTBEATS: u32 = 3;
 pub(super) struct EarlyElection {
     /// Since when a quorum has lost the leader.
     agreed_since: Option<Time>,
-    /// When this member last campaigned for that reason, possibly in an earlier election.
+    /// When this member last campaigned early, possibly against an earlier leader.
     campaigned_at: Option<Time>,
     /// When this member campaigns next, according to the last check.
     next_turn: Option<Time>,
@@ -107,6 +107,8 @@ impl Liveness {
         if !view.protocol.peers_are_honest {
             return Duration::ZERO;
         }
+        // A turn allows for the messages and two syncs: the candidate's vote, and the voters'
+        // votes.
         let one_turn = view.settings.heartbeat / 2 + quorum_delay * 2;
         let rank = |id, beat: &Beat| (beat.last, beat.priority, Reverse(id));
         let mut wait = Duration::ZERO;

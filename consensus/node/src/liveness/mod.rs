@@ -109,12 +109,13 @@ impl Liveness {
         self.peers.get(&id)?.recent_beat(view)
     }
 
-    /// The number of a peer's recent outages.
+    /// The number of a peer's recent outages; zero for an unknown peer.
     pub(crate) fn outages_of(&self, id: NodeId) -> u32 {
         self.peers.get(&id).map_or(0, PeerHealth::outages)
     }
 
-    /// Whether messages travel both ways between this member and `id`, as far as it knows.
+    /// Whether messages travel both ways between this member and `id`, as far as it knows. True for
+    /// this member itself, and for a peer that has not been judged yet.
     pub(crate) fn reaches(&self, view: &View, id: NodeId) -> bool {
         let Some(peer) = self.peers.get(&id) else { return true };
         // Only the peer knows whether this member's messages arrive, and a liar is not believed.
@@ -159,7 +160,7 @@ impl Liveness {
         out.push(Effect::Hint(Hint::Paused(paused)));
     }
 
-    /// A message of any kind has arrived.
+    /// Notes a message of a peer as a sign of life.
     pub(crate) fn on_heard(&mut self, view: &View, from: NodeId, out: &mut Effects) {
         let Some(peer) = self.peers.get_mut(&from) else { return };
         let was_silent = peer.is_silent();
@@ -169,6 +170,7 @@ impl Liveness {
         }
     }
 
+    /// Stores a peer's beat, and makes a check due if the peer's view has changed.
     pub(crate) fn on_beat(&mut self, view: &View, from: NodeId, beat: Beat, out: &mut Effects) {
         let is_resigned_leader = self.leader() == Some(from) && beat.leader != Some(from);
         let Some(peer) = self.peers.get_mut(&from) else { return };
@@ -185,7 +187,8 @@ impl Liveness {
 
     /// Processes a change of this member's connection to a peer.
     pub(crate) fn on_link(&mut self, view: &View, id: NodeId, event: LinkEvent, out: &mut Effects) {
-        // A proxy may have reset the connection. A dead process refuses the next one at once.
+        // A closed connection alone proves nothing, because a proxy may have reset it. A dead
+        // process refuses the next attempt at once, which is reported as `Gone`.
         let is_unconfirmed = event == LinkEvent::Down;
         mutant!(TrustsClosedConnections => let is_unconfirmed = false);
         // A connection may come back during a repair, and must not count as closed afterwards.

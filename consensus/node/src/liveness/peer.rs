@@ -47,6 +47,7 @@ struct AnnouncedLeadership {
 enum ExpectedSignal {
     /// The peer has not connected yet, and may still be starting.
     Connection,
+    /// The peer sends beats, so the detector's timeout applies.
     Beats,
     /// The peer's release sends no beats, so its silence means nothing.
     Nothing,
@@ -70,7 +71,7 @@ impl PeerHealth {
         }
     }
 
-    /// A message of any kind has arrived.
+    /// Ends the peer's silence, because a message has arrived.
     pub(super) fn on_heard(&mut self, view: &View, out: &mut Effects) {
         let silence = view.now.since(self.heard_at);
         // The protocol's own timeout would have tolerated this silence, so the detector was hasty.

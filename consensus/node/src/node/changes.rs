@@ -46,6 +46,7 @@ struct QueuedChange {
     origin: Origin,
     deadline: Time,
     stage: Stage,
+    /// `None` until the empty command is proposed.
     attempt: Option<Attempt>,
     /// Whether the protocol was asked to make the change.
     is_tried: bool,
@@ -83,6 +84,7 @@ impl ChangeQueue {
         self.queue.is_empty()
     }
 
+    /// When the first change must be looked at again; `None` if no change waits.
     pub(super) fn deadline(&self, settings: &Settings) -> Option<Time> {
         if self.is_empty() { None } else { Some(self.settled_at + settings.retry_interval()) }
     }
@@ -137,6 +139,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         Ok(())
     }
 
+    /// Queues a change at the coordinator, or refuses it if the queue is full.
     pub(super) fn queue_change(&mut self, now: Time, change: MemberChange, origin: Origin) {
         // A request is sent again while it has no response.
         if self.changes.queue.iter().any(|queued| queued.origin == origin) {
@@ -203,7 +206,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             return Ok(Progress::Waiting);
         }
         if first.is_tried {
-            // During a handover, the absence of a refusal proves nothing: the handover takes it.
+            // During a leadership transfer, the absence of a refusal proves nothing, because
+            // `settle_handover` takes the protocol's refusals first.
             first.is_accepted |= declined.is_none() && self.handover.is_none();
             if is_in_force(&first.change.edit, self.roster.in_force()) {
                 return Ok(Progress::Ended(MemberReply::Changed));
@@ -252,6 +256,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// Proposes the change's empty command, or continues with the checks once that is applied.
     fn step_if_due(&mut self, now: Time, first: &mut QueuedChange) -> Result<Progress, Decline> {
         let has_leader = self.protocol.coordinator == Coordinator::Leader;
         let term = if has_leader { self.status().term } else { 0 };
@@ -323,6 +328,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         Ok(Progress::Waiting)
     }
 
+    /// Whether a change that the leader has queued by itself is still needed in the present state.
     fn is_still_due(&mut self, now: Time, change: &MemberChange) -> bool {
         self.drive(now, |parts, view, _| {
             parts.succession.is_still_due(view, &parts.liveness, change)

@@ -16,6 +16,7 @@ use crate::{Application, Callers, Failure, Host};
 
 /// The payloads that wait for their barrier, each with its client.
 pub(super) struct GatedCommands<W> {
+    /// The keys only match a barrier to its command. They are not the numbers in command IDs.
     commands: BTreeMap<u64, (Bytes, W)>,
     last_number: u64,
 }
@@ -27,7 +28,7 @@ impl<W> Default for GatedCommands<W> {
 }
 
 impl<W> GatedCommands<W> {
-    /// Fails all of them because the member stops.
+    /// Fails all waiting commands because the member stops.
     pub(super) fn stop(self, callers: &mut impl Callers<Writer = W>) {
         for (payload, writer) in self.commands.into_values() {
             callers.written(writer, payload.len(), Err(Failure::Stopped));
@@ -53,6 +54,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// Fails, naming the member, if any member may not know commands of this level.
     fn check_all_know(&self, needed: Level) -> Result<(), Failure> {
         mutant!(IgnoresOlderMembers => return Ok(()));
         match self.roster.member_below(needed).or_else(|| self.roster.barred_below(needed)) {

@@ -1,5 +1,5 @@
-//! Transfers of leadership: to a member that a client names, or to the best one before this member
-//! stops.
+//! Transfers of leadership. A client may ask for one. The leader also begins one before it stops,
+//! when another member is better placed, or when scaling is about to remove it.
 
 use synod_core::{NodeId, Peer, Refusal, Time, mutant};
 
@@ -105,8 +105,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.readers.extend(handover.waiter.map(Reader::Handover));
             return;
         }
-        // PBFT has a fixed order of primaries, and primary-backup accepts only the backups of its
-        // view.
+        // The protocol may refuse a healthy voter: PBFT has a fixed order of primaries, and
+        // primary-backup accepts only the backups of its view. The next candidate is tried then.
         if matches!(declined, Some(Refusal::Invalid(_))) {
             let fallback = handover.fallbacks.pop();
             if let Some(next) = fallback {

@@ -18,7 +18,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         guard.accepts(from, envelope, self.replica.repair_status().is_some())
     }
 
-    /// Where this member's state is in its history; `None` until that has an identity.
+    /// Where this member's state is in its history; `None` until the first mark is applied.
     pub fn head(&mut self) -> Option<LineageHead> {
         self.with_state(|state| state.lineage()?.head())
     }
@@ -69,7 +69,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         stop.map_or(Ok(()), Err)
     }
 
-    /// The guard's step in a flush.
+    /// Begins the repair of a rollback or advances the guard's phase, and then runs the comparison
+    /// if it is due. Called in every flush.
     pub(super) fn settle_history(&mut self, now: Time) {
         let Some(guard) = &self.parts.history else { return };
         if guard.needs_repair() {

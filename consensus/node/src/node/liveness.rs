@@ -27,6 +27,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Judges the peers and the leader if that is due, and acts on the result.
     pub(super) fn check_peers(&mut self, now: Time) {
         if self.protocol.coordinator == Coordinator::Majority {
+            // A protocol without leaders has no beats and no elections, so only its pace is set.
             self.drive(now, |parts, view, out| parts.pace.judge_by_own_disk(view, out));
             return;
         }

@@ -56,6 +56,7 @@ use crate::{Application, DiskEvent, Envelope, Failure, Host, KnownPeers, Report,
 /// One member: a replica of a protocol and the state machine `M`, in the environment `H`.
 pub struct Node<M: Application, H: Host<M>> {
     replica: Replica<M>,
+    /// The host and the waiting clients, which receive the replica's effects.
     outside: Outside<H>,
 
     protocol: &'static Properties,
@@ -116,7 +117,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             history = Some(Box::new(HistoryGuard::new(run, clock() + settings.listen_at_start)));
             replica.pause();
         }
-        // The seed differs between runs, so a late response to an earlier run matches no request.
+        // Request numbers start from the seed, which differs between runs, so a late response to an
+        // earlier run matches no request. Halving it leaves room to count without overflow.
         let waiters = Waiters::new(&settings, config.seed >> 1);
         let protocol = &protocol.properties;
         let mut node = Node {
@@ -152,7 +154,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         Ok(node)
     }
 
-    /// Proposes a client's command.
+    /// Proposes a client's command. `writer` gets the outcome through `Callers::written`.
     pub fn propose(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
         let room = self.space.room();
         if room > Room::Ample && !M::State::fits(&payload, room) {
@@ -169,6 +171,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// Proposes a client's command that has passed the checks of disk space and feature level.
     fn propose_now(&mut self, now: Time, payload: Bytes, writer: H::Writer) {
         let id = self.next_id();
         self.outside.waiters.add_command(now, id.number, payload.clone(), Writer::Client(writer));
@@ -187,7 +190,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         if !self.accepts(from, &envelope) {
             return;
         }
-        // A member in repair cannot lead or vote, so its requests and claims are no sign of life.
+        // A member in repair still sends repair messages and claims, but cannot lead or vote. So
+        // these two kinds are no sign of life.
         if !matches!(envelope, Envelope::Packet(Packet::Repair(_)) | Envelope::Claim(_)) {
             self.drive(now, |parts, view, out| parts.liveness.on_heard(view, from, out));
         }
@@ -237,8 +241,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         applied
     }
 
-    /// Replaces the log and the snapshot by new files, from memory: for damage that was found in
-    /// them.
+    /// Replaces the log and the snapshot by new files that are written from memory. That repairs
+    /// damage in the old files, and lets their disk space be freed.
     pub fn rewrite_files(&mut self) {
         self.replica.want_snapshot();
         // A snapshot is named after its position, so the state must move on.
@@ -330,6 +334,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// Continues the task that has started a read barrier.
     fn on_barrier(&mut self, now: Time, purpose: BarrierPurpose, outcome: Result<(), Failure>) {
         let has_passed = outcome.is_ok();
         match purpose {
@@ -399,12 +404,13 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.replica.opening() != Opening::Closed
     }
 
-    /// Whether no client waits for a command or a read barrier.
+    /// Whether neither a client nor the node itself waits for a command or a read barrier.
     pub fn is_idle(&self) -> bool {
         self.outside.waiters.is_empty()
     }
 
-    /// Whether the only waiting client waits for a read barrier.
+    /// Whether exactly one reader waits for a read barrier, and nobody waits for a command. A host
+    /// may then poll instead of sleeping, to answer sooner.
     pub fn has_one_reader(&self) -> bool {
         self.outside.waiters.is_one_read()
     }
@@ -469,9 +475,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             "a member proposes only commands of its present run: {id:?}"
         );
         self.outside.host.report(Report::Proposed(&command));
-        // A command that is held back can be retried anywhere; one that was sent to a lost leader
-        // cannot. Under PBFT it goes to all members, and only that makes them follow this one into
-        // the next view.
+        // A command that is held back can safely be retried. A command that was sent to a lost
+        // leader cannot, because it may still be committed. PBFT is the exception: it sends the
+        // command to all members, and only that makes them follow this member into the next view.
         let liveness = &self.parts.liveness;
         let awaits_new_leader = self.protocol.peers_are_honest
             && liveness.suspects_leader()

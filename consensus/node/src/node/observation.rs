@@ -184,7 +184,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         elects_early && is_recent && !self.parts.liveness.is_isolated()
     }
 
-    /// Chooses [`NodeStatus::coordinator`].
+    /// Chooses [`NodeStatus::coordinator`]. Without a leader it is the connected voter with the
+    /// lowest ID, so members that reach each other choose alike.
     fn coordinator(&self, now: Time, protocol: &Status, has_majority: bool) -> Option<NodeId> {
         match self.protocol.coordinator {
             Coordinator::Leader => {
@@ -200,6 +201,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// Logs a new or lost coordinator, and makes the waiting requests due for a retry.
     fn on_new_coordinator(&mut self, now: Time) {
         let NodeStatus { coordinator, term, .. } = self.status();
         match (self.protocol.coordinator, coordinator) {

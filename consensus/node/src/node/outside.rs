@@ -55,6 +55,7 @@ impl<H: Callers> Outside<H> {
     }
 }
 
+/// Whether a request was refused only because no leader could take it, so that a retry may succeed.
 fn lacks_leader(reason: &Refusal) -> bool {
     matches!(reason, Refusal::NoLeader | Refusal::NotLeader { .. } | Refusal::LeaderChanged)
 }

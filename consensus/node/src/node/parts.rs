@@ -60,7 +60,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         result
     }
 
-    /// When the first part needs a call.
+    /// The earliest time at which any part needs a call.
     pub(super) fn parts_deadline(&mut self) -> Option<Time> {
         // No deadline depends on the present time.
         self.drive(Time::ZERO, |parts, view, _| {
@@ -123,7 +123,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 /// The end of a replica's log, in the form in which peers remember it.
 pub(super) fn log_end<M: Application>(replica: &Replica<M>) -> PromisedPosition {
     let status = replica.status();
-    // The protocols that can be repaired are those whose term is a promise.
+    // Only the repairable protocols keep their term on disk as a promise. The others report zero,
+    // so that a lower term after a restart does not look like a rollback.
     let term = if replica.properties().is_repairable { status.term } else { 0 };
     PromisedPosition { term, index: status.last }
 }

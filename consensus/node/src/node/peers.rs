@@ -65,6 +65,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// The facts that the roster needs to decide which peers are barred or forgotten.
     fn context(&self) -> Context {
         // Publishing begins with a read barrier, so it shows that the member has caught up.
         let has_caught_up = self.publication.is_published()
@@ -83,8 +84,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.outside.host.set_peers(peers, barred);
     }
 
-    /// Writes tombstones for members that have left. They stop only then: a command that the new
-    /// configuration has committed proves that it no longer needs them.
+    /// As the coordinator, proposes a tombstone (empty attributes) for each member that has left. A
+    /// removed member stops only once it has a tombstone: a command that the new configuration has
+    /// committed proves that the member is no longer needed.
     fn write_tombstones(&mut self, now: Time) {
         let me = self.id();
         let is_coordinator =
@@ -106,7 +108,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// Stops this member after a moment, in which its last responses leave.
+    /// Stops this removed member after two heartbeats, in which its last responses are sent.
+    /// `told_by` is the peer that has reported the removal, or this member if its own state shows
+    /// it.
     fn leave(&mut self, now: Time, told_by: NodeId) {
         if self.leave_at.is_some() {
             return;

@@ -1,4 +1,5 @@
-//! Requests for the coordinator, and the retries of everything that waits for one.
+//! Requests for the coordinator, and the retries of all commands, read barriers and requests that
+//! wait for a coordinator.
 //!
 //! Requests are idempotent: one without a response is sent again, at once if the coordinator
 //! changes.
@@ -27,9 +28,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                 self.outside.host.answered(requester, Ok(reply));
             }
             MemberRequest::Renew(_) | MemberRequest::TimeLeft(_) => {
-                // A deposed leader could renew a lease that its successor lets expire. Any
-                // successor of a leader that answers after this barrier gives the lease its full
-                // time.
+                // The request is sent only after a read barrier. Otherwise it could go to a leader
+                // that was deposed without knowing it, and whose successor lets the lease expire.
                 let number = self.outside.waiters.add_request(now, request, Some(requester));
                 self.readers.push(Reader::Own(BarrierPurpose::Request(number)));
             }
@@ -81,8 +81,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// The member that checks and orders membership changes: the coordinator, unless its release is
-    /// too old for that. `None` while the coordinator or its release is unknown.
+    /// The member that checks and orders membership changes: the coordinator, or this member if the
+    /// coordinator's release is too old for that. `None` while the coordinator or its release is
+    /// unknown.
     pub(super) fn change_handler(&self) -> Option<NodeId> {
         let coordinator = self.status().coordinator?;
         if coordinator == self.id() {
@@ -132,6 +133,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// Sends the coordinator's response to whoever has made the request.
     pub(super) fn respond(&mut self, origin: Origin, reply: MemberReply) {
         match origin {
             Origin::Here(number) => self.on_reply(number, reply),
@@ -156,8 +158,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// Tries again what waits for a coordinator, or has had no response for half an election
-    /// timeout.
+    /// Retries the *parked* waits, which were set aside until there is a coordinator, and the
+    /// requests that have had no response for half an election timeout. An isolated member fails
+    /// them instead.
     pub(super) fn retry(&mut self, now: Time) {
         if self.outside.is_retry_due {
             self.outside.is_retry_due = false;
@@ -202,6 +205,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
+    /// When `retry` has work next; `None` if nothing is parked or in flight.
     pub(super) fn retry_deadline(&self) -> Option<Time> {
         let waiters = &self.outside.waiters;
         let late = waiters.first_sent().map(|sent| sent + self.settings.election_timeout / 2);

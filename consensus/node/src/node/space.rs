@@ -1,9 +1,10 @@
 //! What a member does when the volume of its state machine's files runs out of space.
 //!
-//! It refuses its own clients' writes while a reserve is left, so that deleting and compacting
-//! still work. If its log is on the same volume, it then falls behind and the others continue. A
-//! log elsewhere would accept writes for ever, so the member raises an alarm that stops them
-//! everywhere. If they still come, it ignores its peers.
+//! The member refuses its own clients' writes while a reserve is left, so that deleting and
+//! compacting still work. If its log is on the same volume, the member then falls behind and the
+//! others continue. A log on another volume would keep accepting entries, so the member raises an
+//! alarm that stops writes on all members. If entries still come and fill its memory, it ignores
+//! its peers.
 
 use std::time::Duration;
 
@@ -21,7 +22,7 @@ const SNAPSHOT_PAUSE_MAX: u32 = 64;
 #[derive(Default)]
 pub(super) struct SpaceWatch {
     status: SpaceStatus,
-    /// When the next check is due, unless nothing is left to do.
+    /// When the next check is due; `None` while there is enough space and nothing is left to do.
     check_at: Option<Time>,
     /// Until when this member's alarm counts as raised by this watch, which then also clears it.
     /// Any other alarm is for the operator to clear.

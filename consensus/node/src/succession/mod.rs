@@ -34,7 +34,8 @@ pub fn manages_members(protocol: &Properties) -> bool {
     protocol.changes_members && protocol.coordinator == Coordinator::Leader
 }
 
-/// What a leader keeps in memory for these changes. Its successor needs none of it.
+/// What a leader keeps in memory for replacements, promotions and scaling. The next leader needs
+/// none of it.
 #[derive(Default)]
 pub(crate) struct Succession {
     /// When to look for a step again.
@@ -91,6 +92,7 @@ impl Succession {
         if !self.may_step(view) {
             return Err(Decline::Busy);
         }
+        // Zero is not a valid member ID.
         let is_new_id = id.0 != 0 && !roster.is_member(id) && !roster.has_left(id);
         if !is_new_id || peer_urls.is_empty() {
             return Err(Decline::NoMember);
@@ -119,6 +121,7 @@ impl Succession {
         );
         tracing::info!(name, member = %id, replaces = holder.map(tracing::field::display), "admitting a member without data");
         self.commit(vacancy.store(), out);
+        // The applicant repeats its request until `settle` has added it.
         Err(Decline::Busy)
     }
 
@@ -156,7 +159,8 @@ impl Succession {
                 self.kept_up.retain(|other| *other != id);
                 change_members(Edit::Promote(id), Guard::Quorum, out);
             }
-            // Neither a lost member nor a learner is part of a quorum.
+            // The step removes a lost member or adds a learner. No working quorum includes either,
+            // so it needs no guard.
             Some(Step::Change(edit)) => change_members(edit, Guard::None, out),
             None => {}
         }
@@ -199,6 +203,7 @@ impl Succession {
             && !view.is_reorganizing
     }
 
+    /// Proposes a change to a vacancy or to the wanted URLs, and keeps the node looking for steps.
     fn commit(&mut self, command: NodeCommand, out: &mut Effects) {
         self.has_work = true;
         out.push(Effect::ProposeAsLeader(command));

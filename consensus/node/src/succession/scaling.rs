@@ -15,7 +15,8 @@ use crate::vacancy::{overlap, store_wanted};
 use crate::view::View;
 use crate::{Decline, Edit, Guard, MEMBERS_MAX, Quorum};
 
-/// Whether the list has one of these URLs. A cluster that was never scaled wants every address.
+/// Whether the cluster was last scaled to a list with one of these URLs. A cluster that was never
+/// scaled wants every address.
 pub(super) fn is_wanted(view: &View, peer_urls: &[String]) -> bool {
     view.roster.wanted().is_none_or(|wanted| overlap(wanted, peer_urls))
 }
@@ -26,6 +27,7 @@ pub(super) fn check_newcomer(view: &View, peer_urls: &[String]) -> Result<(), De
         return Err(Decline::NoMember);
     }
     let roster = view.roster;
+    // A vacancy at an address without a member will add a member, so it counts already.
     let promised = roster.vacancies().filter(|open| roster.member_at(&open.peer_urls).is_none());
     if roster.in_force().all().count() + promised.count() >= MEMBERS_MAX {
         return Err(Decline::TooManyMembers);

@@ -14,9 +14,11 @@ pub struct AppliedNote {
 
 /// Combines the progress of the state machine with that of the log.
 pub struct AppliedTracker {
-    /// Indexes applied by records that are not durable yet.
+    /// The applied indexes that depend on records which are not durable yet.
     waiting: Awaiting<Index>,
     durable: Lsn,
+    /// The log's next sequence number at its last sync. Unlike an `Lsn`, it continues across
+    /// restarts.
     sequence: u64,
     note: AppliedNote,
 }
@@ -28,8 +30,8 @@ impl AppliedTracker {
         AppliedTracker { waiting: Awaiting::default(), durable: Lsn::ZERO, sequence, note }
     }
 
-    /// The state machine has applied up to `at`, by records up to `written`. Returns the note if it
-    /// has changed.
+    /// Notes that the state machine has applied up to `at`, which depends on the records up to
+    /// `written`. Returns the note if it has changed.
     pub fn applied(&mut self, at: Index, written: Lsn) -> Option<AppliedNote> {
         self.waiting.push(written, at);
         self.advance()

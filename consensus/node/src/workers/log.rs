@@ -3,6 +3,10 @@
 //! All queued records become one batch, with one write and one sync. Then the worker reports the
 //! durable position, and sends the messages that had to wait for it. One batch is in flight at a
 //! time.
+//!
+//! A *checkpoint* replaces the log's older records by a few records above a snapshot. That happens
+//! either in one job, or in two: a *rotation* to a new segment when the snapshot is taken, and a
+//! *truncation* of the older segments once it is saved.
 
 use std::collections::VecDeque;
 
@@ -24,7 +28,8 @@ type DeferredSend = Box<dyn FnOnce() + Send>;
 pub enum LogJob<R> {
     /// Appends records, the last of which has this number.
     Append(Vec<R>, Lsn),
-    /// Replaces the log up to this record by these records, above the snapshot at this index.
+    /// Replaces all records up to the `Lsn` by the given records, above the snapshot at the
+    /// `Index`.
     Checkpoint(Index, Vec<R>, Lsn),
     /// Later records survive the truncation to the snapshot that is being taken.
     BeginCheckpoint,
@@ -51,7 +56,8 @@ pub enum Step {
 pub enum LogProgress {
     /// A batch of so many records was synced.
     Batch(usize),
-    /// A mark proves that the last batch was whole.
+    /// A mark was written after the last batch. It proves that the batch was synced, so recovery
+    /// does not mistake later damage for a torn write.
     Mark,
     /// A checkpoint was begun.
     Rotation,
@@ -67,7 +73,7 @@ pub trait LogHost {
     fn report(&mut self, event: DiskEvent);
     /// Deletes old files, which can take longer than a sync should wait.
     fn remove(&mut self, files: Superseded);
-    /// The index of the [`AppliedNote`](super::AppliedNote).
+    /// The applied index in the present [`AppliedNote`](super::AppliedNote).
     fn applied(&self) -> Index;
     /// See [`AppliedTracker::durable`](super::AppliedTracker::durable).
     fn durable(&mut self, upto: Lsn, sequence: u64);
@@ -87,9 +93,10 @@ pub struct LogWorker<R> {
     log: OutlinedLog<R>,
     jobs: VecDeque<LogJob<R>>,
     batch: Option<UnsyncedBatch>,
-    /// The messages that wait for that batch.
+    /// The messages that wait until `batch` is durable.
     promised: Vec<DeferredSend>,
-    /// The end of a checkpoint for which there was no room.
+    /// The snapshot index and the records of a `FinishCheckpoint` job, until there is room for
+    /// them.
     postponed: Option<(Index, Vec<R>)>,
     durable: Lsn,
     is_busy: bool,
@@ -170,7 +177,8 @@ impl<R: Encode> LogWorker<R> {
         Ok(Step::Busy)
     }
 
-    /// Gives the log the records at the front of the queue.
+    /// Gives the log the records at the front of the queue, up to the next checkpoint job. A
+    /// message among them waits for the batch, or is sent at once if no record precedes it.
     fn gather(&mut self) -> Result<(), LogError> {
         while self.log.pending_bytes() < UNSYNCED_BYTES_MAX {
             let job =
@@ -236,7 +244,7 @@ impl<R: Encode> LogWorker<R> {
         }
     }
 
-    /// Ends the log for a planned stop. Jobs that wait for room are dropped: nothing of them was
+    /// Closes the log for a planned stop. Jobs that wait for room are dropped: nothing of them was
     /// acknowledged.
     ///
     /// # Errors
@@ -255,7 +263,8 @@ impl<R: Encode> LogWorker<R> {
         }
     }
 
-    /// Lets checkpoints pass the records that wait for room, because they delete files.
+    /// On a full disk, runs queued checkpoints ahead of the records that wait for room, because a
+    /// checkpoint deletes files.
     fn make_room(&mut self, host: &mut impl LogHost) -> Result<Step, LogError> {
         let next =
             self.jobs.iter().position(|job| !matches!(job, LogJob::Append(..) | LogJob::Then(_)));
@@ -321,6 +330,8 @@ impl<R: Encode> LogWorker<R> {
         match self.log.finish_checkpoint(at, &records) {
             Err(LogError::NoSpace { .. }) => self.postponed = Some((at, records)),
             Err(error) => return Err(error),
+            // The log cannot finish this checkpoint, for example because the rotation has failed.
+            // It keeps its records until the next checkpoint.
             Ok(None) => {}
             Ok(Some(superseded)) => {
                 host.remove(superseded);

@@ -23,7 +23,8 @@ pub enum SnapshotJob<F> {
     Discard(Index),
 }
 
-/// Keeps the files that a snapshot names while it can be read, even if its own file was deleted.
+/// A token for the state machine's files that a snapshot refers to. The state machine keeps these
+/// files while a clone of the token exists, even if the snapshot's own file was deleted.
 pub type FileGuard = Arc<()>;
 
 /// Turns a peer's snapshot into this member's own form while it arrives, so that the disk never
@@ -79,13 +80,14 @@ pub struct SnapshotWorker {
 }
 
 impl SnapshotWorker {
-    /// Writes to these snapshots.
+    /// Creates a worker that writes to this directory of snapshots.
     #[must_use]
     pub fn new(snapshots: Snapshots) -> SnapshotWorker {
         SnapshotWorker { snapshots, incoming: None }
     }
 
-    /// Does a job, and returns its outcome for the node. A failed job leaves no file.
+    /// Does a job, and returns its outcome for the node; `None` for `Discard`, which has no
+    /// outcome. A failed job leaves no file.
     ///
     /// # Errors
     /// If the directory could not be synced, on which the log depends, too.

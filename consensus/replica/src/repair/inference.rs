@@ -1,8 +1,8 @@
 //! Infers an outline for a replica that does not know what it has lost.
 //!
-//! It may have voted for any peer, and acknowledged any entry. So it hears from every voter, and
-//! takes on the newest promises and the most advanced log among them. That covers what it has lost,
-//! if every quorum has a member that has lost nothing.
+//! The replica may have voted for any peer, and acknowledged any entry. So it hears from every
+//! voter, and adopts the newest promises and the most advanced log among them. That covers what it
+//! has lost, if every quorum has a *witness*: a member whose outline is complete.
 //!
 //! Every voter answers twice. A peer may have used a lost vote after another peer's first answer,
 //! and then have lost its own records; the second answers show the effect.
@@ -17,7 +17,8 @@ use synod_core::{Index, Members, NodeId, mutant};
 use super::{Repair, names};
 use crate::mutants::Mutant;
 
-/// More incarnations than a replica can have had without a trace at its leader.
+/// How far the incarnation number jumps at a repair. It exceeds the number of restarts that a
+/// replica can have had without any peer noticing.
 const LIVES_SKIPPED: u64 = 1 << 16;
 
 impl Repair {
@@ -99,7 +100,8 @@ impl Repair {
         ))
     }
 
-    /// The peers whose complete outlines cover every quorum.
+    /// Returns the peers that have answered twice and have complete outlines. Fails, with the
+    /// reason for the operator, unless every quorum includes such a peer.
     fn witnesses(&self) -> Result<Vec<NodeId>, String> {
         let configurations = self.configurations();
         let voters = self.other_voters();
@@ -143,8 +145,8 @@ impl Repair {
     }
 }
 
-/// The most up-to-date log (Raft 5.4.1). It continues the own log if the two match, which may save
-/// a snapshot.
+/// Returns the most up-to-date log of `sources` (Raft 5.4.1). If that log matches this replica's
+/// log `own`, the result keeps the base of `own`, so that no snapshot may be needed.
 fn longest_chain(own: &Outline, sources: &[&Outline]) -> Outline {
     let best = sources.iter().copied().max_by_key(|source| source.last()).unwrap_or(own);
     let junction = own.base.at.max(best.base.at);
@@ -165,7 +167,8 @@ fn highest_ballots(own: &Outline, sources: &[&Outline]) -> Outline {
         slots.entry(at).and_modify(|highest| *highest = epoch.max(*highest)).or_insert(epoch);
     }
     if own.decided >= best.base.at {
-        // The own decided entries reach the peer's log, which may save a snapshot.
+        // This replica's decided entries reach the peer's log, so it needs no snapshot from the
+        // peer.
         splice(own, own.decided, slots.into_iter(), best.decided)
     } else {
         splice(best, best.base.at, slots.into_iter(), best.decided)

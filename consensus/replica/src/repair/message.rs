@@ -45,10 +45,14 @@ pub struct Inventory {
     /// Whether the outline is incomplete only because the replica has an intact, older copy of its
     /// files.
     pub(crate) is_older_copy: bool,
-    /// See [`Holdings`](synod_core::repair::Holdings).
+    /// Whether the replica is the leader, and has every entry that an earlier leader may have
+    /// decided.
     pub(crate) is_leader: bool,
+    /// The number of the asking peer's last incarnation that the replica has seen. A replica in
+    /// repair sends zero or `OLDER_COPY_MARK`.
     pub(crate) peer_life: u64,
-    /// The newest state that it can send.
+    /// The highest index at which the replica can supply a snapshot. It may have to take that
+    /// snapshot first.
     pub(crate) state: Index,
     pub(crate) electorate: Electorate,
 }
@@ -57,9 +61,11 @@ pub struct Inventory {
 /// indexes or views.
 #[derive(Clone, Debug)]
 pub(crate) struct Electorate {
-    /// The last position known to be decided, and the configuration there.
+    /// The last position known to be decided.
     pub(crate) decided: u64,
+    /// The configuration at `decided`.
     pub(crate) in_force: Arc<Members>,
+    /// The configurations in the log after `decided`, each with its index.
     pub(crate) proposed: Vec<(Index, Arc<Members>)>,
 }
 
@@ -122,7 +128,8 @@ impl Electorate {
     }
 }
 
-/// The response to a [`RepairMessage::Fetch`] from the entries of a replica with this outline.
+/// Builds the response to a [`RepairMessage::Fetch`] from the entries that a replica with this
+/// outline holds. Returns `None` if it holds none of the `wanted` entries.
 ///
 /// In Paxos, a value of a higher ballot may replace an accepted one, and so may the decided value:
 /// if the lost value was chosen, both are equal to it.

@@ -13,6 +13,9 @@
 //!
 //! The damaged files stay as they are until step 3. An entry without a copy keeps the replica in
 //! step 2.
+//!
+//! Time is counted in *rounds*. In each round the replica sends every peer a *survey*, which asks
+//! for an *inventory* of what the peer holds, and repeats its requests for missing data.
 
 mod inference;
 mod message;
@@ -35,13 +38,14 @@ use crate::mutants::Mutant;
 
 /// Stretches of missing entries in one request of a repair; later ones are asked for afterwards.
 const FETCHED_SPANS_MAX: usize = 4096;
-/// Rounds without a copy before a snapshot is requested instead, which costs far more.
+/// Rounds without progress before a snapshot is requested instead of entries. A snapshot costs far
+/// more.
 const ROUNDS_BEFORE_SNAPSHOT: u64 = 2;
 /// Rounds without a piece of a snapshot before another peer is asked for one.
 const ROUNDS_FOR_SNAPSHOT: u64 = 12;
 /// A peer that has missed so many rounds counts as silent.
 const ROUNDS_OF_SILENCE: u64 = 6;
-/// The stretches of missing entries that a message names.
+/// How many stretches of missing entries a report to the operator lists.
 const SPANS_SHOWN: usize = 20;
 
 const LAST_RESORT: &str =
@@ -58,8 +62,8 @@ pub(crate) struct SalvagedState {
     pub(crate) entries: Vec<Entry>,
     /// The snapshot that the machine has restored.
     pub(crate) snapshot: Option<SnapshotRef>,
-    /// The index of a snapshot that the machine has read, with success or not. It cannot go back
-    /// before that.
+    /// The lowest index that a replacement snapshot may have, because the machine cannot go back.
+    /// It is the index of a state that the machine has applied or has tried to restore, or zero.
     pub(crate) state_min: Index,
     /// Everything up to here was decided.
     pub(crate) applied: Index,
@@ -85,10 +89,12 @@ pub(crate) struct Repair {
     was_complete: bool,
     /// Whether the outline is complete now, as it was found or by inference.
     is_outlined: bool,
-    /// Set if the files are an intact, older copy, until the peers turn out to cover what that
-    /// lacks.
+    /// Set if the files are an intact, older copy. Cleared if the peers turn out to have all that
+    /// the copy lacks.
     older_copy: Option<OlderCopy>,
+    /// The configurations in this replica's own outline, as it was found.
     electorate: Electorate,
+    /// The last index that this replica is known to have applied, and so to be decided.
     applied: Index,
     /// The entries that were readable, or were copied from peers.
     values: BTreeMap<(Index, Epoch), Value>,
@@ -96,11 +102,14 @@ pub(crate) struct Repair {
     missing: BTreeMap<Index, Epoch>,
     /// An intact snapshot, and its end.
     pub(crate) snapshot: Option<(SnapshotRef, Base)>,
+    /// See `SalvagedState::state_min`.
     state_min: Index,
-    /// A peer's snapshot, until an inventory shows the epoch that it is from.
+    /// A snapshot that has arrived, with its sender and its end, until `adopt_arrived_snapshot` can
+    /// judge it.
     arrived: Option<(NodeId, SnapshotRef, Base)>,
     peers: BTreeMap<NodeId, Peer>,
-    /// The members whose addresses the replica had stored. It deletes those of removed ones.
+    /// The members whose addresses the replica had stored when the repair began. A member that it
+    /// had seen removed is not among them.
     remembered: Vec<NodeId>,
     /// Added to the numbers of rounds, so that answers to an earlier incarnation match none.
     salt: u64,
@@ -114,6 +123,8 @@ pub(crate) struct Repair {
 }
 
 impl Repair {
+    /// Begins a repair. `founders` is the configuration if the outline names none. `salt` must
+    /// differ between the repairs of a replica.
     pub(crate) fn new(
         me: NodeId,
         rules: Rules,
@@ -205,7 +216,8 @@ impl Repair {
         }
     }
 
-    /// Begins the next round: asks every peer that it knows of.
+    /// Begins the next round: asks all members of the known configurations, and the `known` peers,
+    /// whose addresses the replica has stored.
     pub(crate) fn begin_round(&mut self, known: &[NodeId]) {
         if self.round == 0 {
             self.remembered = known.to_vec();
@@ -255,7 +267,7 @@ impl Repair {
         recent.map(|(id, peer)| (*id, &peer.inventory))
     }
 
-    /// The index that a snapshot must reach to be of use.
+    /// The index that a snapshot must reach to be of use; `None` if nothing is missing.
     fn state_needed(&self) -> Option<Index> {
         if self.has_state() {
             self.missing.keys().next().copied()
@@ -264,9 +276,9 @@ impl Repair {
         }
     }
 
-    /// After a loss the leader's log may end before this replica's state, which cannot go back. The
-    /// leader then adds empty entries: one more than needed, so that the snapshots of the two
-    /// histories have different names.
+    /// Asks the leader to extend its log. After a failover that lost decisions, that log may end
+    /// before this replica's state, which cannot go back. The leader adds empty entries: one more
+    /// than needed, so that the snapshots of the two histories have different file names.
     fn ask_to_extend(&mut self) {
         let may_be_ahead = !self.has_state() && (self.rules.terms)(&self.outline).has_loss;
         if !may_be_ahead {
@@ -315,7 +327,7 @@ impl Repair {
         self.outbox.push((id, request));
     }
 
-    /// A piece of a snapshot was written.
+    /// Counts a written piece of a snapshot as progress, so that its sender stays the source.
     pub(crate) fn on_piece(&mut self, from: NodeId) {
         self.source = Some((from, self.round));
         self.progress = self.round;
@@ -392,7 +404,8 @@ impl Repair {
         self.accept_loss()
     }
 
-    /// Whether this peer has every entry that this replica has helped to decide, or still may.
+    /// Whether this peer is a leader that has every entry that this replica has helped to decide,
+    /// or may still help to decide.
     fn is_authority(&self, peer: &Inventory) -> bool {
         mutant!(RepairDropsOnAnyWord => return true);
         let own = (self.rules.terms)(&self.outline);
@@ -453,7 +466,7 @@ impl Repair {
         }
     }
 
-    /// What this replica can tell a peer that is damaged too.
+    /// This replica's answer to the survey of a peer that is damaged too.
     pub(crate) fn inventory(&self) -> Inventory {
         // All members must compare the same copies, so an older copy is shown as it was found.
         let outline = self.older_copy.as_ref().map_or(&self.outline, OlderCopy::outline);
@@ -552,6 +565,7 @@ impl Repair {
     }
 }
 
+/// Lists members for a message to the operator.
 fn names(members: impl Iterator<Item = NodeId>) -> String {
     members.map(|id| format!("member {id}")).collect::<Vec<_>>().join(", ")
 }

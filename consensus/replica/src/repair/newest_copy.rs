@@ -68,6 +68,7 @@ impl Repair {
         Some(outline)
     }
 
+    /// Whether a peer's files are current, or an undamaged older copy. The peer must have answered.
     fn has_intact_files(&self, peer: NodeId) -> bool {
         let inventory = &self.peers[&peer].inventory;
         inventory.is_complete || inventory.is_older_copy
@@ -87,8 +88,9 @@ impl Repair {
         }
     }
 
-    /// Whether a peer supplies this entry. A peer that was not rolled back, or that has applied the
-    /// entry, comes first. Among the other peers, the one with the lowest ID does.
+    /// Whether this entry must come from the peer, and not from this member's own copy. That holds
+    /// if the peer's snapshot covers the entry. It also holds if the peer has the entry, and was
+    /// not rolled back, knows the entry to be decided, or has a lower ID than this member.
     fn is_better_source(&self, peer: NodeId, entry: &Entry) -> bool {
         let inventory = &self.peers[&peer].inventory;
         let outline = &inventory.outline;

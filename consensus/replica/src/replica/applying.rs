@@ -118,8 +118,9 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Counts a batch that is about to be applied. The protocol may drop it now, while its record
-    /// still holds it.
+    /// Counts a batch that is about to be applied, towards the next snapshot and as memory that
+    /// waits for the disk. The protocol may drop the batch now, but an unsynced record still holds
+    /// it.
     pub(super) fn count(&mut self, batch: &Batch) {
         let bytes = self.snapshots.growth.applied(batch);
         self.hold(bytes);

@@ -18,8 +18,9 @@ pub struct Limits {
     pub applies_max: usize,
     /// When snapshots are taken.
     pub compaction: CompactionPolicy,
-    /// The memory that writes may hold while they wait for the disk. Beyond it, the replica ignores
-    /// its peers and refuses commands until the disk has caught up.
+    /// The bytes of memory that writes may hold while they wait for the disk. Beyond it, the
+    /// replica drops its peers' protocol messages and refuses commands until the disk has caught
+    /// up.
     pub unsynced_bytes_max: usize,
     /// How snapshots are sent to peers.
     pub transfer: TransferLimits,

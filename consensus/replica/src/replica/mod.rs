@@ -70,11 +70,11 @@ pub struct Replica<M: Machine> {
     opener: Opener,
     /// True until the first flush.
     is_new: bool,
-    /// The history, if the protocol may undo deliveries.
+    /// The earlier states of the machine, for a rewind; `None` if the protocol never rewinds.
     history: Option<History<M::Frozen>>,
     snapshots: Snapshots,
-    /// The log stands on a snapshot that the machine has not restored yet: until then the machine's
-    /// state belongs to no log.
+    /// Whether the log has restarted above an adopted snapshot that the machine has not restored
+    /// yet. Until it has, the machine's state belongs to no log.
     is_behind: bool,
     /// Set until damaged files are repaired.
     repairing: Option<Box<RepairState>>,
@@ -198,7 +198,7 @@ impl<M: Machine> Replica<M> {
     }
 
     /// Starts a linearizable read, which [`World::readable`] or [`World::unreadable`] answers. All
-    /// reads before a flush share one read barrier.
+    /// reads before a flush share one read barrier. `ReadId(0)` is reserved for the replica itself.
     pub fn read(&mut self, read: ReadId) {
         self.reads.ask(read);
     }
@@ -247,7 +247,8 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// When [`Replica::tick`] and [`Replica::flush`] are due at the latest.
+    /// When [`Replica::tick`] and [`Replica::flush`] are due at the latest. `Time::ZERO` means at
+    /// once.
     pub fn deadline(&self) -> Option<Time> {
         let has_pending = !self.pending.is_empty() || !self.pending_as_leader.is_empty();
         let can_propose = has_pending && !self.is_paused;
@@ -300,7 +301,8 @@ impl<M: Machine> Replica<M> {
         self.opener.state()
     }
 
-    /// Whether a merge waits for another snapshot to be written.
+    /// Whether the next delivery is a merge that must wait: another snapshot is being written, or a
+    /// peer's snapshot with the same position is arriving.
     fn is_merge_waiting(&self) -> bool {
         match self.backlog.front() {
             Some(Delivery::Special(Special::Merge { at, .. })) => {
@@ -313,7 +315,8 @@ impl<M: Machine> Replica<M> {
     /// Sends all effects that have gathered, as one group.
     ///
     /// # Errors
-    /// If a snapshot cannot be restored or a command is unknown; the replica is then unusable.
+    /// If a snapshot cannot be restored, a command is unknown, or the machine cannot read its own
+    /// state. The replica is then unusable.
     pub fn flush<W: World<M>>(&mut self, now: Time, world: &mut W) -> Result<(), Halt> {
         if !self.is_paused {
             self.propose_pending(now);
@@ -498,8 +501,8 @@ impl<M: Machine> Replica<M> {
         self.collect_results(now, world);
     }
 
-    /// Sends each message as soon as its condition holds. Returns the peers that were to get a
-    /// snapshot, if this replica has none.
+    /// Sends each message as soon as its condition holds. Returns the peers that should have got a
+    /// snapshot, but cannot because this replica has none.
     fn send_messages<W: World<M>>(&mut self, now: Time, world: &mut W) -> Vec<NodeId> {
         let mut undeliverable = Vec::new();
         self.protocol.drain_messages(&mut |outbound| {

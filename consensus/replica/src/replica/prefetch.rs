@@ -18,7 +18,7 @@ const PREFETCH_MAX: Duration = Duration::from_secs(10);
 /// The read for the first batch of the backlog.
 pub(super) struct Prefetch {
     read: Fetch<()>,
-    /// The size of the batches that were delivered since it began.
+    /// The bytes of the batches that were delivered since the read began.
     pub(super) queued_bytes: usize,
     begun_at: Time,
     /// Whether the read has taken `PREFETCH_MAX` or longer.
@@ -37,8 +37,8 @@ impl Prefetch {
 }
 
 impl<M: Machine> Replica<M> {
-    /// Starts the read for the next delivery, if it needs one. True if the delivery must be applied
-    /// now.
+    /// Starts the disk read for the next delivery, if it needs one. Returns false while that read
+    /// is in progress. After true, the caller must apply the delivery before it calls again.
     pub(super) fn prefetch_next<W: World<M>>(&mut self, now: Time, world: &mut W) -> bool {
         if self.prefetch.is_none()
             && let Some(Delivery::Batch { batch, .. }) = self.backlog.front()

@@ -1,5 +1,5 @@
-//! A replica's side of a [repair](crate::repair): its own, during which the protocol gets no input,
-//! and its peers'.
+//! Connects a replica to a [repair](crate::repair). It runs its own repair, during which the
+//! protocol gets no input, and it answers the requests of damaged peers.
 
 use std::sync::Arc;
 
@@ -17,9 +17,9 @@ use crate::world::{Io, Packet, World};
 
 /// Rounds of a repair in one [`TransferLimits::patience`](crate::TransferLimits::patience).
 const ROUNDS_IN_PATIENCE: u32 = 4;
-/// A repair without progress is reported after so many rounds, and then at this interval or when
-/// its obstacle changes.
+/// A repair is reported as blocked after this many rounds without progress.
 const ROUNDS_BEFORE_REPORT: u64 = 8;
+/// The report is repeated after this many rounds, or sooner if the obstacle changes.
 const ROUNDS_BETWEEN_REPORTS: u64 = 240;
 
 /// A repair without progress for so many rounds may end in a replacement. A peer that only restarts
@@ -31,10 +31,11 @@ pub(super) struct RepairState {
     repair: Repair,
     /// The snapshot whose state the machine has.
     restored: Option<SnapshotRef>,
+    /// The peers that the node knows, from `Replica::set_repair_peers`.
     peers: Vec<NodeId>,
     /// When the next round begins; `None` while the repaired log is being written.
     pub(super) round_at: Option<Time>,
-    /// What the operator was told last.
+    /// The last report to the operator: the damage at first, and later what the repair waits for.
     pub(super) report: String,
 }
 
@@ -64,7 +65,7 @@ pub(super) fn restore(
         condition = match condition {
             Condition::Intact if is_damage(&source) => {
                 let cause = source.to_string();
-                // The rest is advice for a member that cannot be repaired.
+                // The text after the first "; " is advice for a member that cannot be repaired.
                 Condition::Damaged(Salvage::of_state(
                     cause.split("; ").next().unwrap_or_default().to_owned(),
                 ))
@@ -136,9 +137,9 @@ impl<M: Machine> Replica<M> {
         if is_stalled && repair.is_dispensable() { Some(repair.obstacle()) } else { None }
     }
 
-    /// Treats the log as one that has lost its end, although it is intact. Call it on a
-    /// [paused](Replica::pause) replica after each flush, until it returns true: work in progress
-    /// ends first.
+    /// Begins the repair of files that are intact, but an older copy: the log is treated as if it
+    /// had lost its end. The protocol must be repairable. Call this on a [paused](Replica::pause)
+    /// replica after each flush, until it returns true: work in progress ends first.
     pub fn begin_repair(&mut self, now: Time, cause: &str) -> bool {
         assert!(
             self.is_paused,
@@ -169,8 +170,8 @@ impl<M: Machine> Replica<M> {
             return false;
         }
         self.has_tried_snapshot_for_repair = false;
-        // The peers agree with what it has applied. A later entry may be of a term that has had
-        // another leader.
+        // The peers agree with what this replica has applied. A later entry may differ from their
+        // entry with the same index and term, so it is set aside.
         let (entries, unapplied) = entries.into_iter().partition(|entry| entry.at <= self.applied);
         let needs_state = outline.base.at > Index::ZERO || self.protocol.may_lose_decisions();
         // If a failover may lose decisions, the own snapshot may belong to a lost history.
@@ -312,6 +313,7 @@ impl<M: Machine> Replica<M> {
         // The checkpoint covers what the opening has written.
         drop(self.protocol.take_records());
         let records = self.protocol.checkpoint();
+        // A log without a snapshot begins at index zero.
         let none = || SnapshotRef::in_memory(Index::ZERO, bytes::Bytes::new());
         world.io().checkpoint(&snapshot.unwrap_or_else(none), records, self.protocol.written());
         repairing.round_at = None;

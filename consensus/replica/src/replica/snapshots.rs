@@ -57,6 +57,7 @@ pub(super) struct Snapshots {
     pub(super) is_damaged: bool,
     /// The last write failed, and the next attempt is not scheduled yet.
     write_failed: bool,
+    /// When a snapshot that could not be written is tried again.
     write_again_at: Option<Time>,
     /// Whether a snapshot was requested, regardless of the compaction policy.
     pub(super) is_wanted: bool,
@@ -69,18 +70,20 @@ pub(super) struct Snapshots {
     pub(super) transfers: Transfers,
     lagging_peers: LaggingPeers,
     incoming: Incoming,
-    /// The snapshots that peers have sent, which the protocol may have ignored.
+    /// The snapshots that peers have sent, by position. A dead reference shows that nothing uses
+    /// the snapshot, for example because the protocol has ignored it.
     received: Vec<(Index, Weak<dyn SnapshotSource>)>,
     /// The number of pieces that the disk has been given and has not finished.
     pub(super) unstaged: usize,
-    /// Packets of transfers that leave with the next flush.
+    /// Packets of transfers and repairs that leave with the next flush.
     pub(super) packets: Vec<(NodeId, Packet)>,
     /// Pieces of a peer's snapshot that go to the disk with the next flush.
     pub(super) pieces: Vec<Piece>,
 }
 
 impl Snapshots {
-    /// `first_transfer` keeps the transfer IDs of two incarnations apart.
+    /// Creates the state of a replica that has `found` this snapshot on its disk. `first_transfer`
+    /// must differ between starts, so that a late answer matches no new transfer.
     pub(super) fn new(
         limits: &Limits,
         found: Option<SnapshotRef>,
@@ -135,7 +138,8 @@ impl Snapshots {
         self.newest = Some(snapshot);
     }
 
-    /// Whether no snapshot of this replica is on its way into the log.
+    /// Whether no snapshot is being written, and none waits for its checkpoint to be passed to the
+    /// disk.
     pub(super) fn is_idle(&self) -> bool {
         self.writing.is_none() && !self.checkpoint_due
     }
@@ -180,7 +184,8 @@ impl<M: Machine> Replica<M> {
             Packet::Chunk(chunk) if self.is_position_reserved(chunk.at) => {
                 self.snapshots.packets.push((from, Packet::Rejected { transfer: chunk.transfer }));
             }
-            // The disk is far behind: the sender tries again.
+            // The disk is two windows behind. The chunk is dropped to bound memory, and the answer
+            // shows the sender that it should keep trying.
             Packet::Chunk(Chunk { transfer, .. })
                 if self.snapshots.unstaged as u64 >= 2 * WINDOW_CHUNKS =>
             {
@@ -215,7 +220,7 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Names the peers that know compressed chunks.
+    /// Sets the peers whose releases can decode compressed chunks.
     pub fn compress_for(&mut self, peers: impl Iterator<Item = NodeId>) {
         self.snapshots.transfers.compressed_for = peers.collect();
     }
@@ -275,7 +280,8 @@ impl<M: Machine> Replica<M> {
         }
     }
 
-    /// Whether a snapshot at this position, with a possibly different state, is being received.
+    /// Whether a peer's snapshot at this position is being received under a protocol without a
+    /// total order, where it may hold another state than this replica's snapshot there.
     pub(super) fn is_arriving(&self, at: Index) -> bool {
         !self.properties().has_one_order && self.snapshots.incoming.position() == Some(at)
     }
@@ -322,7 +328,7 @@ impl<M: Machine> Replica<M> {
         self.snapshots.write_failed = true;
     }
 
-    /// The disk has taken everything before `upto` of a peer's snapshot.
+    /// Reports that the first `upto` bytes of a peer's snapshot are written.
     pub fn staged(&mut self, from: NodeId, transfer: TransferId, upto: u64) {
         self.on_repair_piece(from);
         self.snapshots.unstaged = self.snapshots.unstaged.saturating_sub(1);

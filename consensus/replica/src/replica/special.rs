@@ -11,7 +11,8 @@ use crate::halt::Halt;
 use crate::world::{Io, World};
 
 impl<M: Machine> Replica<M> {
-    /// Applies one delivery and returns its cost, or `None` if it must wait and was put back.
+    /// Applies one delivery, and returns how much of `Limits::applies_max` it has used. Returns
+    /// `None` if the delivery must wait, and was put back into the backlog.
     pub(super) fn apply_special<W: World<M>>(
         &mut self,
         special: Special,
