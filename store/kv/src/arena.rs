@@ -1,7 +1,7 @@
 //! The storage of versions: append-only chunks of memory, in the order of revisions.
 //!
 //! Every version of every key is one record in a chunk: a small header, then the pair as
-//! [`KeyValue`] encodes it. An [`RecordRef`] of eight bytes refers to a version. Records are
+//! [`KeyValue`] encodes it. A [`RecordRef`] of eight bytes refers to a version. Records are
 //! appended in the order of their revisions, and a chunk that is compacted is replaced *in its
 //! place*. So the chunks from first to last are the history in order: watchers catch up, and the
 //! consistency hash is computed, by walking them. The price is that a chunk's memory is freed only
@@ -99,7 +99,7 @@ struct OpenChunk {
 /// All chunks.
 ///
 /// Invariants: `order` names every sealed chunk once, by ascending revisions, and the tail follows
-/// them all; an `RecordRef` in the index names a record of a sealed chunk, of the tail, or of the
+/// them all; a `RecordRef` in the index names a record of a sealed chunk, of the tail, or of the
 /// chunk that is being moved.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Arena {
@@ -141,14 +141,16 @@ impl Arena {
         Record::parse(&mut bytes).expect("the arena holds records that it wrote itself")
     }
 
-    /// The encoded pair of a version without a copy, if it is whole and its chunk is sealed.
+    /// The encoded pair of a version without a copy. `None` for a stub, and if the chunk is not
+    /// sealed.
     pub(crate) fn shared_pair(&self, at: RecordRef) -> Option<Bytes> {
         let chunk = self.chunks[at.chunk() as usize].as_ref()?;
         let pair = self.record(at).inline()?;
         Some(chunk.slice_ref(pair))
     }
 
-    /// The main revision of the last version that was appended.
+    /// The main revision of the last version that was appended, or of a later gap. No version is
+    /// newer.
     pub(crate) fn newest(&self) -> i64 {
         self.tail.last.main
     }
@@ -291,7 +293,7 @@ impl Arena {
         self.moving = Some(OpenChunk { id: self.reserve_id(), ..OpenChunk::default() });
     }
 
-    /// Copies a record into the open chunk.
+    /// Copies a record, whose encoding is `raw`, into the chunk that `begin_move` has opened.
     pub(crate) fn move_record(&mut self, record: &Record<'_>, raw: &[u8]) -> RecordRef {
         let moving = self.moving.as_mut().expect("a move was begun");
         let rev = record.rev();
@@ -305,7 +307,8 @@ impl Arena {
         at
     }
 
-    /// Writes a tombstone for a gap into the open chunk; returns its size and digest.
+    /// Writes a tombstone for a gap into the chunk that `begin_move` has opened. Returns its
+    /// reference, size and digest.
     pub(crate) fn insert_tombstone(&mut self, rev: Rev, key: &[u8]) -> (RecordRef, Totals) {
         let moving = self.moving.as_mut().expect("a move was begun");
         let at = RecordRef::new(moving.id, moving.bytes.len(), true);
@@ -314,13 +317,13 @@ impl Arena {
         (at, Header::of(rev, true, &pair).write_record(&pair, &mut moving.bytes))
     }
 
-    /// The size of the open chunk.
+    /// The bytes in the chunk that `begin_move` has opened; 0 if there is none.
     pub(crate) fn moved_bytes(&self) -> usize {
         self.moving.as_ref().map_or(0, |moving| moving.bytes.len())
     }
 
-    /// Replaces the chunks at `positions` by the open chunk, or by nothing if that is empty. The
-    /// index must no longer refer to them.
+    /// Replaces the chunks at `positions` by the chunk that `begin_move` has opened, or by nothing
+    /// if that is empty. The index must no longer refer to the replaced chunks.
     pub(crate) fn end_move(&mut self, positions: std::ops::Range<usize>) {
         let mut moving = self.moving.take().expect("a move was begun");
         let kept =
@@ -349,7 +352,8 @@ impl Arena {
             .skip_while(move |(_, record)| record.main() < from)
     }
 
-    /// The history from an offset of the chunk that has the revision `rev`.
+    /// The history from an offset of the chunk that has the revision `rev`. `offset` must be the
+    /// start of a record; 0 includes the chunk's earlier revisions.
     pub(crate) fn history_at(
         &self,
         rev: Rev,

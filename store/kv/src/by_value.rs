@@ -1,5 +1,6 @@
-//! Sorts versions by their values in bounded memory: by a first piece of each, and the ties by the
-//! next piece.
+//! Sorts the result of a range request by value, in bounded memory. The values may be in files, and
+//! too large to load together. So the versions are sorted by a first piece of each value, and the
+//! ties by the next piece.
 
 use crate::arena::{Arena, RecordRef};
 use crate::error::OpError;
@@ -9,7 +10,8 @@ const PIECES_BYTES: usize = 16 << 20;
 /// Bytes of each value that a sort by value holds in memory, however many keys it has.
 const PIECE_BYTES_MIN: usize = 32;
 
-/// Sorts stably; waits for the disk.
+/// Sorts `versions` by value; equal values keep their order. May wait for the disk, and fails if a
+/// value cannot be read.
 pub(crate) fn sort(
     arena: &Arena,
     versions: &mut [RecordRef],

@@ -34,6 +34,7 @@ pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Resu
         return satisfies(read, compare, view.live(&compare.key));
     }
     let mut has_keys = false;
+    // Of a leaf that satisfies the compare as a whole, one key is still read, to set `has_keys`.
     let one_is_enough = |leaf: &Leaf| leaf_satisfies(compare, leaf);
     for at in view.live_sample(&compare.key, &compare.range_end, one_is_enough) {
         has_keys = true;
@@ -48,6 +49,8 @@ pub(crate) fn holds(view: &View, compare: &Compare, read: ReadValue<'_>) -> Resu
 /// Whether the leaf's summary shows that all its keys satisfy a compare. So the usual guards of a
 /// large deletion, such as "nothing was modified since", need not read every key.
 fn leaf_satisfies(compare: &Compare, leaf: &Leaf) -> bool {
+    // The bounds of the compared field over the leaf's existing keys. Revisions and versions are at
+    // least 1. A leaf's lease is 0 unless all its keys are known to share one.
     let (lowest, highest, given) = match compare.target {
         CompareTarget::Create(given) | CompareTarget::Mod(given) => (1, leaf.newest, given),
         CompareTarget::Version(given) => (1, i64::MAX, given),

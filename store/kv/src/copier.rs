@@ -1,8 +1,8 @@
 //! Copies pairs from the arena into replies, events and snapshots, with the values that are in
 //! files.
 //!
-//! A copier either waits for the disk, or leaves a [hole](crate::holes) for each value that is not
-//! in memory.
+//! A record whose value is stored apart is a *stub*. A copier either waits for the disk, or leaves
+//! a [hole](crate::holes) for each such value that it cannot get at once.
 
 use bytes::{BufMut, Bytes, BytesMut};
 use synod_values::{Place, Reader};
@@ -15,7 +15,7 @@ use crate::holes::{Hole, Holes};
 #[derive(Debug, Default)]
 pub(crate) struct Copier {
     reader: Reader,
-    /// Whether it waits for the disk, so that only a failure leaves a hole.
+    /// Whether the copier waits for the disk, so that only a failure leaves a hole.
     waits: bool,
     holes: Vec<Hole>,
 }
@@ -60,8 +60,8 @@ impl Copier {
         }
     }
 
-    /// Reads the value of a stub. Returns `None` if it is damaged, or if it is only on disk and
-    /// this copier does not wait.
+    /// Reads the value of a stub. Returns `None` if it is damaged, or if this copier does not wait
+    /// and the read needs the disk or too much decompression.
     pub(crate) fn value(&mut self, record: &Record<'_>, place: &Place) -> Option<Bytes> {
         let value =
             if self.waits { self.reader.read(place).ok()? } else { self.reader.try_read(place)? };
@@ -102,7 +102,8 @@ impl Arena {
         Ok(with(&value))
     }
 
-    /// Appends the record that a version has with its value, waiting for the disk as `copier` does.
+    /// Appends a version as a record with its value inline, even if it is stored as a stub. Fails
+    /// if `copier` cannot get the value.
     pub(crate) fn put_whole_record(
         &self,
         record: &Record<'_>,

@@ -1,8 +1,9 @@
-//! Continues a CRC-32C over bytes of which only the length and the checksum are known.
+//! Continues a CRC-32C over bytes of which only the length and the checksum are known. So `HashKV`
+//! need not read values that are in files.
 //!
-//! Appending n bytes multiplies a checksum by x^(8n) modulo the polynomial, and adds theirs.
-//! `crc32c::crc32c_combine` rebuilds its matrices for each call, which takes longer than reading a
-//! value of 100 KB would.
+//! Appending n bytes multiplies a checksum by x^(8n) modulo the polynomial, and adds the checksum
+//! of those bytes. `crc32c::crc32c_combine` rebuilds its matrices for each call, which takes longer
+//! than reading a value of 100 KB would.
 
 /// The polynomial, with x^0 in the highest bit.
 const POLYNOMIAL: u32 = 0x82f6_3b78;
@@ -20,7 +21,7 @@ const fn multiply(mut one: u32, mut other: u32) -> u32 {
     product
 }
 
-/// `POWERS[i][b]` is x^(8 * b * 256^i).
+/// `POWERS[i][b]` is x^(8 * b * 256^i): the factor for a length whose byte number `i` is `b`.
 static POWERS: [[u32; 256]; 4] = {
     let mut powers = [[1 << 31; 256]; 4]; // x^0
     let mut step = 1 << 23; // x^8

@@ -1,9 +1,10 @@
 //! The errors of the store.
 //!
-//! The texts are etcd's own, because clients compare them letter by letter. The server maps each to
-//! a gRPC code.
+//! A text that begins with `etcdserver:` must not be reworded, because etcd's clients compare such
+//! texts letter by letter. The server maps each error to a gRPC code.
 
-/// Why a request was refused. The state is then unchanged, on every replica.
+/// Why a request has failed. Keys, leases and users are then unchanged on every replica, except
+/// after `Unreadable`, which concerns only one replica. `NoSpace` may have raised an alarm.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, thiserror::Error)]
 pub enum OpError {
     /// A key is empty.
@@ -19,7 +20,8 @@ pub enum OpError {
     /// `ignore_lease` together with a lease.
     #[error("etcdserver: lease is provided")]
     LeaseProvided,
-    /// More compares or operations than allowed, with those of the enclosing transactions.
+    /// More compares or operations than allowed, with those of the enclosing transactions; or
+    /// transactions that are nested too deeply.
     #[error("etcdserver: too many operations in txn request")]
     TooManyOps,
     /// One branch of a transaction would change a key twice.
@@ -34,8 +36,8 @@ pub enum OpError {
     /// The revision lies above the store's.
     #[error("etcdserver: mvcc: required revision is a future revision")]
     FutureRevision,
-    /// The quota of the store, or of a prefix, is exceeded: only operations that free space are
-    /// allowed.
+    /// The quota of the store, or of a prefix, would be exceeded, or the NOSPACE alarm is active.
+    /// Operations that need no room, such as deletions, are still allowed.
     #[error("etcdserver: mvcc: database space exceeded")]
     NoSpace,
     /// The lease does not exist (any more).
@@ -50,7 +52,7 @@ pub enum OpError {
     /// The member does not exist.
     #[error("etcdserver: member not found")]
     MemberNotFound,
-    /// The CORRUPT alarm is active: no writes are allowed.
+    /// The CORRUPT alarm is active: keys and leases cannot be changed.
     #[error("etcdserver: corrupt cluster")]
     Corrupt,
     /// RangeStream with a sort other than ascending by key.

@@ -4,6 +4,7 @@ use bytes::{BufMut, BytesMut};
 use synod_core::WireError;
 use synod_core::wire::{Reader, put_bytes, put_u64};
 
+/// Appends the two's complement of a number as a varint, so a negative number takes ten bytes.
 pub(crate) fn put_i64(out: &mut BytesMut, value: i64) {
     put_u64(out, value as u64);
 }
@@ -17,7 +18,8 @@ pub(crate) fn unknown(what: &'static str, value: impl Into<u64>) -> WireError {
     WireError::Invalid { what, value: value.into(), allowed: "a number with a meaning" }
 }
 
-/// Reads one of these values: its place in the list is its number.
+/// Reads one byte, and returns the element of `all` at that position. `what` names the field in an
+/// error.
 pub(crate) fn one_of<T: Copy>(
     from: &mut Reader,
     what: &'static str,

@@ -3,10 +3,10 @@
 //! CRC-32C over the word `key`, then over each version up to a revision, in the order of revisions:
 //! its revision as in etcd's storage (eight bytes main, an underscore, eight bytes sub, and `t` for
 //! a tombstone), then its pair. At and below the compacted revision, only versions count that are
-//! their key's latest at the requested revision (etcd's `Keep`; the transcripts show it). If no key
-//! exists then, etcd hashes all versions that compaction kept, and so does this. Compacted versions
-//! that are still in memory make no difference. Values in files are not read: the checksums of
-//! their pairs are known.
+//! their key's latest at the requested revision (etcd's `Keep`; recorded responses of etcd confirm
+//! it). If no key exists then, etcd hashes all versions that compaction kept, and so does this.
+//! Compacted versions that are still in memory make no difference. Values in files are not read:
+//! the checksums of their pairs are known.
 //!
 //! A hash changes when the history below its revision is compacted. As in etcd, the hash of the
 //! compacted revision itself is therefore kept as it was before: `CompactionHashes`.
@@ -84,7 +84,8 @@ pub(crate) struct CompactionHashes {
 }
 
 impl CompactionHashes {
-    /// Notes the state before a compaction.
+    /// Queues the hash of `revision`, with the state from before its compaction. If too many hashes
+    /// wait, the oldest is given up, because each keeps its state in memory.
     pub(crate) fn push(&mut self, view: Arc<View>, revision: i64) {
         self.due.push_back(DueHash { view, revision });
         if self.due.len() > KEPT_MAX {

@@ -1,11 +1,11 @@
 //! Export and import of the whole history, version by version, for the storage format of another
 //! server.
 //!
-//! Both ways the versions come in the order of their revisions, as they are in memory: a pair
-//! encoded as `mvccpb.KeyValue`, or a tombstone, whose pair has only its key. The export contains
-//! only versions that compaction kept. An import may contain compacted ones, because other servers
-//! remove them late, too: they are dropped. Leases come at the end and are attached to their keys
-//! by the records.
+//! In both directions the versions come in the order of their revisions, as they are in memory: a
+//! pair encoded as `mvccpb.KeyValue`, or a tombstone, whose pair has only its key. The export
+//! contains only versions that compaction kept. An import may contain compacted ones, because other
+//! servers remove them late, too: they are dropped. Leases come at the end and are attached to
+//! their keys by the records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -137,11 +137,13 @@ fn survives_compaction(view: &View, at: RecordRef, record: &Record<'_>) -> bool 
 /// The parts of the state that are not versions.
 #[derive(Clone, Debug, Default)]
 pub struct Rest {
-    /// The revision of the store; at least that of its last version.
+    /// The revision of the store. An import raises it to the revision of the last version, if that
+    /// is higher.
     pub revision: i64,
     /// The last compacted revision; 0 or less for none.
     pub compacted: i64,
-    /// Leases: ID, granted seconds, and the remaining seconds at the last checkpoint (0: all).
+    /// Each lease's ID, its granted seconds, and its remaining seconds at the last checkpoint, or 0
+    /// without a checkpoint.
     pub leases: Vec<(i64, i64, i64)>,
     /// The active alarms.
     pub alarms: BTreeSet<Alarm>,
@@ -173,7 +175,9 @@ impl FrozenStore {
 #[derive(Debug)]
 pub struct Builder {
     view: View,
+    /// The size and digest of the versions so far.
     sum: Totals,
+    /// The revision of the last version so far.
     last: Rev,
 }
 

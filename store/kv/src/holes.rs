@@ -1,7 +1,7 @@
 //! The values that a reply or an event lacks, because it was built without waiting for the disk.
 //!
-//! A value that is not at hand leaves a *hole* of its length, so the reply is complete but for
-//! those bytes, and the thread that applies commands continues. Another thread fills the holes
+//! A value that cannot be read at once leaves a *hole* of its length, so the reply is complete but
+//! for those bytes, and the thread that applies commands continues. Another thread fills the holes
 //! before the reply is sent.
 
 use std::ops::Range;

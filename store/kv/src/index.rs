@@ -5,9 +5,9 @@
 //! from the newest version's record. So a million keys of 16 + 256 bytes take about 324 bytes each,
 //! in total; maps that own their keys need 80 bytes more (`docs/reference/decisions.md`).
 //!
-//! Leaves are shared with frozen copies and copied on write. Each stores the weight of its live
-//! keys and the newest revision in it, so that counting a range at a recent revision reads leaves,
-//! not keys.
+//! Leaves are shared with frozen copies and copied on write. Each stores the number and size (the
+//! *weight*) of its existing keys and the newest revision in it, so that counting a range at a
+//! recent revision reads leaves, not keys.
 
 use std::cmp::Ordering;
 use std::ops::Bound;
@@ -68,6 +68,8 @@ impl LeafSlice<'_> {
 #[derive(Clone, Debug)]
 pub(crate) struct Index {
     branches: Vec<Branch>,
+    /// One number for each branch, so that a search compares numbers in one array, and separators
+    /// only where those are equal.
     hints: Vec<u64>,
     /// The prefix that most separators share. Hints skip it, because it would make them equal.
     prefix: Box<[u8]>,
@@ -81,7 +83,8 @@ impl Default for Index {
 }
 
 /// A number that ascends with the keys: the eight bytes after `prefix`, padded with zeros. Keys
-/// without the prefix get the lowest or the highest.
+/// without the prefix get 0 if they sort before it, and `u64::MAX` if after. Different keys may get
+/// the same number.
 fn hint(key: &[u8], prefix: &[u8]) -> u64 {
     let (start, rest) = key.split_at(prefix.len().min(key.len()));
     match start.cmp(prefix) {
@@ -121,7 +124,8 @@ impl Index {
     }
 
     /// The likely position of each key, found without reading a record. The searches take their
-    /// steps in turn, so that they wait for memory together.
+    /// steps in turn, so that they wait for memory together. `None` if a key is not in the index.
+    /// The caller must confirm a position with `has_at`.
     pub(crate) fn guess<'a>(
         &self,
         keys: impl Iterator<Item = &'a [u8]>,
@@ -183,8 +187,9 @@ impl Index {
         &self.branches[place.leaf].leaf.slots[place.slot]
     }
 
-    /// Makes `at` the newest version of a key. `place` is the result of [`Index::find`], and
-    /// `before` is the newest version so far, if the index has the key.
+    /// Makes `at` the newest version of a key; `main` is that version's main revision. `place` is
+    /// the result of [`Index::find`], and `before` is the newest version so far, if the index has
+    /// the key.
     pub(crate) fn push(
         &mut self,
         arena: &Arena,
@@ -255,7 +260,8 @@ impl Index {
         leaf.count_head(arena, main, at);
     }
 
-    /// Splits a full leaf; returns the position that corresponds to `place` afterwards.
+    /// Splits a full leaf to make room for `key`, which belongs at `place`. Returns the key's
+    /// position afterwards.
     fn split(&mut self, arena: &Arena, place: Place, key: &[u8]) -> Place {
         let full = &mut self.branches[place.leaf];
         let boundary = full.leaf.find_stray_boundary();
@@ -376,7 +382,7 @@ impl Index {
         })
     }
 
-    /// The number of slots between two positions, dead ones included: a cheap upper bound for a
+    /// The number of slots between two positions, deleted keys included: a cheap upper bound for a
     /// range's size. Stops counting above `enough`.
     pub(crate) fn breadth(&self, from: Place, to: Place, enough: usize) -> usize {
         let mut breadth = 0;
@@ -394,7 +400,8 @@ impl Index {
         self.branches.iter().map(|branch| branch.leaf.slots.len()).sum()
     }
 
-    /// Appends a key above all others, with all its versions, for reading a snapshot.
+    /// Appends a key above all others, with all its versions, for reading a snapshot. `newest` is
+    /// the main revision of its newest version.
     pub(crate) fn append(&mut self, arena: &Arena, key: &[u8], newest: i64, slot: Slot) {
         let last = self.branches.last_mut().expect("there is always a leaf");
         if last.leaf.slots.len() >= LEAF_SLOTS_MAX {

@@ -44,7 +44,7 @@ impl Interval {
         Interval { from: prefix.into(), to: prefix_end(prefix).map(Into::into) }
     }
 
-    /// The end, as a request has it.
+    /// The end as the `range_end` of a request: `NO_END` if it is open.
     pub(crate) fn range_end(&self) -> &[u8] {
         self.to.as_deref().unwrap_or(NO_END)
     }

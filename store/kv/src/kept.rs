@@ -1,4 +1,6 @@
-//! The records that a snapshot keeps, and the number that each has in it.
+//! The records that a snapshot keeps, and the number that each has in it. The arena may also hold
+//! compacted records, which are left out. The snapshot's list of keys refers to records by these
+//! numbers.
 //!
 //! There is one bit for every eight bytes of the arena, set where a kept record begins. A record's
 //! number is the count of the bits before its own, so nothing is sorted or searched. The bits and
@@ -13,7 +15,7 @@ const WORD_BITS: usize = u64::BITS as usize;
 /// A set of an arena's records, numbered from 0 in the order of the history.
 pub(crate) struct KeptRecords<'a> {
     arena: &'a Arena,
-    /// By the ID of a chunk.
+    /// Where each chunk of the arena begins, by chunk ID.
     chunks: Vec<Chunk>,
     /// The bitmap. Each chunk starts at a new word.
     words: Vec<u64>,

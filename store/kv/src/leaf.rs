@@ -27,7 +27,7 @@ pub(crate) const LEAF_SLOTS_MAX: usize = 512;
 pub(crate) struct Leaf {
     /// The lease of all live keys; 0 if they have none, or may have different ones.
     pub(crate) lease: i64,
-    /// The keys whose newest version is no tombstone.
+    /// The number and size of the *live* keys: those whose newest version is not a tombstone.
     pub(crate) live: Weight,
     /// No version in the leaf has a higher main revision than this.
     pub(crate) newest: i64,
@@ -37,7 +37,8 @@ pub(crate) struct Leaf {
     pub(crate) prefix: SmallVec<[u8; 24]>,
 }
 
-/// A search compares this first: four bytes of the key from `skip` on, padded with zeros.
+/// The hint of a key: its four bytes after the first `skip`, padded with zeros. Hints sort as their
+/// keys do, but different keys may have the same hint.
 fn hint(key: &[u8], skip: usize) -> u32 {
     let rest = &key[skip..];
     match rest.first_chunk::<4>() {
@@ -155,7 +156,7 @@ impl Leaf {
 
     /// Finds where to split off a few keys at one end that share a shorter prefix with the others
     /// than the others share among themselves. In one leaf they would make nearly all hints equal,
-    /// and every search would have to read records.
+    /// and every search would have to read records. `None` if the leaf has no such stray keys.
     pub(crate) fn find_stray_boundary(&self) -> Option<usize> {
         let median = *self.hints.get(self.hints.len() / 2)?;
         let from = self.hints.partition_point(|hint| *hint < median);

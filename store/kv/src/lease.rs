@@ -19,14 +19,15 @@ use crate::weight::Weight;
 /// A lease.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Lease {
-    /// Its time to live in seconds, as granted.
+    /// The lease's time to live in seconds, as granted.
     pub ttl: i64,
     /// The remaining seconds at the last checkpoint; 0 if there was none since it was renewed.
     pub remaining: i64,
     /// The attached keys, in order. Includes deleted ones while
     /// [`Store::is_deleting`](crate::Store::is_deleting).
     pub keys: BTreeSet<Box<[u8]>>,
-    /// The weight of `keys`.
+    /// The number of `keys`, and the size of their versions, so that a revocation need not read
+    /// them.
     pub(crate) weight: Weight,
 }
 
@@ -56,7 +57,7 @@ pub struct Leases {
 #[derive(Clone, Debug, PartialEq, Eq)]
 struct DetachingRange {
     keys: Interval,
-    /// Keys in it that were attached after the deletion.
+    /// Keys in the range that were put with a lease after the deletion, and so are not stale.
     newer: BTreeSet<Box<[u8]>>,
 }
 
@@ -214,7 +215,8 @@ impl Leases {
         weight
     }
 
-    /// Whether every existing key whose record names this lease was attached to it.
+    /// Whether every existing key whose record names this lease was attached to it. That can be
+    /// false only for an ID in `missing`.
     pub(crate) fn has_all_keys(&self, id: i64) -> bool {
         !self.missing.contains(&id)
     }

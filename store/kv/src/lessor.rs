@@ -2,8 +2,9 @@
 //!
 //! Nothing here is replicated. But every replica learns of grants and renewals, so it knows by its
 //! own clock when a lease ends at the latest. A new leader continues from there, and adds the time
-//! of the election: a lease never expires early, and outlives its TTL only a little. The time is an
-//! argument; a lease that was granted since the last call starts to run at the next one.
+//! of the election: a lease never expires early, and outlives its TTL only a little. That latest
+//! end is the lease's *bound*. The lessor has no clock of its own: a lease that was granted starts
+//! to run at the next call of `advance`.
 //!
 //! An expired lease can no longer be renewed, even if its revocation has not been decided yet:
 //! otherwise a client could be told that its lease is alive, and still lose its keys.
@@ -37,7 +38,8 @@ pub fn ttl_min(election_timeout: Duration) -> i64 {
     i64::try_from(millis.div_ceil(1000)).unwrap_or(i64::MAX).max(1)
 }
 
-/// The bound of a lease that exists, until [`Lessor::advance`] sets the real one.
+/// A placeholder for the bound of a lease that was just granted or renewed, until
+/// [`Lessor::advance`] sets the real bound.
 const NOT_STARTED: Time = Time(u64::MAX);
 
 /// The leader's deadlines for one lease.
@@ -126,6 +128,7 @@ pub struct Lessor {
     bounds: Bounds,
 }
 
+/// Converts a TTL or a remaining time. A negative number counts as zero.
 fn seconds(count: i64) -> Duration {
     Duration::from_secs(u64::try_from(count).unwrap_or(0))
 }
@@ -252,7 +255,7 @@ impl Lessor {
     }
 
     /// Renews a lease to its full time; `None` if it does not exist, has expired, or this replica
-    /// does not lead.
+    /// is not the leader.
     pub fn renew(&mut self, id: i64, now: Time) -> Option<Renewal> {
         self.advance(now);
         let timer = *self.timers.get(&id)?;
@@ -267,7 +270,8 @@ impl Lessor {
         Some(Renewal { ttl: timer.ttl, has_checkpoint: timer.has_checkpoint })
     }
 
-    /// The remaining time of a lease, zero if it has expired; `None` if this replica does not know.
+    /// The remaining time of a lease, zero if it has expired. `None` if the lease does not exist,
+    /// or this replica is not the leader.
     #[must_use]
     pub fn remaining(&self, id: i64, now: Time) -> Option<Duration> {
         let timer = self.timers.get(&id)?;

@@ -6,9 +6,10 @@
 //! offset of the first record 8 · offset after the last one 8 · length of the whole form 8 · CRC-32C of all before, 4
 //! ```
 //!
-//! The records of sealed values are stubs. The whole form is that snapshot with their values: the
-//! bytes that a store without files writes, which every release reads. It is made while it is read,
-//! so it takes neither memory nor disk.
+//! A number after a field is its size in bytes, except that the format is one byte with the
+//! value 5. The records of values that are durable in the files are *stubs*, without the value. The
+//! *whole form* is the inner snapshot with those values filled in: the bytes that a store without
+//! files writes. It is produced while it is read, so it is never stored in memory or on disk.
 
 use std::io;
 use std::ops::Range;
@@ -23,7 +24,7 @@ use crate::copier::Copier;
 use crate::record::take_varint;
 use crate::snapshot::{CHECKSUM_BYTES, FORMAT_LINKED, MAGIC, invalid};
 
-/// The three numbers before the checksum.
+/// The bytes of the trailer: the three numbers before the checksum.
 pub(crate) const TRAILER_BYTES: usize = 24;
 
 /// Bytes outside the records that are copied at a time.
@@ -31,6 +32,7 @@ const COPIED_BYTES: u64 = 64 << 10;
 
 /// The table of a linked snapshot, and the offset after it; `None` for any other snapshot.
 fn table(snapshot: &SnapshotRef) -> io::Result<Option<(Table, u64)>> {
+    // Enough for the magic, the format, and the table's length as a varint of up to ten bytes.
     let start = snapshot.read(0, 16)?;
     let Some([FORMAT_LINKED, rest @ ..]) = start.strip_prefix(MAGIC) else { return Ok(None) };
     let mut rest = rest;

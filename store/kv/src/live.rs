@@ -1,5 +1,6 @@
 //! Which keys exist at a revision: those with a version in the index that no deferred deletion
-//! hides.
+//! hides. A *deferred* deletion has taken effect, but its tombstones are not all written yet; see
+//! `deletion`.
 //!
 //! Ranges are judged leaf by leaf, so that counting or skipping millions of deleted keys reads few
 //! records.
@@ -172,7 +173,8 @@ impl View {
         self.index.leaf_slices(from, to).map(count).sum()
     }
 
-    /// The work of [`View::count`], in leaves and slots. Stops counting above `enough`.
+    /// Estimates the work of [`View::count`]. The unit is the work for one key whose record is not
+    /// read; a leaf that needs no search of versions also costs 1. Stops counting above `enough`.
     pub(crate) fn count_cost(&self, from: Place, to: Place, main: i64, enough: usize) -> usize {
         let mut work = 0;
         for slice in self.index.leaf_slices(from, to) {
@@ -188,7 +190,7 @@ impl View {
         work
     }
 
-    /// The weight of the existing keys in a request's interval.
+    /// The number and size of the existing keys in a request's interval.
     pub(crate) fn weigh(&self, key: &[u8], range_end: &[u8]) -> Weight {
         let (from, to) = self.span(key, range_end);
         let weigh = |slice: LeafSlice<'_>| match self.liveness(slice.leaf, LATEST) {

@@ -30,7 +30,9 @@ impl Lookahead {
         self.guesses.extend(view.index.guess(keys));
         let slots: Few<&Slot> =
             self.guesses.iter().flatten().map(|place| view.index.slot(*place)).collect();
-        // Short loops without branches: the processor has many of their loads in progress at once.
+        // The sums are meaningless: computing them loads the memory into the CPU's cache, and
+        // `black_box` keeps the compiler from removing that. The loops are short, so that the CPU
+        // has many of their loads in flight at once.
         black_box(slots.iter().fold(0, |sum, slot| sum ^ slot.head.offset()));
         let older: Few<_> = slots.iter().filter_map(|slot| slot.older.as_ref()).collect();
         black_box(older.iter().fold(0, |sum, older| sum ^ older.len() ^ Arc::strong_count(older)));
@@ -38,7 +40,8 @@ impl Lookahead {
         view.arena.prefetch(slots.iter().map(|slot| slot.head));
     }
 
-    /// The position of the key that is written now, or where it would be inserted.
+    /// The position of the key that is written now, or where it would be inserted. Each call uses
+    /// up one guess.
     pub(crate) fn find(&mut self, view: &View, key: &[u8]) -> Result<Place, Place> {
         match self.guesses.pop_front().flatten() {
             Some(place) if view.index.has_at(&view.arena, place, key) => Ok(place),

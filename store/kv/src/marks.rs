@@ -1,7 +1,8 @@
 //! The marks of the last writes, by which a convergent store decides which of two writes wins.
 //!
-//! A mark is a write's hybrid logical clock and its origin. `store::convergent` explains why
-//! deletions leave marks, too, and why the floor bounds their number.
+//! Under causal broadcast, replicas apply concurrent writes in different orders. A *mark* is a
+//! write's hybrid logical clock and its origin, and the greater mark wins. Deletions leave marks,
+//! too, or an older put that arrives later would restore the key. See `store::convergent`.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -70,6 +71,7 @@ pub(crate) struct Convergent {
     pub(crate) keys: HashMap<Bytes, Mark, FixedState>,
     /// The same marks, oldest first, to drop them as the floor rises.
     ages: BTreeSet<(Mark, Bytes)>,
+    /// The recent deletions of ranges.
     pub(crate) ranges: Vec<DeletedRange>,
     /// The last write of each member's attributes: one small entry for each member that ever
     /// existed.
@@ -96,13 +98,14 @@ impl Convergent {
         }
     }
 
-    /// The memory of all marks.
+    /// The estimated bytes of the marks of keys and ranges, which count against the quota.
     pub(crate) fn bytes(&self) -> u64 {
         self.bytes
             + self.ranges.iter().map(|range| MARK_BYTES + range.key.len() as u64).sum::<u64>()
     }
 
-    /// The mark of the last write to a key; `None` if it is at or below the floor.
+    /// The mark of the last write to a key, deletions of ranges included. `None` if the key was not
+    /// written above the floor.
     pub(crate) fn mark(&self, key: &[u8]) -> Option<Mark> {
         let own = self.keys.get(key).copied();
         self.ranges

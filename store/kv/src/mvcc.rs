@@ -60,7 +60,7 @@ pub(crate) struct Mvcc {
     /// What future compactions will subtract from the sums, by ascending revision.
     garbage: VecDeque<Garbage>,
     lookahead: Lookahead,
-    /// The same sums for each prefix with a quota.
+    /// The size and the number of keys of each prefix with a quota.
     pub(crate) quotas: Ledger,
 }
 
@@ -219,8 +219,9 @@ impl Mvcc {
         (change, hidden.map(|hidden| hidden.version.at))
     }
 
-    /// Deletes the existing keys of an interval that have `lease`, or all for 0, without writing
-    /// their tombstones. The first of these has the revision `rev`.
+    /// Deletes the existing keys of an interval that have `lease`, or all its keys if `lease` is 0,
+    /// without writing their tombstones. The first tombstone will have the revision `rev`. `weight`
+    /// must be the exact number and size of these keys, and there must be at least one.
     pub(crate) fn defer(&mut self, rev: Rev, keys: Interval, lease: i64, weight: Weight) {
         let last = u32::try_from(rev.sub as usize + weight.keys - 1)
             .expect("fewer than 2^32 changes in one write");
@@ -351,7 +352,7 @@ impl Mvcc {
     }
 
     /// Compacts: subtracts the removed versions at once; their memory is freed later. Returns their
-    /// size.
+    /// size. `revision` must be above the compacted revision, and at most the current one.
     pub(crate) fn compact(&mut self, revision: i64) -> u64 {
         assert!(
             revision > self.view.compacted && revision <= self.view.revision,

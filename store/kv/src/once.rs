@@ -7,10 +7,10 @@
 //! replies are not replicated: every replica keeps them for a while, if enabled, and passes them to
 //! the server ([`Store::take_answers`](crate::Store::take_answers)).
 //!
-//! The table is bounded: for each client a floor, below which every request counts as applied, and
-//! at most [`ABOVE_MAX`] numbers above it; and at most [`CLIENTS_MAX`] clients. The least recently
-//! active client is dropped first. A request of a dropped client could be applied again, if it was
-//! still in flight after so many other clients had come.
+//! The table is bounded: for each client a floor, at and below which every request counts as
+//! applied, and at most [`ABOVE_MAX`] numbers above it; and at most [`CLIENTS_MAX`] clients. The
+//! least recently active client is dropped first. A request of a dropped client could be applied
+//! again, if it was still in flight after so many other clients had come.
 
 use std::collections::BTreeMap;
 
@@ -52,7 +52,7 @@ pub(crate) struct Clients(BTreeMap<ClientId, AppliedRequests>);
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct AppliedRequests {
     numbers: Taken,
-    /// The log position of its last applied request.
+    /// The log position of the client's last applied request.
     last: u64,
 }
 

@@ -1,9 +1,9 @@
 //! The store's operations and their replies.
 //!
 //! An [`Op`] is a request that changes something: its [`Wire`](synod_core::Wire) encoding (in
-//! `op_wire`) is the payload of a command. A [`RangeRequest`] reads, and never goes through the
-//! log. The fields are those of etcd's messages of the same names; numbers that a client may send
-//! as negative stay signed.
+//! `op_wire`) is the payload of a command. A [`RangeRequest`] reads, and goes through the log only
+//! as a part of a transaction. The fields are those of etcd's messages of the same names; numbers
+//! that a client may send as negative stay signed.
 //!
 //! The server calls the stateless checks in [`crate::validate`] before it proposes an operation.
 
@@ -84,13 +84,13 @@ pub struct RangeRequest {
     pub sort_target: SortTarget,
     /// The parts to return.
     pub content: Content,
-    /// Only keys changed at or after this revision; zero: no bound. Likewise the next three.
+    /// Only keys changed at or after this revision; zero: no bound.
     pub min_mod_revision: i64,
-    /// Only keys changed at or before this revision.
+    /// Only keys changed at or before this revision; zero: no bound.
     pub max_mod_revision: i64,
-    /// Only keys created at or after this revision.
+    /// Only keys created at or after this revision; zero: no bound.
     pub min_create_revision: i64,
-    /// Only keys created at or before this revision.
+    /// Only keys created at or before this revision; zero: no bound.
     pub max_create_revision: i64,
     /// Whether a stale answer is allowed. The store ignores it; the server uses it to decide
     /// whether a transaction needs a read barrier.
@@ -144,8 +144,8 @@ pub enum CompareResult {
     Less,
     /// Stored ≠ given.
     NotEqual,
-    /// A relation that this version does not know: true for every existing key (proto3 enums are
-    /// open, and etcd accepts it).
+    /// A relation that this release does not know (proto3 enums are open). As in etcd, it always
+    /// holds, except for the value of a missing key.
     Unknown,
 }
 
@@ -154,13 +154,13 @@ pub enum CompareResult {
 pub enum CompareTarget {
     /// The key's version; 0 where it does not exist.
     Version(i64),
-    /// The revision that created it; 0 where it does not exist.
+    /// The revision that created the key; 0 where it does not exist.
     Create(i64),
-    /// The revision that changed it last; 0 where it does not exist.
+    /// The revision that changed the key last; 0 where it does not exist.
     Mod(i64),
-    /// Its value. A key that does not exist has none, and every compare of it fails.
+    /// The key's value. A key that does not exist has none, and every compare of it fails.
     Value(Bytes),
-    /// Its lease; 0 for none.
+    /// The key's lease; 0 if it has none, or does not exist.
     Lease(i64),
 }
 
@@ -206,7 +206,7 @@ pub struct Txn {
 /// The kinds of alarms.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum AlarmKind {
-    /// The quota is exceeded.
+    /// The store's quota is exceeded, or the member's disk is nearly full.
     NoSpace,
     /// The member's data differ from the others'.
     Corrupt,
@@ -248,9 +248,9 @@ pub enum Op {
     },
     /// Creates a lease.
     LeaseGrant {
-        /// Its ID, chosen by the proposer; never 0.
+        /// The lease's ID, chosen by the proposer; never 0.
         id: i64,
-        /// Its time to live in seconds, with the minimum already applied by the proposer.
+        /// The time to live in seconds, with the minimum already applied by the proposer.
         ttl: i64,
     },
     /// Revokes a lease and deletes its keys.
@@ -260,8 +260,8 @@ pub enum Op {
     },
     /// Stores the remaining time of leases, so that a new leader need not renew them in full.
     LeaseCheckpoint {
-        /// Leases and their remaining seconds; 0 removes an earlier checkpoint. Unknown leases are
-        /// skipped.
+        /// Leases and their remaining seconds; 0 renews the lease, and removes an earlier
+        /// checkpoint. Unknown leases are skipped.
         remaining: Vec<(i64, i64)>,
     },
     /// Raises or clears an alarm.
@@ -361,7 +361,7 @@ pub struct Once {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum ClientRequest {
     /// An operation that every client may request: a put, a deletion, a transaction (also a
-    /// read-only one), a compaction, a lease.
+    /// read-only one), a compaction, the grant or revocation of a lease.
     Op(Op),
     /// Reads the replicated part of a lease.
     Lease(i64),
@@ -457,9 +457,9 @@ pub enum OpReply {
     Compact,
     /// The result of [`Op::LeaseGrant`].
     LeaseGrant {
-        /// Its ID.
+        /// The lease's ID.
         id: i64,
-        /// Its time to live in seconds.
+        /// The granted time to live in seconds.
         ttl: i64,
     },
     /// The result of [`Op::LeaseRevoke`].

@@ -32,7 +32,8 @@ const SET_QUOTA: u8 = 11;
 const ONCE: u8 = 14;
 pub(crate) const AUTH: u8 = 15;
 pub(crate) const SIGNED: u8 = 16;
-/// A mark of the history, which is no operation: only a member itself proposes it.
+/// The tag of a `NodeCommand::Mark`, at which members compare their histories. It is not an `Op`:
+/// the store handles it before decoding, and only members propose it.
 pub(crate) const MARK: u8 = 17;
 pub(crate) const PREFIX_QUOTA: u8 = 18;
 
@@ -104,6 +105,7 @@ impl Wire for Op {
                 PUT_HEAD_BYTES_MAX + signed.caller.name.len() + signed.op.size_hint()
             }
             Op::Txn(txn) => txn_size_hint(txn),
+            // The size is not estimated: the buffer grows as needed.
             _ => 0,
         }
     }
@@ -303,6 +305,7 @@ impl Wire for Signed {
 /// Returns `None` if the caller is malformed.
 pub(crate) fn unsigned(payload: &[u8]) -> Option<&[u8]> {
     let Some((&SIGNED, mut rest)) = payload.split_first() else { return Some(payload) };
+    // Skips the caller's name and auth revision.
     take_slice(&mut rest)?;
     take_varint(&mut rest)?;
     Some(rest)

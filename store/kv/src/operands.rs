@@ -1,9 +1,10 @@
 //! The stored values that a write's effect depends on: those that it compares, and those that it
 //! keeps (`ignore_value`).
 //!
-//! They are read before the write is applied, by another thread if they are cold. Both branches of
-//! a transaction count, because an earlier command of its batch may change which one runs. No
-//! result depends on any of this: a value that was not read ahead is read when it is needed.
+//! They are read before the write is applied, by another thread if they are *cold*: if reading them
+//! may wait for the disk, or take long. Both branches of a transaction count, because an earlier
+//! command of its batch may change which one runs. No result depends on any of this: a value that
+//! was not read ahead is read when it is needed.
 
 use bytes::Bytes;
 use synod_values::Reader;
@@ -18,7 +19,9 @@ use crate::view::View;
 /// The compares of values, and the keys whose values are kept, of some writes.
 #[derive(Debug, Default)]
 pub struct Operands {
+    /// The compares whose target is a value.
     compares: Vec<Compare>,
+    /// The keys of the puts with `ignore_value`.
     kept: Vec<Bytes>,
 }
 

@@ -26,8 +26,8 @@ pub struct Pairs {
 }
 
 impl Pairs {
-    /// Gathers pairs behind what `bytes` holds, and shares the memory of long ones. Never waits for
-    /// the disk.
+    /// Gathers pairs after the content of `bytes`, and shares the memory of long ones. Never waits
+    /// for the disk.
     #[must_use]
     pub fn shared(bytes: BytesMut) -> Pairs {
         Pairs {
@@ -39,12 +39,13 @@ impl Pairs {
         }
     }
 
-    /// Gathers pairs behind what `bytes` holds, in one piece.
+    /// Gathers pairs after the content of `bytes`, and copies all of them into that one buffer.
     pub(crate) fn copied(bytes: BytesMut, copier: Copier) -> Pairs {
         Pairs { may_share: false, copier, ..Pairs::shared(bytes) }
     }
 
-    /// The list of these `count` pairs, which were copied.
+    /// Returns the `count` gathered pairs as a list. Only for `Pairs::copied`: shared parts would
+    /// be lost.
     pub(crate) fn into_list(self, count: usize) -> KvList {
         KvList::new(self.bytes, count, self.copier.finish())
     }
@@ -54,17 +55,19 @@ impl Pairs {
         &mut self.bytes
     }
 
-    /// The parts that end with a shared pair, and the buffer after them.
+    /// Returns the output in order: the parts up to the last shared pair, and the buffer with the
+    /// rest.
     #[must_use]
     pub fn into_parts(self) -> (Vec<Bytes>, BytesMut) {
         (self.parts, self.bytes)
     }
 
+    /// The bytes of the output so far.
     pub(crate) fn len(&self) -> usize {
         self.parts_bytes + self.bytes.len()
     }
 
-    /// Appends a version's pair.
+    /// Appends a version's pair; without its value unless `content` is `Full`.
     pub(crate) fn put(&mut self, arena: &Arena, at: RecordRef, content: Content) {
         let record = arena.record(at);
         let out = &mut self.bytes;
@@ -105,7 +108,7 @@ impl Pairs {
     }
 }
 
-/// The length that [`Pairs::put`] adds.
+/// The bytes that [`Pairs::put`] adds: a tag of one byte, the pair's length, and the pair.
 pub(crate) fn pair_len(arena: &Arena, at: RecordRef, content: Content) -> usize {
     let record = arena.record(at);
     let length = match content {

@@ -12,7 +12,7 @@ use crate::view::View;
 /// ones are only read into the caches.
 const OPERAND_BYTES_MAX: usize = 16 << 20;
 
-/// The long values among the operands of a batch, by the revisions that wrote them.
+/// The long values that a batch of commands compares or keeps, by the revisions that wrote them.
 #[derive(Debug, Default)]
 pub(crate) struct PrefetchedValues {
     values: BTreeMap<Rev, Bytes>,

@@ -93,9 +93,9 @@ impl View {
         Ok(summary?.unwrap_or_default())
     }
 
-    /// As [`View::range_into`], but shares long pairs, and returns `None` if it would have to wait
-    /// for the disk, or if the result has several pairs and more than `bytes_max` bytes; what was
-    /// appended is then incomplete.
+    /// As [`View::range_into`], but shares long pairs. Returns `None` if it might have to wait for
+    /// the disk, or if a further pair is due after more than `bytes_max` bytes; what was appended
+    /// is then incomplete.
     ///
     /// # Errors
     /// If the revision cannot be read; nothing is appended then.
@@ -119,7 +119,7 @@ impl View {
     }
 
     /// An estimate of the size of a range's pairs, without filters; 0 for a revision that cannot be
-    /// read.
+    /// read. The unit is bytes. The limit is ignored if the request sorts or filters.
     #[must_use]
     pub fn range_bytes(&self, request: &RangeRequest) -> u64 {
         let Ok(revision) = self.resolve(request.revision) else { return 0 };
@@ -342,16 +342,18 @@ pub struct RangeCursor {
     left: usize,
     /// The next versions, whose records were prefetched, in reverse order.
     ahead: SmallVec<[RecordRef; AHEAD]>,
+    /// The revision that is read, which may be below the revision in `summary`.
     revision: i64,
     content: Content,
     summary: RangeSummary,
 }
 
 impl RangeCursor {
-    /// Prepares a range. From then on everything but the pairs is known.
+    /// Counts the keys of a range, and filters and sorts them if requested, so that the summary is
+    /// known before the first pair is read. A sort by value may wait for the disk.
     ///
     /// # Errors
-    /// If the revision cannot be read.
+    /// If the revision cannot be read, or a value that the sort needs.
     pub fn new(view: Arc<View>, request: &RangeRequest) -> Result<RangeCursor, OpError> {
         let revision = view.resolve(request.revision)?;
         let (from, to) = view.span(&request.key, &request.range_end);
@@ -385,7 +387,7 @@ impl RangeCursor {
         self.summary
     }
 
-    /// The memory of the cursor itself, which includes the sorted list.
+    /// The bytes of the cursor's list of filtered or sorted versions; 0 if it needs no such list.
     #[must_use]
     pub fn held_bytes(&self) -> usize {
         match &self.source {
@@ -400,7 +402,8 @@ impl RangeCursor {
         self.left == 0
     }
 
-    /// The size of the remaining pairs, because a message begins with its length.
+    /// The encoded bytes of the remaining pairs, which the server needs in advance, because a gRPC
+    /// message begins with its length. Visits all remaining keys.
     #[must_use]
     pub fn remaining_bytes(&self) -> u64 {
         let mut rest = self.clone();

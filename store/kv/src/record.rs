@@ -1,8 +1,9 @@
 //! Pairs, stored in their protobuf encoding, `mvccpb.KeyValue`.
 //!
 //! So a reply is a concatenation of stored bytes, a watch event wraps them, and etcd's consistency
-//! hash covers exactly them. Only this one message is encoded by hand: key 1, create_revision 2,
-//! mod_revision 3, version 4, value 5, lease 6, in this order, without zero and empty fields.
+//! hash covers exactly them. The message is encoded by hand, with the field numbers key 1,
+//! create_revision 2, mod_revision 3, version 4, value 5, lease 6, in this order, without zero and
+//! empty fields.
 
 use std::sync::{Arc, LazyLock};
 
@@ -12,6 +13,7 @@ pub use synod_core::wire::put_u64 as put_varint;
 use crate::error::OpError;
 use crate::holes::Holes;
 
+// A protobuf tag is the field number times 8, plus 0 for a varint or 2 for bytes with a length.
 const TAG_KEY: u8 = 0x0a;
 const TAG_CREATE: u8 = 0x10;
 const TAG_MOD: u8 = 0x18;
@@ -24,15 +26,15 @@ const TAG_LEASE: u8 = 0x30;
 pub struct KeyValue<'a> {
     /// The key.
     pub key: &'a [u8],
-    /// The revision that created it.
+    /// The revision that created the key.
     pub create: i64,
-    /// The revision that changed it last.
+    /// The revision that changed the key last.
     pub modified: i64,
-    /// How often it was put since its creation.
+    /// How often the key was put since its creation.
     pub version: i64,
     /// The value.
     pub value: &'a [u8],
-    /// Its lease; 0 for none.
+    /// The ID of the key's lease; 0 for none.
     pub lease: i64,
 }
 
@@ -162,7 +164,8 @@ impl<'a> KeyValue<'a> {
 #[derive(Clone, Debug, Default)]
 pub struct KvList {
     bytes: Bytes,
-    /// Replaces `bytes` in a long list, which is encoded by the first thread that reads it.
+    /// Replaces `bytes` for the previous pairs of a large deletion, which are encoded by the first
+    /// thread that reads them.
     deferred: Option<Arc<LazyLock<KvList, Encoder>>>,
     /// The values that `bytes` lacks until [`KvList::read`] fetches them from the disk.
     holes: Holes,

@@ -1,5 +1,6 @@
-//! The encoding of replies that are sent between replicas. Equal replies have equal bytes on every
-//! replica.
+//! The encoding of the replies to exactly-once requests (see `once`). Their receiver trusts no
+//! single replica and compares the replies of several, so equal replies must have equal bytes on
+//! every replica. A reply must be complete (`OpReply::read`) before it is encoded.
 //!
 //! One byte gives the kind, then the fields follow in the order of their declaration, as in
 //! `op_wire`. Errors are encoded as their index in [`ERRORS`], which may only be extended at its
@@ -58,6 +59,7 @@ const ERRORS: &[OpError] = &[
     OpError::Unnamed,
 ];
 
+// The tags of the kinds of replies. `RANGE` occurs only within a transaction.
 const FAILED: u8 = 0;
 const PUT: u8 = 1;
 const DELETE_RANGE: u8 = 2;
@@ -77,6 +79,7 @@ fn put_list(out: &mut BytesMut, list: &KvList) {
     put_bytes(out, list.fields());
 }
 
+/// Reads a list of pairs, and checks that each has the protobuf field tag `tag`.
 fn list(from: &mut Reader, tag: u8) -> Result<KvList, WireError> {
     let count = from.u64("pairs")?;
     let bytes = from.bytes("pairs")?;

@@ -1,9 +1,9 @@
-//! Builds a store from what is readable of a stopped member's snapshot and values, and lists the
-//! rest.
+//! Recovers a store from what is readable of a stopped member's snapshot and values, and lists what
+//! is lost.
 //!
-//! A version whose value is lost stays a stub at first, so that the log's commands find its key and
-//! its revisions. [`without_lost_values`] then turns it into a deletion: an older value must not
-//! pass for the present one.
+//! A version whose value is lost stays a stub (a record without its value) at first, so that the
+//! log's commands find its key and its revisions. [`without_lost_values`] then turns it into a
+//! deletion: an older value must not pass for the present one.
 
 use std::io;
 use std::ops::RangeInclusive;
@@ -25,23 +25,24 @@ use crate::view::View;
 
 /// The state of a damaged snapshot.
 pub struct SalvagedStore {
-    /// Some of its values may be unreadable.
+    /// The recovered store. Some of its values may be unreadable.
     pub store: Store,
-    /// The revisions among which changes are lost, with their keys. The last range may end at
-    /// `i64::MAX`.
+    /// The ranges of revisions in which whole records are lost, so that even their keys are
+    /// unknown. The last range ends at `i64::MAX` if the snapshot's revision is unknown.
     pub gaps: Vec<RangeInclusive<i64>>,
-    /// Whether users, roles and leases were found.
+    /// Whether the snapshot's header, with users, roles and leases, was readable. Also true if no
+    /// snapshot was needed.
     pub has_head: bool,
 }
 
 /// A version whose value is in no file.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct LostValue {
-    /// Its key.
+    /// The key of the version.
     pub key: Bytes,
-    /// Its revision.
+    /// The main revision that wrote the value.
     pub revision: i64,
-    /// Whether it was the key's present value.
+    /// Whether the lost value was the key's current one.
     pub is_current: bool,
 }
 
@@ -108,11 +109,11 @@ fn push_records(
 }
 
 impl SalvagedStore {
-    /// Reads the snapshot at `at`, if that is not zero. The disk is not changed: long values are
-    /// copied to `scratch`.
+    /// Reads the snapshot at `at`. `Index::ZERO` means that there is no snapshot, and gives an
+    /// empty store. The disk is not changed: long values are copied to `scratch`.
     ///
     /// # Errors
-    /// For a failure that is not damage.
+    /// If the disk fails in a way that does not count as damage, or the recovered state is invalid.
     pub fn read(disk: &Arc<dyn Disk>, at: Index, scratch: Arc<Files>) -> io::Result<SalvagedStore> {
         let mut builder = Builder::new(Some(scratch));
         if at == Index::ZERO {

@@ -35,7 +35,7 @@ pub(crate) struct Scrub {
 enum Phase {
     #[default]
     Idle,
-    /// Sweeping the index, after this key.
+    /// Sweeping the index, after this key; `None` to start at the first key.
     Sweep(Option<Box<[u8]>>),
     /// Replacing chunks, from this position of the history on.
     Replace(usize),
@@ -131,7 +131,7 @@ impl Scrub {
     }
 
     /// Replaces the first run of mostly dead chunks at or after a position; returns where to
-    /// continue.
+    /// continue, or `None` if no such run is left. A run may also begin with a small chunk.
     fn replace(&mut self, mvcc: &mut Mvcc, position: usize) -> Option<usize> {
         let arena = &mvcc.view.arena;
         for start in position..arena.sealed() {
@@ -206,9 +206,9 @@ fn move_live_records(view: &mut View, id: u32, chunk: &[u8]) {
     }
 }
 
-/// The live bytes below which a chunk is replaced: half of it. So memory is at most twice what is
-/// kept, usually far less, and each removed record causes at most one other to be moved, which
-/// costs more than the original write.
+/// The most live bytes with which a chunk of length `bytes` is replaced: half of it. So memory is
+/// at most about twice what is kept. Moving a record costs more than writing it did, and with this
+/// threshold each removed byte causes at most one other to be moved.
 fn worth_moving(bytes: usize) -> usize {
     bytes / 2
 }

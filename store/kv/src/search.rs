@@ -1,4 +1,6 @@
-//! Searches a member's log and snapshots for the values of stubs.
+//! Searches a member's log and snapshots for copies of long values whose file is damaged. Of each
+//! value, the *stub* is known: its record, with the key, the value's length and the pair's
+//! checksum.
 //!
 //! A put in the log and a pair in a snapshot both have the key with its length, and then the value
 //! with its length. So the search works on raw bytes: for every protocol, and in batches and chunks
@@ -16,14 +18,16 @@ use crate::record::{KeyValue, TAG_VALUE, take_slice};
 
 /// So much of a file is searched at a time.
 const WINDOW_BYTES: u64 = 16 << 20;
-/// What another version's numbers may add to the length of a pair.
+/// A margin in bytes. A copy may be in another version of the key, whose revisions take more bytes
+/// than the stub's.
 const NUMBERS_BYTES: u64 = 64;
 
 /// The stubs of one key whose values have the same length, and the same distance from the end of
 /// the pair.
 ///
-/// A CRC is linear: a value changes the checksum that each of them has with zeros by the same bits.
-/// So one checksum compares a candidate with all of them.
+/// A CRC is linear. Take each stub's checksum with a value of all zeros: putting a candidate in
+/// place of the zeros flips the same bits in all these checksums. So a candidate's checksum is
+/// computed once, however many versions the key has.
 struct SimilarStubs<'a> {
     /// Any one of the stubs.
     sample: Record<'a>,
@@ -37,7 +41,8 @@ struct SimilarStubs<'a> {
 pub(crate) struct Search<'a> {
     /// The stubs by key, and then by the length of the value and the number of bytes after it.
     wanted: BTreeMap<&'a [u8], BTreeMap<(usize, usize), SimilarStubs<'a>>>,
-    /// The bytes with which the encoded length of a wanted key begins.
+    /// For each byte, whether the encoded length of a wanted key begins with it. It lets the scan
+    /// skip most offsets.
     first_bytes: [bool; 256],
     /// The bytes of the longest wanted pair.
     longest: usize,

@@ -130,12 +130,13 @@ impl Slot {
         }
     }
 
-    /// Whether the key still has this version.
+    /// Whether the key still has the version `at`, whose main revision is `main`.
     pub(crate) fn holds(&self, at: RecordRef, main: i64) -> bool {
         self.head == at || self.position(at, main).is_some()
     }
 
-    /// The position of an older version.
+    /// The position of a version in `older`. One write can change a key twice, so `main` alone does
+    /// not identify the version.
     fn position(&self, at: RecordRef, main: i64) -> Option<usize> {
         let older = self.older.as_ref()?;
         let from = older.partition_point(|version| version.main < main);

@@ -1,4 +1,6 @@
-//! Which [deletions](crate::deletion) are deferred, and the steps that write their tombstones.
+//! Which [deletions](crate::deletion) are deferred, and the steps that write their tombstones. A
+//! deferred deletion takes effect at once, but writes its tombstones later, so that deleting many
+//! keys does not stall other commands.
 
 use std::borrow::Cow;
 use std::collections::BTreeSet;
@@ -21,8 +23,9 @@ const DEFERRED_MAX: usize = 1024;
 
 /// A tombstone of a deferred deletion that was just written.
 pub(crate) struct Tombstone<'a> {
+    /// The size and digest of the tombstone.
     pub(crate) totals: Totals,
-    /// The version that it deletes.
+    /// The version that the tombstone deletes.
     pub(crate) deleted: Record<'a>,
     /// The main revision of the key's next version, if it was put again since.
     pub(crate) next_main: Option<i64>,
@@ -35,8 +38,8 @@ impl View {
         is_large && self.deletions.len() < DEFERRED_MAX
     }
 
-    /// This view with all tombstones written. Takes as long as the deletions: not for the thread
-    /// that applies commands.
+    /// This view with all tombstones written, as a copy if any are missing. That takes as long as
+    /// the deletions would have, so avoid it on the thread that applies commands.
     pub(crate) fn completed(&self) -> Cow<'_, View> {
         let mut view = Cow::Borrowed(self);
         while !view.deletions.is_empty() {
@@ -46,7 +49,8 @@ impl View {
     }
 
     /// Writes one chunk of tombstones for the oldest deletion, looking at `budget` keys at most.
-    /// These are taken from `candidates`, the keys of a revoked lease, or else from the index.
+    /// The keys are taken from `candidates`, the remaining keys of a revoked lease, or else from
+    /// the index. Calls `written` for each tombstone.
     pub(crate) fn write_tombstones(
         &mut self,
         budget: usize,

@@ -48,7 +48,8 @@ pub(crate) fn put_cost(key: &[u8], value: &[u8]) -> u64 {
     PUT_COST_BYTES + key.len() as u64 + value.len() as u64
 }
 
-/// The most that the puts of a decided write can add to the store's size, for the quota.
+/// The bytes of room below the quota that the puts of the chosen branches need. Unlike `Put::cost`,
+/// it counts the values that `ignore_value` keeps.
 pub(crate) fn cost_of(writes: &Writes<'_>) -> u64 {
     writes
         .puts
@@ -341,6 +342,8 @@ impl<'a> Writer<'a> {
         TxnOpReply::Unread(Unread { view: self.freeze(), request: range.clone(), revision, now })
     }
 
+    /// Whether a read is too slow for the thread that applies commands: it sorts by values that may
+    /// be on disk, or it covers many keys and `puts_off` is set.
     fn defers_read(&self, range: &RangeRequest) -> bool {
         let view = &self.mvcc.view;
         if view.sorts_from_disk(range) {
@@ -471,6 +474,8 @@ impl<'a> Writer<'a> {
     }
 
     /// Adds a deferred deletion to this write, and reserves the sub revisions of its tombstones.
+    /// Only keys with `lease` are deleted, or all keys if that is 0. `weight` is their number and
+    /// size.
     pub(crate) fn defer(&mut self, keys: Interval, lease: i64, weight: Weight) {
         self.mvcc.defer(self.next_change(), keys, lease, weight);
         self.deferred += weight.keys;
@@ -555,7 +560,8 @@ impl View {
     /// Runs a read-only transaction; may wait for the disk.
     ///
     /// # Errors
-    /// If a revision or a value cannot be read; [`OpError::Malformed`] if it could write.
+    /// If a revision or a value cannot be read; [`OpError::Malformed`] if the chosen branch has
+    /// anything but ranges.
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, OpError> {
         self.read_branch(txn, true)
     }

@@ -137,8 +137,8 @@ fn decode_compare(from: &mut Reader) -> Result<Compare, WireError> {
     Ok(Compare { key, range_end, result, target })
 }
 
-/// About the size of an encoded transaction, and seldom less. A buffer that has to grow doubles,
-/// and the log would hold all of it.
+/// Estimates the bytes of an encoded transaction, seldom too low. A buffer that has to grow
+/// doubles, and the log entry would keep the unused half in memory.
 pub(crate) fn txn_size_hint(txn: &Txn) -> usize {
     /// The tags, lengths and numbers of one element.
     const FIELDS_BYTES: usize = 24;

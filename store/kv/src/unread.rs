@@ -1,5 +1,6 @@
-//! Replies that the thread which applies commands has left incomplete: reads of many keys, and
-//! values that are on disk.
+//! Completes *unread* replies. The thread that applies commands leaves out reads of many keys and
+//! values that are on disk, so that they do not delay later commands. Another thread reads them
+//! before the reply is sent.
 
 use crate::error::OpError;
 use crate::op::{OpReply, PutReply, RangeReply, TxnOpReply, TxnReply, Unread};
@@ -57,8 +58,8 @@ impl TxnReply {
 }
 
 impl OpReply {
-    /// Whether it must be [read](OpReply::read) before it is used; only from a store with
-    /// [`Store::put_off_reads`](crate::Store::put_off_reads).
+    /// Whether the reply must be [read](OpReply::read) before it is used. Only a store with
+    /// [`Store::put_off_reads`](crate::Store::put_off_reads) returns such replies.
     #[must_use]
     pub fn is_unread(&self) -> bool {
         match self {

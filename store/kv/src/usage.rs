@@ -40,8 +40,8 @@ impl UsageScope {
         UsageScope { prefix, ranges, is_partial: false }
     }
 
-    /// The keys with a prefix that are in `allowed`, which are disjoint and in order; `None` if
-    /// there can be none.
+    /// The keys with a prefix that are in the ranges `allowed`, which must be disjoint and in
+    /// order. `None` if no range overlaps the prefix.
     #[must_use]
     pub fn within(prefix: Bytes, allowed: &[KeyRange]) -> Option<UsageScope> {
         // No key is empty, so a permission for all keys starts at the zero byte.
@@ -84,9 +84,9 @@ pub enum UsageOrder {
 pub struct UsageOptions {
     /// The byte that ends a level.
     pub separator: u8,
-    /// Levels below the prefix.
+    /// The number of levels to report below the scope's prefix.
     pub depth: usize,
-    /// Rows of each list.
+    /// The most rows in each list of the report.
     pub top: usize,
     /// The order of [`UsageReport::largest`].
     pub order: UsageOrder,
@@ -99,15 +99,15 @@ pub struct UsageOptions {
 pub struct Usage {
     /// Keys that exist.
     pub keys: u64,
-    /// The size of their current versions.
+    /// The size of the current versions of the existing keys.
     pub live_bytes: u64,
     /// Older versions and tombstones.
     pub history_versions: u64,
-    /// Their size.
+    /// The size of the older versions and tombstones.
     pub history_bytes: u64,
     /// Puts and deletions in the recent revisions.
     pub writes: u64,
-    /// Their size.
+    /// The size of the versions that those recent writes have added.
     pub written_bytes: u64,
 }
 
@@ -149,7 +149,7 @@ pub struct UsageRow {
 }
 
 /// The result of [`View::usage`]. In both lists, a row is followed by its children, and siblings
-/// descend.
+/// come with the largest or busiest first.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct UsageReport {
     /// The whole scope, at depth 0.
@@ -295,8 +295,9 @@ impl<'a> Grouping<'a> {
 }
 
 impl View {
-    /// Adds up the versions in a scope by prefix; `None` as soon as `is_canceled`. Visits all of
-    /// them: call it on a frozen view in another thread.
+    /// Adds up the versions in a scope by prefix. Gives up and returns `None` as soon as
+    /// `is_canceled` returns true. Visits every version: call it on a frozen view in another
+    /// thread.
     pub fn usage(
         &self,
         scope: &UsageScope,

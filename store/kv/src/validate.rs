@@ -117,8 +117,9 @@ impl DeleteRange {
 }
 
 impl Txn {
-    /// Checks the request. `ops_max` limits the longest of the three lists. As in etcd, a nested
-    /// transaction may use only what its parents leave of that limit.
+    /// Checks the request. `ops_max` limits the length of `compare`, `success` and `failure`, each
+    /// on its own. As in etcd, a nested transaction may use only what its parents leave of that
+    /// limit.
     ///
     /// # Errors
     /// First, too many operations; then any error of a compare or an operation, in order; then a
@@ -162,7 +163,7 @@ impl Txn {
         self.success.iter().chain(&self.failure).all(|op| matches!(op, TxnOp::Range(_)))
     }
 
-    /// Whether every read in it may be stale, so that it needs no read barrier.
+    /// Whether the transaction has only reads that may be stale, so that it needs no read barrier.
     #[must_use]
     pub fn is_serializable(&self) -> bool {
         let mut ops = self.success.iter().chain(&self.failure);
@@ -174,7 +175,8 @@ impl Op {
     /// Checks the request; `txn_ops_max` as in [`Txn::validate`].
     ///
     /// # Errors
-    /// As for the operations themselves.
+    /// The errors of a put, a deletion or a transaction; a lease grant with the ID 0 or too long a
+    /// TTL. The content of `Op::Signed` and `Op::Once` is not checked: unwrap it first.
     pub fn validate(&self, txn_ops_max: usize) -> Result<(), OpError> {
         match self {
             Op::Put(put) => put.validate(),
@@ -252,7 +254,8 @@ impl<'a> Intervals<'a> {
 /// in etcd, a level's deletes count against its puts whatever their order.
 ///
 /// Deletes may overlap. The two branches of a nested transaction exclude each other, so they may
-/// put the same keys.
+/// put the same keys. A nested transaction's deletes are not checked against the puts of earlier
+/// nested transactions, so one write can still put a key and then delete it.
 fn changed_keys(ops: &[TxnOp]) -> Result<ChangedKeys<'_>, OpError> {
     let mut all = ChangedKeys::default();
     for op in ops {

@@ -90,7 +90,7 @@ impl Header {
         out.put_u32_le(self.crc);
     }
 
-    /// The header of a pair, without its checksum.
+    /// The header for a pair that is stored whole. `write_record` computes the checksum.
     #[inline]
     pub(crate) fn of(rev: Rev, tombstone: bool, pair: &KeyValue<'_>) -> Header {
         Header {
@@ -128,7 +128,8 @@ impl Header {
     }
 }
 
-/// What a value of this length adds to a pair.
+/// The bytes that a value of this length adds to an encoded pair, with its tag and length. An empty
+/// value is omitted.
 #[inline]
 fn field_len(length: u32) -> usize {
     if length == 0 { 0 } else { 1 + varint_len(length.into()) + length as usize }
@@ -206,7 +207,7 @@ impl<'a> Record<'a> {
         })
     }
 
-    /// The longest header.
+    /// The longest header. It has three varints of up to ten bytes, and the checksum.
     pub(crate) const HEADER_BYTES_MAX: usize = 30 + CRC_BYTES;
 
     /// The length of the record at the start of `bytes`, header included, if the whole header is
@@ -315,7 +316,8 @@ impl<'a> Record<'a> {
         KeyValue::parse(self.kv).expect("the arena holds pairs that it encoded or checked itself")
     }
 
-    /// The pair without its value and lease, which may lie in memory that is not cached.
+    /// The pair's key, revisions and version. The value and the lease are left empty, because
+    /// reading on to the lease could miss the CPU's cache.
     pub(crate) fn numbers(&self) -> KeyValue<'a> {
         KeyValue::parse_head(&mut { self.kv })
             .expect("the arena holds pairs that it encoded or checked itself")
@@ -340,6 +342,8 @@ impl<'a> Record<'a> {
         Rev { main: self.main(), sub: self.sub }
     }
 
+    /// The header, for measuring or encoding it. A put's main revision is left 0, because only a
+    /// tombstone's header stores it.
     fn header(&self) -> Header {
         let Record { sub, tombstone_main, tombstone, leased, crc, stub_value_len, kv } = *self;
         Header {
@@ -372,8 +376,8 @@ impl<'a> Record<'a> {
         self.whole_header().encode(out);
     }
 
-    /// The size and digest of this version; `main` is its main revision, which takes some work to
-    /// find.
+    /// The size and digest of this version. `main` must be its main revision, which most callers
+    /// know already; finding it here would parse the pair again.
     pub(crate) fn totals_at(&self, main: i64) -> Totals {
         totals(Rev { main, sub: self.sub }, self.tombstone, self.crc, self.pair_len())
     }
@@ -415,7 +419,8 @@ pub(crate) fn tombstone_size(key: &[u8]) -> u64 {
     version_size(KeyValue { key, ..KeyValue::default() }.encoded_len())
 }
 
-/// The rough overhead of a version: header, index, allocator.
+/// The bytes that the quota counts for each version beyond its pair: roughly its header, its index
+/// entry and the allocator's overhead.
 const VERSION_OVERHEAD_BYTES: u64 = 32;
 
 /// Scatters a number's bits (the finaliser of splitmix64).

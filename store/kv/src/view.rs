@@ -1,8 +1,8 @@
 //! The readable part of the store: all versions of all keys.
 //!
 //! The store reads from its [`View`] while it applies commands; snapshots, large ranges and hashes
-//! read from copies on other threads. Copies share chunks and leaves, so they take a few bytes for
-//! each thousand keys.
+//! read from copies on other threads. A copy shares the arena's sealed chunks and the index's
+//! leaves. It duplicates only the lists of those, and the buffers that are being filled.
 
 use std::collections::VecDeque;
 use std::ops::Bound;
@@ -27,7 +27,9 @@ pub const COMPACTED_NEVER: i64 = -1;
 /// hold compacted versions that are not scrubbed yet; no result may depend on those.
 #[derive(Clone, Debug)]
 pub struct View {
+    /// The records of the versions, in the order of their revisions.
     pub(crate) arena: Arena,
+    /// The keys in order, each with references to its records.
     pub(crate) index: Index,
     /// Deletions whose tombstones are not written yet, oldest first.
     pub(crate) deletions: VecDeque<Deletion>,
@@ -82,7 +84,8 @@ impl View {
         Ok(revision)
     }
 
-    /// The versions that are kept, and whose values are in files.
+    /// The versions whose values are not in their records, in no particular order. Includes
+    /// compacted versions that are still in the index.
     pub(crate) fn stubs(&self) -> impl Iterator<Item = (RecordRef, Record<'_>)> {
         let slots = self.index.slots(self.index.first(), self.index.end());
         let mut versions: Vec<RecordRef> = slots.flat_map(|(_, slot)| slot.versions()).collect();
@@ -127,7 +130,8 @@ impl View {
         garbage
     }
 
-    /// The positions in the index that a request's interval covers.
+    /// The positions in the index that a request's interval covers: the first, and the one after
+    /// the last. An empty `range_end` means a single key.
     pub(crate) fn span(&self, key: &[u8], range_end: &[u8]) -> (Place, Place) {
         let View { index, arena, .. } = self;
         if range_end.is_empty() {

@@ -11,9 +11,9 @@ use crate::arena::{Record, tombstone_size, version_size};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Weight {
     pub(crate) keys: usize,
-    /// The size of their current versions.
+    /// The size of the keys' current versions, as the quota counts it.
     pub(crate) bytes: u64,
-    /// The size that their tombstones would have.
+    /// The size that the keys' tombstones would have.
     pub(crate) tombstone_bytes: u64,
 }
 

@@ -5,8 +5,8 @@
 //! stored:  CRC-32C u32 · length of the frame u32 · plain length u32 · one Zstandard frame
 //! ```
 //!
-//! Numbers are little-endian. The checksum covers the block's file number and offset, and all bytes
-//! after it: a block in the wrong place is damaged.
+//! Numbers are little-endian. The checksum covers the rest of the stored block, and also the number
+//! of its file and its offset there. So a block that ends up in the wrong place counts as damaged.
 
 use std::cell::RefCell;
 use std::io;
@@ -18,6 +18,7 @@ use crate::Rev;
 
 /// The bytes that precede each value in a plain block: its revision and its length.
 pub(crate) const ENTRY_BYTES: usize = 16;
+/// The bytes that precede the frame in a stored block: the checksum and the two lengths.
 const HEADER_BYTES: usize = 12;
 /// The fastest level with entropy coding, which short texts need most.
 const LEVEL: i32 = 1;
@@ -88,7 +89,8 @@ pub(crate) fn is_intact(stored: &[u8], file: u64, offset: u64) -> bool {
     stored.split_first_chunk().is_some_and(|(sum, rest)| *sum == checksum(file, offset, rest))
 }
 
-/// The plain form of a stored block; `None` if it is damaged.
+/// Checks and decompresses a block that was read at `offset` of the file with the number `file`.
+/// `None` if it is damaged, or if its plain length is not `plain_bytes`.
 pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) -> Option<Bytes> {
     let (header, frame) = stored.split_at_checked(HEADER_BYTES)?;
     if !is_intact(stored, file, offset) || header[8..] != (plain_bytes as u32).to_le_bytes() {

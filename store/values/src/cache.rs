@@ -1,12 +1,13 @@
-//! A cache of plain blocks in bounded memory, with second-chance eviction: the oldest block leaves
-//! first, but a block that was read goes to the back of the queue once instead.
+//! A cache of decompressed ("plain") blocks of values in bounded memory, with second-chance
+//! eviction: the oldest block leaves first, but a block that was read goes to the back of the queue
+//! once instead.
 
 use std::collections::{BTreeMap, VecDeque};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
 
-/// A block's file and offset.
+/// The number of a block's file, and the block's offset in that file.
 pub(crate) type Key = (u64, u64);
 
 /// No block takes more than the cache's size divided by this, so that one long value does not empty

@@ -1,5 +1,8 @@
 //! The segments of one member: sealing runs, and deleting the files that nothing needs.
 //!
+//! A *segment* is a file of compressed blocks of long values. A *run* is a sequence of blocks,
+//! which is *sealed* by appending it to a segment and syncing that. A *sweep* deletes segments.
+//!
 //! A snapshot names sealed runs instead of copying their values, and then the log that held those
 //! values is discarded. From then on the segment has the member's only copy. Three rules protect
 //! it:
@@ -37,7 +40,8 @@ use crate::volume::Volume;
 const RUNS_AT_ONCE: usize = 4;
 /// The pause after sealing has failed.
 const SEAL_AGAIN_AFTER: Duration = Duration::from_secs(1);
-/// With more snapshots than this on record, a sweep asks the disk which are left.
+/// The number of recorded snapshots above which a sweep lists the disk even if every segment is in
+/// use. Otherwise the records of deleted snapshots would pile up.
 const SNAPSHOTS_USUAL: usize = 4;
 
 /// Figures for metrics.
@@ -67,10 +71,10 @@ pub struct Files {
     queued: Condvar,
     /// The segment for new values; locked while runs are sealed.
     fresh: Mutex<Option<Arc<Segment>>>,
-    /// The segment for values that outlived their neighbours, and will probably live longer than
-    /// new ones.
+    /// The segment for values that are rewritten, by reclaiming or by a repair. They are kept
+    /// apart, because a value that has survived a compaction will probably outlive new ones.
     pub(crate) survivors: Mutex<Option<Arc<Segment>>>,
-    /// The number of the first segment that this process has created.
+    /// The number of this process's first new segment. Lower numbers belong to earlier processes.
     first_number: u64,
     pub(crate) volume: Mutex<Volume>,
     next_number: AtomicU64,
@@ -91,7 +95,7 @@ struct Queue {
 /// The segments on the disk, and the snapshots that need them.
 #[derive(Default)]
 struct Inventory {
-    /// Every segment on the disk; `None` unless it was opened.
+    /// Every segment on the disk, by number. The entry is `None` until this process opens the file.
     segments: BTreeMap<u64, Option<Arc<Segment>>>,
     /// The segments that each snapshot names.
     snapshots: BTreeMap<Index, BTreeSet<u64>>,
@@ -125,7 +129,7 @@ impl Inventory {
 }
 
 impl Files {
-    /// Lists the segments of a disk. The snapshot that the log stands on must be
+    /// Lists the segments of a disk. The snapshot from which the member starts must be
     /// [announced](crate::Table::announce) before the first [`Files::sweep`].
     ///
     /// # Errors
@@ -280,7 +284,8 @@ impl Files {
     }
 
     /// Appends runs to the segment in `to`, or to a new one, and seals them. Afterwards `to` holds
-    /// the segment if it may get more runs.
+    /// the segment if it may get more runs. With `fills_cache`, the blocks are also added to the
+    /// cache.
     pub(crate) fn write(
         &self,
         to: &mut Option<Arc<Segment>>,
@@ -377,7 +382,8 @@ impl Files {
         Ok(self.known.lock().segments.entry(number).or_default().get_or_insert(segment).clone())
     }
 
-    /// All segments that can be opened, and are durable up to their length.
+    /// Opens all segments, and syncs those of earlier processes, so that a received state can refer
+    /// to their blocks. Leaves out a segment if either step fails.
     pub(crate) fn durable_segments(&self) -> BTreeMap<u64, Arc<Segment>> {
         let _deleting = self.deleting.lock();
         let numbers: Vec<u64> = self.known.lock().segments.keys().copied().collect();
@@ -419,8 +425,9 @@ impl Files {
         guard
     }
 
-    /// Deletes the segments that no state in memory and no snapshot needs, and returns their
-    /// number. Also measures the [space](Files::space).
+    /// Deletes the segments that no state in memory and no snapshot needs, and returns how many. Do
+    /// not call it while a repair may still find the last copy of a value in such a segment. Also
+    /// measures the [space](Files::space).
     ///
     /// # Errors
     /// If the disk cannot be listed, or a file cannot be deleted; the next start finds it again.
@@ -428,6 +435,7 @@ impl Files {
         let deleted = self.delete_unneeded(0)?;
         // The unused segments that remain are kept for a snapshot, so a newer one would free them.
         let stale = self.known.lock().unused_bytes();
+        // A newer snapshot would also replace the log and the last snapshot.
         let crowding = self.crowding_bytes()?;
         let mut volume = self.volume.lock();
         volume.stale_bytes = stale + crowding;
@@ -445,8 +453,8 @@ impl Files {
         self.first_number..self.next_number.load(Relaxed)
     }
 
-    /// Deletes the unneeded segments from this number on. Returns the length of each, if it was
-    /// opened.
+    /// Deletes the unneeded segments from number `first` on. Returns the length of each in bytes,
+    /// or `None` for a segment that this process has never opened.
     pub(crate) fn delete_unneeded(&self, first: u64) -> io::Result<Vec<Option<u64>>> {
         let _deleting = self.deleting.lock();
         let known = self.known.lock();
@@ -476,6 +484,8 @@ impl Files {
         for number in unneeded.keys() {
             self.shared.cache.forget(*number);
             let name = segment::name(*number);
+            // While this handle exists, removing the name frees no space. That happens later, in
+            // steps.
             let _freed_afterwards = self.disk.retire(&name);
             match self.disk.remove(&name) {
                 Err(error) if error.kind() != io::ErrorKind::NotFound => {

@@ -1,6 +1,8 @@
-//! The options of the files of values.
+//! The options of the files that hold long values. Values are compressed together in a *block*.
+//! Blocks form a *run*, which is *sealed*: appended to a *segment* file and synced.
 
-/// Sizes and choices. Files that were written with any of them can be read with any other.
+/// Sizes, all in bytes, and the form of snapshots. Options may change between restarts: existing
+/// files stay readable.
 #[derive(Clone, Copy, Debug)]
 pub struct Options {
     /// Shorter values stay in memory, next to their keys.
@@ -14,7 +16,7 @@ pub struct Options {
     pub segment_bytes: u64,
     /// With more bytes waiting for their seal, the thread that appends values seals them.
     pub unsealed_bytes_max: u64,
-    /// The size of the cache.
+    /// The size of the cache of decompressed blocks.
     pub cache_bytes: usize,
     /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on
     /// every member.

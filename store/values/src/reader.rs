@@ -27,7 +27,7 @@ pub enum Place {
     Missing(Rev),
 }
 
-/// A value in a segment, which stays readable as long as this exists.
+/// The location of a value in a segment. The segment is not deleted while a `Stored` refers to it.
 #[derive(Clone, Debug)]
 pub struct Stored {
     pub(crate) segment: Arc<Segment>,
@@ -72,8 +72,10 @@ impl Stored {
 pub struct Reader {
     /// Bytes that [`Reader::try_read`] may still decompress.
     budget: usize,
+    /// Whether blocks from the disk are added to the shared cache.
     fills_cache: bool,
     logs_failures: bool,
+    /// Whether blocks are looked up in the shared cache.
     uses_cache: bool,
     /// The block that was read last. Neighbouring revisions share a block, so the next value is
     /// often in it.
@@ -93,21 +95,23 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// A reader for a pass over all values in their order, which leaves the cache as it is.
+    /// A reader for a pass over all values in the order of their revisions. It adds nothing to the
+    /// cache, so the pass does not evict the blocks that clients read.
     #[must_use]
     pub fn passing() -> Reader {
         Reader { fills_cache: false, ..Reader::default() }
     }
 
-    /// As [`Reader::passing`], for a file that is known to be damaged: it shows what the disk has,
-    /// and logs no failure.
+    /// As [`Reader::passing`], for a file that is known to be damaged. It bypasses the cache, to
+    /// find out which values the disk still has, and logs no failure.
     #[must_use]
     pub fn salvaging() -> Reader {
         Reader { logs_failures: false, uses_cache: false, ..Reader::passing() }
     }
 
-    /// Reads a value on a thread that must not wait. `None` if that needs the disk, or more
-    /// decompression than one request may do: call [`Reader::read`] on another thread then.
+    /// Reads a value on a thread that must not wait. `None` if that needs the disk, if it needs
+    /// more decompression than one request may do, or if the value is damaged or missing: call
+    /// [`Reader::read`] on another thread then.
     pub fn try_read(&mut self, place: &Place) -> Option<Bytes> {
         let stored = match place {
             Place::Memory(value) => return Some(value.clone()),

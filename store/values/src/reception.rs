@@ -17,10 +17,11 @@ use crate::{Files, Rev, Values};
 /// afterwards: the reception then deletes the state's segments.
 pub struct Reception<'a> {
     files: &'a Files,
-    /// The first segment that it may delete.
+    /// The lowest number of a segment that the reception may delete when it is dropped.
     first: u64,
     /// `None` if there is room to write all values again.
     own: Option<ReusableBlocks>,
+    /// The run of reused blocks that has not been appended to the state yet.
     reused: Option<ReusedRun>,
 }
 
@@ -73,11 +74,11 @@ impl Files {
 }
 
 impl Reception<'_> {
-    /// Reads all files for blocks to reuse, unless a state of this size fits beside them even
-    /// without compression.
+    /// Prepares for a state of `bytes` bytes. Unless that many fit beside the existing files, reads
+    /// all those files to find blocks that can be reused. Call it before the first value.
     ///
     /// # Errors
-    /// For a failure that is not damage.
+    /// If the disk fails in a way that does not count as damage. Damaged blocks are skipped.
     pub fn plan_for(&mut self, bytes: u64) -> io::Result<()> {
         let volume = self.files.measure();
         if bytes > volume.rewritable_bytes().saturating_sub(volume.reserve(&self.files.options)) {
@@ -88,7 +89,8 @@ impl Reception<'_> {
         Ok(())
     }
 
-    /// As [`Values::push`].
+    /// Appends the next value to `values`, as [`Values::push`] does, but reuses a stored block if
+    /// possible. Revisions must ascend.
     ///
     /// # Errors
     /// If values cannot be written, and would pile up in memory.
@@ -104,6 +106,7 @@ impl Reception<'_> {
     /// Refers to a block that has the value; false if there is none.
     fn reuse(&mut self, values: &mut Values, rev: Rev, value: &[u8]) -> io::Result<bool> {
         let Some(ReusableBlocks { index, segments }) = &mut self.own else { return Ok(false) };
+        // Only the new position matters here: `blocks_with` searches at it.
         drop(index.advance_to(rev)?);
         let found = index.blocks_with(value).find_map(|block| {
             let segment = segments.get(&block.location.segment)?;

@@ -1,9 +1,13 @@
 //! Frees the space of compacted values.
 //!
+//! Values are stored in *runs* of compressed blocks, and runs in *segment* files. A value is *kept*
+//! if no compaction has removed it.
+//!
 //! A run without a kept value is dropped. A segment that is less than half kept has its kept values
 //! rewritten, so files take at most about twice what is kept, and each removed byte moves at most
-//! one other. The work is done on a frozen state and changes no run: other frozen states and older
-//! snapshots keep what they need.
+//! one other. While the volume is short of space, the threshold is seven eighths instead of half.
+//! The work is done on a frozen state and changes no run: other frozen states and older snapshots
+//! keep what they need.
 //!
 //! A round rewrites only as many segments as the volume has room for, the emptiest first. The next
 //! round follows when a snapshot has freed them.
@@ -50,7 +54,8 @@ pub enum Pace {
     /// As many as fit.
     #[default]
     AsRoomAllows,
-    /// One: after a failure, because a quota may leave less room than the volume shows.
+    /// Only one segment with kept values. Used after a failure, because a disk quota may leave less
+    /// room than the volume shows.
     OneFile,
 }
 
@@ -213,8 +218,9 @@ impl Files {
         (chosen, postponed.into_iter().min().map_or(Remainder::None, Remainder::Postponed))
     }
 
-    /// Whether there is room to rewrite so many bytes. The reserve is not used while a snapshot is
-    /// about to free space.
+    /// Whether the volume had room to rewrite `bytes` bytes at its last measurement. The reserve,
+    /// the space that is kept free for this work, is not used while a snapshot is about to free
+    /// space.
     #[must_use]
     pub fn can_rewrite(&self, bytes: u64) -> bool {
         let volume = self.volume.lock();

@@ -1,8 +1,10 @@
 //! Finds damaged segments, and replaces their runs.
 //!
-//! A segment is marked by the scrub or by a failed read. Each of its runs is then written again
-//! elsewhere, from what the caller could find. Values without a copy stay behind in *remnants*,
-//! which keep the file. Otherwise it is deleted like any other that nothing needs.
+//! A segment (a file of values) is marked as damaged by a failed read, or by the *scrub*, which
+//! checks all files in the background. Each of its runs of blocks is then written again elsewhere,
+//! from the values that the caller could find. Values without a copy stay behind in runs called
+//! *remnants*, which keep the file from being deleted. A damaged file without remnants is deleted
+//! once no state and no snapshot needs it.
 
 use std::collections::BTreeMap;
 use std::io;
@@ -25,13 +27,13 @@ const NOTED_SNAPSHOTS_MAX: usize = 8;
 pub struct DamagedRun(Arc<BlockRun>);
 
 impl DamagedRun {
-    /// The size of its values.
+    /// The bytes of the run's blocks before compression.
     #[must_use]
     pub fn bytes(&self) -> u64 {
         self.0.bytes
     }
 
-    /// Whether an earlier repair has found no copy of its values.
+    /// Whether the run has only values of which an earlier repair found no copy.
     #[must_use]
     pub fn is_remnant(&self) -> bool {
         self.0.is_remnant
@@ -50,9 +52,10 @@ fn is_damaged(run: &BlockRun) -> bool {
 }
 
 impl Values {
-    /// Reads and checks the next segment after number `after` that is not yet marked as damaged.
-    /// Returns its number and the result; `None` at the end of a pass. `pace` gets the size of each
-    /// part that was read, may wait, and returns whether to continue.
+    /// Reads and checks the next segment after number `after` that is not yet marked as damaged. A
+    /// pass starts with `after` = 0. Returns the segment's number and the result; `None` at the end
+    /// of a pass. `pace` gets the size of each part that was read, may wait, and returns whether to
+    /// continue.
     pub fn scrub(
         &self,
         after: u64,
@@ -77,7 +80,8 @@ impl Values {
             && self.runs.iter().any(|run| is_damaged(run))
     }
 
-    /// The damaged runs, each with those of `versions` whose values it holds.
+    /// Begins a repair: returns the runs in damaged segments, and stops appending to those
+    /// segments. Each run comes with the items of `versions` whose revisions it covers.
     pub fn damaged_runs<T>(
         &self,
         versions: impl Iterator<Item = (Rev, T)>,
@@ -97,8 +101,9 @@ impl Values {
         found.into_values().collect()
     }
 
-    /// Writes the values of a damaged run that are still needed, for [`Values::swap`]. Those that
-    /// are `None` stay where they are.
+    /// Writes the values of a damaged run that are still needed, for [`Values::swap`]. `values`
+    /// must list all of them, by ascending revision. `None` means that no copy was found: that
+    /// value stays in a remnant.
     ///
     /// # Errors
     /// If they cannot be written.
@@ -168,7 +173,7 @@ impl Values {
     }
 
     /// Whether the snapshot that was just written at `at` names a damaged run from before its
-    /// repair.
+    /// repair. Ask only once for each snapshot: the call removes the record.
     ///
     /// Such a snapshot must not replace the log. Suppose that the state is frozen, and a run is
     /// then found damaged and repaired from the log. The snapshot still names the damaged run, so

@@ -1,7 +1,7 @@
 //! Runs: neighbouring blocks, first in memory and then side by side in a segment.
 //!
-//! All states of the store share a run. So sealing it frees its memory also for the frozen ones,
-//! and needs no lock of the store.
+//! *Sealing* a run writes it to a segment file and syncs that. The live state and its frozen copies
+//! share their runs, so sealing frees the memory for all of them, and needs no lock of the store.
 
 use std::sync::{Arc, OnceLock};
 
@@ -21,11 +21,12 @@ use crate::segment::Segment;
 pub(crate) struct BlockRun {
     /// The revision of the run's last value.
     pub(crate) last: Rev,
-    /// The size of its plain blocks.
+    /// The bytes of the run's blocks before compression.
     pub(crate) bytes: u64,
-    /// Whether a repair has left it in a damaged segment, for values of which it found no copy.
+    /// Whether a repair has left the run in a damaged segment, for values of which it found no
+    /// copy.
     pub(crate) is_remnant: bool,
-    /// Emptied once `sealed` is set.
+    /// The uncompressed blocks. Emptied once `sealed` is set.
     plain: Mutex<Vec<PlainBlock>>,
     sealed: OnceLock<RunLocation>,
 }
@@ -129,12 +130,12 @@ impl RunLocation {
         );
     }
 
-    /// Its size on disk.
+    /// The bytes that the run takes on disk.
     pub(crate) fn bytes(&self) -> u64 {
         self.blocks.last().map_or(0, |block| block.end.into())
     }
 
-    /// The value of `rev` in the block with this number.
+    /// The location of the value of `rev`, which must be in `blocks[number]`.
     pub(crate) fn stored(&self, number: usize, rev: Rev) -> Stored {
         let start = if number == 0 { 0 } else { self.blocks[number - 1].end };
         let block = self.blocks[number];

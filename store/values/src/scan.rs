@@ -1,4 +1,6 @@
-//! Finds the intact blocks of segments without a table, whatever damage surrounds them.
+//! Finds the intact blocks of segment files by scanning their bytes, whatever damage surrounds the
+//! blocks. It does not need a snapshot's table of blocks. Repairs, the recovery of a stopped member
+//! and the reception of a peer's state use it to find copies of values.
 
 use std::collections::BTreeSet;
 use std::io;
@@ -38,7 +40,7 @@ impl Values {
     /// state does not use, and the damaged ones, which an operator may have put back.
     ///
     /// # Errors
-    /// For a failure that is not damage.
+    /// If the disk fails in a way that does not count as damage. Damaged blocks are skipped.
     pub fn scan_spare_files(&self, mut visit: impl FnMut(Rev, &[u8])) -> io::Result<()> {
         let Some(disk) = self.disk() else { return Ok(()) };
         let mut spare = segments_on(disk)?;
@@ -57,14 +59,14 @@ impl Values {
         Ok(())
     }
 
-    /// The disk of its files.
+    /// The disk that holds the segments; `None` for a store that keeps everything in memory.
     #[must_use]
     pub fn disk(&self) -> Option<&dyn Disk> {
         self.files.as_ref().map(|files| &*files.disk)
     }
 
-    /// The file, the bytes in it and the last revision of each sealed block, for tools that damage
-    /// them.
+    /// The file name, the byte range and the last revision of each sealed block, for tests and
+    /// tools that inject damage.
     pub fn blocks(&self) -> impl Iterator<Item = (String, Range<u64>, Rev)> {
         let runs = self.runs.iter().filter_map(|run| run.sealed());
         runs.flat_map(|run| {
@@ -103,6 +105,7 @@ pub struct BlockIndex {
     ahead: Vec<BlockLocation>,
     /// The blocks that cover `position`. Only these are in memory.
     open: Vec<LoadedBlock>,
+    /// The revision of the last call of `advance_to`.
     position: Rev,
 }
 
@@ -110,7 +113,7 @@ impl BlockIndex {
     /// Reads all segments.
     ///
     /// # Errors
-    /// For a failure that is not damage.
+    /// If the disk fails in a way that does not count as damage. Damaged blocks are skipped.
     pub fn of(disk: Arc<dyn Disk>) -> io::Result<BlockIndex> {
         let mut ahead = Vec::new();
         for number in segments_on(&*disk)? {
@@ -125,10 +128,11 @@ impl BlockIndex {
         Ok(BlockIndex { disk, ahead, open: Vec::new(), position: Rev::default() })
     }
 
-    /// Moves forward to a revision, and returns the values that are stored under it.
+    /// Moves forward to a revision, and returns the values that are stored under it. `rev` must not
+    /// be below the revision of the previous call.
     ///
     /// # Errors
-    /// For a failure that is not damage.
+    /// If the disk fails in a way that does not count as damage.
     pub fn advance_to(&mut self, rev: Rev) -> io::Result<impl Iterator<Item = &[u8]>> {
         assert!(self.position <= rev, "a pass never goes back");
         self.position = rev;

@@ -1,4 +1,5 @@
-//! A disk of nameless files, for commands that read a store larger than memory and keep nothing.
+//! A disk of nameless temporary files, for command-line tools that read a store larger than memory.
+//! The files disappear when they are closed, even if the process is killed.
 
 use std::fs::File;
 use std::io;

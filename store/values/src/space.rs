@@ -1,4 +1,7 @@
 //! Measures the [volume](crate::volume) of the files, and reports how much room is left.
+//!
+//! The *reserve* is the space that is kept free to rewrite one segment and to write a snapshot. The
+//! volume is *short* when only the reserve is left, or less.
 
 use std::io;
 
@@ -25,6 +28,8 @@ impl Files {
     /// Measures the free space, for [`Files::space`].
     /// Returns how many bytes of commands may be applied before the next call.
     pub fn refresh_space(&self) -> u64 {
+        // The interval shrinks with the free space, so that a burst of writes cannot use up the
+        // reserve between two measurements.
         (self.measure().free() / 32).max(SLACK_BYTES / 4)
     }
 
@@ -40,19 +45,21 @@ impl Files {
         let log = if space.holds_log { synod_wal::log_bytes_on(&*self.disk)? } else { 0 };
         let both = log + synod_wal::snapshot_bytes_on(&*self.disk)?;
         let next_snapshot = volume.snapshot_bytes;
-        // The next log preallocates a share of the free space.
+        // The space that the new files would take: the snapshot with a margin of an eighth, and the
+        // next log, which preallocates a share of the free space.
         let replacement = next_snapshot + next_snapshot / 8 + space.free / 4;
         let would_relieve = volume.is_short() && both > replacement + SLACK_BYTES;
         let is_log_too_large = log > space.free.max(2 * next_snapshot);
         Ok(if is_log_too_large || would_relieve { both } else { 0 })
     }
 
-    /// Sets about how much a snapshot writes besides sealed values, which the reserve must hold.
+    /// Sets the estimated bytes of the next snapshot, without the values that it only names. The
+    /// reserve must have room for that snapshot.
     pub fn expect_snapshots_of(&self, bytes: u64) {
         self.volume.lock().snapshot_bytes = bytes;
     }
 
-    /// The state of the volume at the last seal or [sweep](Files::sweep). Never waits for the disk.
+    /// The state of the volume at its last measurement. Never waits for the disk.
     #[must_use]
     pub fn space(&self) -> SpaceStatus {
         let volume = *self.volume.lock();
@@ -71,7 +78,8 @@ impl Files {
         }
     }
 
-    /// Whether the volume has a known size, or an earlier lack of space has left work to do.
+    /// Whether the volume has a known size, or an earlier lack of space has left work to do. The
+    /// simulator uses it to skip checks of the space on unlimited disks.
     #[must_use]
     pub fn is_limited(&self) -> bool {
         let volume = self.measure();

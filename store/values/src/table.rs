@@ -1,11 +1,13 @@
-//! The list of sealed runs, as a snapshot holds it.
+//! The *table* in a snapshot: where in the segment files the state's long values are. It lists the
+//! sealed runs, which are sequences of blocks that are durable in one segment.
 //!
 //! ```text
 //! segments: count, (number) · runs: count, (segment's number, offset, blocks: count, (block))
 //! block: rise of the last main revision · last sub revision · stored length · plain length
 //! ```
 //!
-//! Numbers are varints. The input is not trusted.
+//! Numbers are varints, and parentheses mark a repeated element. A block stores the main revision
+//! of its last value as the difference from the previous block's. The input is not trusted.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::io;
@@ -27,8 +29,9 @@ pub struct Table(pub Bytes);
 
 impl Values {
     /// Lists the sealed runs for the snapshot at `at`, whose file must exist already, and keeps
-    /// their segments as long as it does. Also returns the last revision in them; the snapshot
-    /// itself must hold the values of later ones.
+    /// their segments as long as that file exists. Also returns the last revision in the runs; the
+    /// snapshot itself must hold the values of later revisions. `None` if the snapshot must hold
+    /// all values, because no run is sealed or the store does not link snapshots to files.
     ///
     /// A sweep forgets every snapshot that has no file. If the file were created after this call, a
     /// sweep in between would leave the snapshot's segments unprotected.

@@ -1,4 +1,7 @@
-//! The values of one state of the store.
+//! The long values of one state of the store.
+//!
+//! Values are appended to a *block*, and blocks to the open *run*. A full run is closed, and later
+//! *sealed*: compressed, appended to a file and synced.
 
 use std::io;
 use std::sync::Arc;
@@ -21,8 +24,9 @@ use crate::run::{BlockRun, find_in};
 pub struct Values {
     /// `None` for a store that keeps everything in memory, and nothing here.
     pub(crate) files: Option<Arc<Files>>,
+    /// The closed runs, sealed or not.
     pub(crate) runs: Arc<Vec<Arc<BlockRun>>>,
-    /// The size of `runs`.
+    /// The bytes of `runs` before compression.
     runs_bytes: u64,
     open: OpenRun,
 }
@@ -115,8 +119,8 @@ impl Values {
         self.open.bytes
     }
 
-    /// Appends a value that it [takes](Values::takes); revisions must ascend. Waits for the disk
-    /// only if sealing has fallen behind by [`Options::unsealed_bytes_max`].
+    /// Appends a value whose length [`Values::takes`] accepts; revisions must ascend. Waits for the
+    /// disk only if sealing has fallen behind by [`Options::unsealed_bytes_max`].
     pub fn push(&mut self, rev: Rev, value: &[u8]) {
         let files = self.files.as_ref().expect("without files it takes no value");
         assert!(self.runs.last().is_none_or(|run| run.last < rev), "revisions ascend");

@@ -1,8 +1,8 @@
 //! The free space of the files' volume, and the reserve that makes it possible to free more.
 //!
-//! Freeing space takes space: the kept values of one segment are written again, and then a
-//! snapshot. So writes are refused while that much is left. Only threads that may wait for the disk
-//! measure; all others use the last figures.
+//! Freeing space takes space: the kept values of one segment file are written again, and then a
+//! snapshot. That much is the *reserve*, and writes are refused when only the reserve is left.
+//! Measuring may wait for the disk, so requests are judged by the figures of the last measurement.
 
 use std::io;
 
@@ -16,6 +16,7 @@ use crate::options::Options;
 pub(crate) struct Volume {
     /// `None` if the size of the volume is unknown or unlimited.
     pub(crate) space: Option<Space>,
+    /// The result of `assess` at the last measurement.
     pub(crate) room: Room,
     /// Why the last attempt to seal has failed, if it has.
     pub(crate) failure: Option<io::ErrorKind>,
@@ -51,6 +52,7 @@ impl Volume {
     /// Decides how much room is left, while `unsealed_bytes` of values wait in memory.
     pub(crate) fn assess(&self, unsealed_bytes: u64, options: &Options) -> Room {
         if let Some(failure) = self.failure {
+            // Sealing fails, and more than twice the usual limit of values has piled up in memory.
             if unsealed_bytes / 2 > options.unsealed_bytes_max {
                 return Room::Overflowing;
             }
@@ -60,6 +62,8 @@ impl Volume {
             }
         }
         let free = self.free();
+        // Even small writes stop if no more values can be sealed, or if less than three quarters of
+        // the room for a snapshot are left.
         if free < self.floor(options).max(self.snapshot_room() / 4 * 3) {
             return Room::Full;
         }
@@ -76,7 +80,8 @@ impl Volume {
     }
 
     /// The free space below which writes are refused: enough for one segment, two runs and a
-    /// snapshot. It is at most a quarter of the volume, unless the snapshot alone needs more.
+    /// snapshot. It is at most a quarter of the volume, unless the snapshot alone, with a margin of
+    /// an eighth, needs more.
     pub(crate) fn reserve(&self, options: &Options) -> u64 {
         let wanted =
             self.segment_bytes(options) + 2 * options.run_bytes as u64 + self.snapshot_bytes;
@@ -94,8 +99,8 @@ impl Volume {
         self.reserve(options) / 4
     }
 
-    /// The bytes that reclaiming may write, and still leave room for a snapshot and a segment of
-    /// the log.
+    /// The bytes that reclaiming may write, and still leave room for a snapshot, and an eighth of
+    /// the free space for the log.
     pub(crate) fn rewritable_bytes(&self) -> u64 {
         // The snapshot may be smaller than its estimate. So if nothing else can free space, a small
         // rewrite is worth an attempt.

@@ -1,6 +1,7 @@
 //! Changes of users and roles, with etcd's rules and errors.
 //!
 //! A change raises the auth revision, so that requests which were admitted before it are refused.
+//! Enabling authentication and logging in do not raise it.
 
 use bytes::Bytes;
 
@@ -18,7 +19,7 @@ pub enum AuthOp {
     Disable,
     /// Adds a user.
     UserAdd {
-        /// Its name.
+        /// The user's name.
         name: String,
         /// As in [`User::password`].
         password: Bytes,
@@ -27,14 +28,15 @@ pub enum AuthOp {
     },
     /// Removes a user.
     UserDelete {
-        /// Its name.
+        /// The user's name.
         name: String,
     },
-    /// Changes a password; a user without one keeps none.
+    /// Changes a password, and ends the user's logins. A user with `no_password` still has no
+    /// password afterwards.
     UserPassword {
         /// The user.
         name: String,
-        /// The hash.
+        /// The bcrypt hash of the new password.
         password: Bytes,
     },
     /// Gives a role to a user.
@@ -53,15 +55,16 @@ pub enum AuthOp {
     },
     /// Adds a role.
     RoleAdd {
-        /// Its name.
+        /// The role's name.
         role: String,
     },
     /// Deletes a role, and takes it from all users.
     RoleDelete {
-        /// Its name.
+        /// The role's name.
         role: String,
     },
-    /// Gives a permission to a role, or changes what the one for the same interval allows.
+    /// Gives a permission to a role. It replaces the role's permission for exactly the same
+    /// interval.
     RoleGrant {
         /// The role.
         role: String,
@@ -291,7 +294,8 @@ impl AuthState {
     }
 }
 
-/// A copy, because the request's bytes are a slice of a large buffer.
+/// Copies bytes that will be stored. A request's bytes are a slice of a large buffer, and would
+/// keep all of it in memory.
 fn own(bytes: &Bytes) -> Bytes {
     Bytes::copy_from_slice(bytes)
 }

@@ -21,8 +21,8 @@ pub(crate) struct Directory {
 }
 
 impl Directory {
-    /// Takes over the users and roles of another state, and drops all logins, which may belong to
-    /// other users there. Returns whether anything changed.
+    /// Takes over the users and roles of another state, and returns whether they differ. If they
+    /// do, drops all logins, because a name may belong to another user there.
     pub(crate) fn replace(&mut self, state: AuthState) -> bool {
         let auth = Auth::from(state);
         let differs = *self.auth.state() != *auth.state();
@@ -51,7 +51,8 @@ impl Directory {
         self.switch.store(self.is_guarded, Relaxed);
     }
 
-    /// Checks whether the operation's user is authorised now.
+    /// Checks whether the operation's user is authorised now. A member's own operations are always
+    /// allowed.
     pub(crate) fn judge(&self, signed: &Signed, leases: &Leases) -> Result<(), OpError> {
         if !self.is_guarded || signed.caller.is_member() {
             return Ok(());

@@ -88,10 +88,11 @@ impl Auth {
         self.touch(caller, Touch::Read, &range.key, &range.range_end)
     }
 
-    /// The part of a prefix that a caller may read.
+    /// The part of a prefix that a caller may read, to which a usage report is limited.
     ///
     /// # Errors
-    /// As [`Auth::touch`], if there is none.
+    /// As [`Auth::touch`]. The permission is denied only if the caller may read no key with the
+    /// prefix.
     pub fn usage_scope(&self, caller: &Caller, prefix: Bytes) -> Result<UsageScope, OpError> {
         self.known(caller)?;
         let rights = self.rights(&caller.name);
@@ -102,13 +103,13 @@ impl Auth {
             .ok_or(OpError::PermissionDenied)
     }
 
-    /// Checks whether a caller may watch an interval; an empty key means the first of all, as in
-    /// the hub.
+    /// Checks whether a caller may watch an interval.
     ///
     /// # Errors
     /// As [`Auth::touch`].
     pub fn watch(&self, caller: &Caller, request: &WatchRequest) -> Result<(), OpError> {
-        // The interval that is checked must be the one that is watched.
+        // The watch hub replaces an empty key by the lowest key, one zero byte, which is the value
+        // of `NO_END`. The interval that is checked must be the one that is watched.
         let key = if request.key.is_empty() { NO_END } else { &request.key[..] };
         self.touch(caller, Touch::Read, key, &request.range_end)
     }

@@ -4,8 +4,10 @@
 //! enabled, a client's operation carries its user's name and the auth revision at which it was
 //! admitted ([`Caller`]), and is checked again when it is applied. Every change of users and roles
 //! raises the auth revision, so all replicas refuse an operation that was in progress when a
-//! permission was revoked. An operation without a name is refused; operations of the members
-//! themselves are marked ([`Caller::member`]).
+//! permission was revoked. Administrative operations are the exception: their user only has to have
+//! the role `root` when they are applied. A client's operation without a name is refused. So a
+//! member that proposes such an operation itself, as for an expired lease, marks it with
+//! [`Caller::member`].
 //!
 //! | file | contents |
 //! |---|---|
@@ -71,7 +73,8 @@ impl Auth {
         self.state.enabled
     }
 
-    /// The auth revision; every change raises it.
+    /// The auth revision. Changes of users and roles raise it, and so does disabling
+    /// authentication.
     #[must_use]
     pub fn revision(&self) -> u64 {
         self.state.revision

@@ -79,8 +79,9 @@ impl Intervals {
         self.end_around(key).is_some()
     }
 
-    /// Whether all keys of a set are included; `first` finds its first key from a bound on, once
-    /// for each interval.
+    /// Whether all keys of a sorted set are included. `first` returns the set's first key from a
+    /// bound on. The other keys in that key's interval are skipped, so the work depends on the
+    /// number of intervals, and not on the size of the set.
     fn contain_all<'k>(&self, first: impl Fn(Bound<&[u8]>) -> Option<&'k [u8]>) -> bool {
         let mut from = Bound::Unbounded;
         while let Some(key) = first(from) {
@@ -98,6 +99,7 @@ impl Intervals {
 fn interval(permission: &Permission) -> (Bytes, End) {
     let key = &permission.key;
     match &permission.range_end[..] {
+        // A single key: the next possible key is the same with a zero byte appended.
         [] => (key.clone(), Some([key, &b"\0"[..]].concat().into())),
         NO_END => (key.clone(), None),
         _ => (key.clone(), Some(permission.range_end.clone())),

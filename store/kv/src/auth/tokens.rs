@@ -65,7 +65,8 @@ impl Tokens {
         Some(&login.name)
     }
 
-    /// Drops expired logins, and starts the time of new ones.
+    /// Drops expired logins, and starts the time to live of those that were never used. `now` and
+    /// `ttl` are in seconds, and `now` must not be 0.
     pub fn sweep(&mut self, now: u64, ttl: u64) {
         self.0.retain(|_, login| {
             let used = login.used.get_mut();

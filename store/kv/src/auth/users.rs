@@ -42,7 +42,7 @@ pub struct Permission {
 }
 
 impl Permission {
-    /// Whether its interval is valid and not empty.
+    /// Whether the permission's interval has a start, and contains at least one key.
     #[must_use]
     pub fn is_valid(&self) -> bool {
         let end = &self.range_end[..];
@@ -58,12 +58,12 @@ pub struct User {
     pub password: Bytes,
     /// Whether the user has no password and authenticates only with a certificate.
     pub no_password: bool,
-    /// The names of its roles, in order.
+    /// The names of the user's roles. They must be sorted, because `has_role` uses a binary search.
     pub roles: Vec<String>,
 }
 
 impl User {
-    /// Whether it has a role.
+    /// Whether the user has a role.
     #[must_use]
     pub fn has_role(&self, role: &str) -> bool {
         self.roles.binary_search_by(|held| held.as_str().cmp(role)).is_ok()
@@ -83,7 +83,8 @@ impl std::fmt::Debug for User {
 pub struct AuthState {
     /// Whether authentication is enabled.
     pub enabled: bool,
-    /// The auth revision; every change raises it.
+    /// The auth revision. Changes of users and roles raise it, and so does disabling
+    /// authentication.
     pub revision: u64,
     /// The users by their names.
     pub users: BTreeMap<String, User>,
@@ -108,7 +109,8 @@ pub struct Caller {
 }
 
 impl Caller {
-    /// A member of the cluster, for its own operations.
+    /// The caller for a member's own operations. No permission is checked for it, so a client's
+    /// operation must never be proposed with an empty name.
     #[must_use]
     pub fn member() -> Caller {
         Caller::default()

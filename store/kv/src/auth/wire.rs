@@ -10,6 +10,7 @@ use crate::fields::{put_text, text_from, unknown};
 /// Users, roles, or entries of one of them; more are malformed.
 const LIST_MAX: u64 = 1 << 24;
 
+// The tags of an `AuthOp`. Logs store them, so none may be renumbered.
 const ENABLE: u8 = 1;
 const DISABLE: u8 = 2;
 const USER_ADD: u8 = 3;
@@ -181,7 +182,8 @@ impl Wire for AuthState {
     }
 }
 
-/// A copy, because the bytes are a slice of a large buffer.
+/// Copies bytes that will be stored. They are a slice of a large buffer, and would keep all of it
+/// in memory.
 fn own(bytes: Bytes) -> Bytes {
     Bytes::copy_from_slice(&bytes)
 }

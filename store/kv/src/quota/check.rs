@@ -27,7 +27,7 @@ fn room_for(key: &[u8], value_bytes: usize) -> u64 {
 }
 
 impl Quota {
-    /// Whether there is room for `more` bytes.
+    /// Whether there is room for `more` bytes. A limit of 0 means no limit.
     fn has_room_for_bytes(&self, more: u64) -> bool {
         self.limits.bytes == 0 || self.bytes + more <= self.limits.bytes
     }
@@ -40,7 +40,8 @@ impl Quota {
 }
 
 impl Ledger {
-    /// Whether a put fits even if it creates its key.
+    /// A quick check that needs no lookup of the key: whether a put fits even if it creates its
+    /// key. If not, `admit` may still accept it as an update.
     pub(crate) fn has_room(&self, key: &[u8], value_bytes: usize) -> bool {
         let mut quotas = self.covering(key).map(|place| &self.accounts[place].quota);
         quotas.all(|quota| {

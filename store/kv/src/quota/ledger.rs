@@ -30,14 +30,16 @@ pub(crate) struct Ledger {
 pub(crate) struct Account {
     pub(super) quota: Quota,
     pub(super) interval: Interval,
-    /// The account of the longest other prefix that contains this one.
+    /// The position of the enclosing account: the one with the longest prefix with which this
+    /// account's prefix begins.
     parent: Option<usize>,
     /// Revisions in ascending order, each with the bytes that its compaction frees.
     history: VecDeque<(i64, u64)>,
 }
 
 impl Account {
-    /// Counts a prefix in a view without deferred deletions. Reads the records of its history only.
+    /// Counts a prefix in a view without deferred deletions. Most keys with a single version are
+    /// counted from the summaries of the index's leaves, without reading their records.
     fn count(view: &View, prefix: &[u8], limits: QuotaLimits) -> Account {
         assert!(view.deletions.is_empty(), "all tombstones are written");
         let interval = Interval::of_prefix(prefix);
@@ -92,7 +94,8 @@ impl Account {
         *self.freed_at(main + 1) += deleted.tombstone_bytes;
     }
 
-    /// A tombstone that its own write supersedes is compacted one revision earlier.
+    /// Counts that the write at `main` has deleted a key and put it again. The tombstone, of
+    /// `bytes` bytes, is then freed by the compaction of `main` instead of `main + 1`.
     pub(crate) fn supersede_tombstone(&mut self, main: i64, bytes: u64) {
         *self.freed_at(main + 1) -= bytes;
         *self.freed_at(main) += bytes;
@@ -111,7 +114,7 @@ impl Ledger {
         ledger
     }
 
-    /// The stored part; `None` if quotas were never used.
+    /// The limits by prefix, which a snapshot stores; `None` if quotas were never used.
     pub(crate) fn table(&self) -> Option<QuotaTable> {
         if !self.is_used {
             return None;

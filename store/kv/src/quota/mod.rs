@@ -47,13 +47,13 @@ impl QuotaLimits {
 pub struct Quota {
     /// The prefix; empty for all keys.
     pub prefix: Bytes,
-    /// Its limits.
+    /// The limits of the prefix.
     pub limits: QuotaLimits,
-    /// The size of its live data and history.
+    /// The size of the live data and history under the prefix.
     pub bytes: u64,
-    /// The number of its keys.
+    /// The number of existing keys with the prefix.
     pub keys: u64,
-    /// Writes that it has refused since this replica loaded its state. Not replicated.
+    /// Writes that the quota has refused since this replica loaded its state. Not replicated.
     pub refusals: u64,
 }
 

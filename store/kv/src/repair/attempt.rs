@@ -31,7 +31,7 @@ pub struct RepairReport {
     pub moved: usize,
     /// The number of values of which no copy was found.
     pub missing: usize,
-    /// The keys and revisions of the first of them.
+    /// The keys and main revisions of the first missing values.
     pub named: Vec<(Bytes, i64)>,
     /// The peers that did not answer.
     pub silent: Vec<NodeId>,
@@ -40,8 +40,8 @@ pub struct RepairReport {
 }
 
 impl RepairReport {
-    /// Leaves out the named values that a compaction has removed, perhaps during the attempt:
-    /// nobody can miss them.
+    /// Removes from the report the named values that a compaction has removed, perhaps during the
+    /// attempt. No client can read them any more, so they are no loss.
     pub(super) fn forget_compacted(&mut self, view: &View) {
         mutant!(RepairMissesCompacted => return);
         let named_before = self.named.len();
@@ -50,7 +50,8 @@ impl RepairReport {
     }
 }
 
-/// Whether a compaction has removed a key's version. It keeps the newest one up to its revision.
+/// Whether a compaction has removed the version that a key got at `revision`. A compaction keeps
+/// each key's newest version at or below the compacted revision.
 fn is_compacted(view: &View, key: &[u8], revision: i64) -> bool {
     if revision > view.compacted {
         return false;
@@ -71,7 +72,7 @@ pub(super) struct Attempt {
     view: Arc<View>,
     /// Counts the attempts at the same damage, from 1.
     number: u64,
-    /// The runs after the group; `None` before the first one.
+    /// The damaged runs for later groups; `None` until the first group is read.
     waiting: Option<VecDeque<(DamagedRun, Vec<RecordRef>)>>,
     /// The runs that are being repaired, each with the versions whose values it holds.
     group: Vec<(DamagedRun, Vec<RecordRef>)>,
@@ -169,7 +170,9 @@ impl Attempt {
         arena.values.scan_spare_files(|rev, value| {
             self.accept(value_id(rev), value);
         })?;
-        // A second search of the log helps only if a read error has passed, so it gets rarer.
+        // A *remnant* is a run whose values an earlier attempt has searched for in vain. Another
+        // search helps only if a read error was temporary, so only attempts 2, 4, 8 and so on
+        // repeat it.
         let was_searched = self.group.iter().all(|(run, _)| run.is_remnant());
         if was_searched && !self.number.is_power_of_two() {
             return Ok(());

@@ -9,8 +9,8 @@ use synod_core::wire_enum;
 use crate::arena::Rev;
 use crate::view::View;
 
-/// Bytes of values in one response to a member that repairs its files; a larger value travels
-/// alone.
+/// Bytes of values in one response to a member that repairs its files; the response ends with the
+/// value that reaches this size.
 const SUPPLIED_BYTES_MAX: usize = 2 << 20;
 
 /// The main and the sub revision that identify a value in a message.
@@ -32,9 +32,11 @@ pub enum ValueMessage {
 wire_enum!(ValueMessage { 0 Fetch(revisions), 1 Copies(values) });
 
 impl View {
-    /// The response to a peer's [`ValueMessage::Fetch`]. Waits for the disk.
+    /// The response to a peer's [`ValueMessage::Fetch`]; `wanted` must ascend. Leaves out the
+    /// values that this member lacks or cannot read. Waits for the disk.
     #[must_use]
     pub fn supply(&self, wanted: &[ValueId]) -> ValueMessage {
+        // An empty or impossible request starts after all revisions, and so gets no values.
         let from =
             wanted.first().and_then(|(main, _)| i64::try_from(*main).ok()).unwrap_or(i64::MAX);
         let mut copies = Vec::new();

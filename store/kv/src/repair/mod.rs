@@ -29,7 +29,7 @@ const PAUSE_INTERVALS_MAX: u32 = 50;
 /// Peers' requests for values that are served at a time; further ones are dropped, and asked again.
 const SUPPLIES_MAX: usize = 8;
 
-/// Comes before every revision.
+/// An ID below every revision: asking for the values after it asks for all.
 const START: ValueId = (0, 0);
 
 /// What the host of a [`ValueRepair`] must do.
@@ -41,7 +41,7 @@ pub enum Effect {
     Run(Job),
     /// Take a snapshot, because the last one names damaged files.
     RewriteFiles,
-    /// Count new damage.
+    /// Damage was found in a store that had none: count it in the metrics.
     DamageFound,
     /// Report the result of an attempt.
     Report(RepairReport),
@@ -108,6 +108,7 @@ struct PendingFetch {
 /// Invariant: at most one attempt is in progress, and it is either in a job or in `fetch`.
 #[derive(Debug)]
 pub struct ValueRepair {
+    /// The time between two ticks, which is the unit of timeouts and pauses.
     interval: Duration,
     /// The earliest start of the next attempt; `None` during one.
     next_at: Option<Time>,

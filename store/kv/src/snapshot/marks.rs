@@ -1,4 +1,5 @@
-//! The marks of a convergent store's last writes, in a snapshot.
+//! The marks of a convergent store's last writes, in a snapshot. A *mark* is a write's clock and
+//! origin; it decides between concurrent writes under causal broadcast.
 
 use std::io;
 

@@ -1,10 +1,11 @@
 //! The encoding of the whole replicated state.
 //!
 //! The encoding is canonical: two replicas at the same position write the same bytes, even if one
-//! still has compacted versions in memory. The records come first, in the order of the history, as
-//! they are in memory, so that writing and reading them is copying. Then come the keys in order,
-//! each with the numbers of its records, so that the index is built without a search. A CRC-32C
-//! ends it.
+//! still has compacted versions in memory. That does not hold for linked snapshots, which name a
+//! member's own files, or for convergent stores. The records come first, in the order of the
+//! history, as they are in memory, so that writing and reading them is copying. Then come the keys
+//! in order, each with the numbers of its records, so that the index is built without a search. A
+//! CRC-32C ends it.
 //!
 //! ```text
 //! magic 4 · format 1 · applied · revision · compacted + 1 · quota · the sections of the format
@@ -13,7 +14,8 @@
 //! ```
 //!
 //! A number after a field is its size in bytes. The other numbers are varints, and a member's
-//! attributes begin with their length.
+//! attributes begin with their length. `compacted + 1` is a sum, which stores "never compacted"
+//! (-1) as 0.
 //!
 //! A store writes the lowest format that can hold its state. So an older release can read the
 //! snapshot until the cluster uses a newer feature.
@@ -79,7 +81,8 @@ const FORMAT_AUTH: u8 = 4;
 /// The format that names the files of long values, around one of the others.
 pub(crate) const FORMAT_LINKED: u8 = 5;
 
-/// The format of a store whose history has an identity.
+/// The format of a store with a lineage, by which members check that they have applied the same
+/// commands.
 const FORMAT_LINEAGE: u8 = 6;
 /// The format of a store that has ever had a quota for a prefix.
 const FORMAT_QUOTAS: u8 = 7;
@@ -113,7 +116,9 @@ pub struct FrozenStore {
     pub(crate) leases: Vec<(i64, i64, i64)>,
     pub(crate) alarms: BTreeSet<Alarm>,
     pub(crate) members: BTreeMap<u64, MemberAttributes>,
+    /// The limit of the whole store in bytes; 0 for no limit.
     pub(crate) quota: u64,
+    /// The limits of prefixes; `None` if they were never used.
     pub(crate) quotas: Option<QuotaTable>,
     pub(crate) applied: Index,
     pub(crate) lineage: Option<SavedLineage>,
@@ -131,7 +136,7 @@ impl FrozenStore {
         self.view.arena.values.verify()
     }
 
-    /// The position of the last command that it contains.
+    /// The log position of the last command that the state contains.
     #[must_use]
     pub fn applied(&self) -> Index {
         self.applied
@@ -149,7 +154,8 @@ pub struct State {
     pub(crate) lineage: Option<SavedLineage>,
     pub(crate) clients: Clients,
     pub(crate) auth: AuthState,
-    /// Whether the snapshot holds many values that a linked one would only name.
+    /// Whether the snapshot holds long values that this member now also has in its files. The store
+    /// then asks for a new, linked snapshot, which only names them.
     pub(crate) can_be_linked: bool,
     /// Identifies the snapshot that this state was read from, or last saved as.
     pub(crate) origin: Fingerprint,

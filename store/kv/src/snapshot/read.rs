@@ -150,6 +150,7 @@ impl SnapshotHeader {
         }
         let applied = Index(from.number("applied position")?);
         let revision = from.signed("revision")?;
+        // Stored with 1 added, so that `COMPACTED_NEVER` is 0.
         let compacted = from.signed("compacted revision")?.wrapping_sub(1);
         if !(REVISION_FIRST..=REVISION_MAX).contains(&revision)
             || !(COMPACTED_NEVER..=revision).contains(&compacted)
@@ -251,8 +252,9 @@ struct SnapshotRecord {
     has_key: bool,
 }
 
-/// Reads the records into the arena, and sums up their sizes and digests. The files have the values
-/// up to `sealed`.
+/// Reads the records into the arena, and sums up their sizes and digests. In a linked snapshot, the
+/// files already have the long values up to the revision `sealed`; for other snapshots that is
+/// `None`.
 fn read_records(
     from: &mut SnapshotReader<'_>,
     view: &mut View,
@@ -378,7 +380,8 @@ fn read_slot<'a, 'b>(
     }
     let Some((head, record)) = head else { return Err(invalid("a key without versions")) };
     let slot = Slot { head: head.at, older: (!older.is_empty()).then(|| Arc::new(older)) };
-    // They would count in this replica's size and digest, but not in those of the others.
+    // A snapshot has no compacted versions. They would count in this replica's size and digest, but
+    // not in those of the other replicas.
     if slot.compacted_count(arena, compacted) > 0 {
         return Err(invalid("versions that were compacted"));
     }

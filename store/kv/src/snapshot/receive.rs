@@ -18,7 +18,7 @@ fn plan_space(reception: &mut Reception<'_>, snapshot: &SnapshotRef) -> io::Resu
 }
 
 impl State {
-    /// Reads a peer's snapshot once, from front to back, and seals its long values.
+    /// Reads a peer's snapshot once, from front to back, and writes its long values to `files`.
     ///
     /// # Errors
     /// As [`State::read`], and if the values do not fit on the disk. Their files are deleted then.

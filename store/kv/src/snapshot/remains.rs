@@ -58,7 +58,7 @@ struct Preamble {
 }
 
 /// Finds the header by its magic. A linked snapshot's table, which comes first, is not needed and
-/// may be damaged.
+/// may be damaged. `None` if the header is damaged, or has the format of a convergent store.
 fn find_preamble(bytes: &Bytes) -> Option<Preamble> {
     let is_start = |window: &[u8]| {
         matches!(

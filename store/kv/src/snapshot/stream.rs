@@ -22,6 +22,7 @@ const VARINT_BYTES_MAX: usize = 10;
 pub(super) struct SnapshotWriter<'a> {
     out: &'a mut dyn io::Write,
     pub(super) buffer: BytesMut,
+    /// The checksum of the bytes that were passed to `out`.
     crc: u32,
     /// The number of bytes before those in `buffer`.
     flushed: u64,
@@ -43,6 +44,7 @@ impl<'a> SnapshotWriter<'a> {
         self.flushed + self.buffer.len() as u64
     }
 
+    /// Writes a varint.
     pub(super) fn number(&mut self, value: u64) -> io::Result<()> {
         put_varint(&mut self.buffer, value);
         self.flush_if(WRITE_BYTES)
@@ -66,7 +68,7 @@ impl<'a> SnapshotWriter<'a> {
         self.bytes(bytes)
     }
 
-    /// Empties the buffer if it holds `at_least` bytes.
+    /// Writes the buffer to `out` if it holds `at_least` bytes or more.
     pub(super) fn flush_if(&mut self, at_least: usize) -> io::Result<()> {
         if self.buffer.len() < at_least {
             return Ok(());
@@ -151,6 +153,7 @@ impl<'a> SnapshotReader<'a> {
         Ok(&self.buffer[self.next - length..self.next])
     }
 
+    /// Reads a varint.
     pub(super) fn number(&mut self, what: &'static str) -> io::Result<u64> {
         if self.buffered().len() < VARINT_BYTES_MAX {
             self.fill(VARINT_BYTES_MAX)?;

@@ -38,8 +38,9 @@ struct RecordSection {
 }
 
 impl FrozenStore {
-    /// Writes the state. With `linked`, the snapshot names the files in the table, and omits the
-    /// long values up to the revision.
+    /// Writes the state. `linked` has a table of the files of long values, and the last revision in
+    /// them. With it, the snapshot names those files, and omits the long values up to that
+    /// revision.
     pub(super) fn write(
         &self,
         linked: Option<(Table, Rev)>,
@@ -89,6 +90,7 @@ impl FrozenStore {
         to.bytes(&[format])?;
         to.number(self.applied.0)?;
         to.number(self.view.revision as u64)?;
+        // Adding 1 stores "never compacted" (-1) as 0.
         to.number((self.view.compacted + 1) as u64)?;
         to.number(self.quota)?;
 
@@ -165,8 +167,9 @@ fn kept_keys(view: &View) -> impl Iterator<Item = (&Slot, usize)> {
     })
 }
 
-/// Writes the kept records. A stub stays a stub up to the revision `sealed`. Later values are in no
-/// file that the snapshot names, so it must hold them itself.
+/// Writes the kept records. Up to the revision `sealed`, a record whose value is in a file is
+/// written without the value. Later values, or all if `sealed` is `None`, are in no file that the
+/// snapshot names, so the snapshot must hold them itself.
 fn write_records(
     to: &mut SnapshotWriter<'_>,
     view: &View,

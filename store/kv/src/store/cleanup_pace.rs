@@ -1,8 +1,8 @@
 //! Paces the cleanup after a compaction while clients write.
 //!
 //! All members clean up at the same time, on their event loops. At full speed that takes the CPU
-//! from the clients for seconds, so each step is followed by a pause. It needs no timer: the next
-//! write or heartbeat ends it.
+//! from the clients for seconds, so each step is followed by a pause. A pause needs no timer: the
+//! next write or heartbeat wakes the event loop, which asks again.
 
 use std::time::Duration;
 

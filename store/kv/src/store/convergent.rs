@@ -128,8 +128,9 @@ impl Store {
         self.convergent.as_ref().map(|convergent| &convergent.vector)
     }
 
-    /// The clock that all future writes exceed, according to the last delivery. A write below it
-    /// may win although it should lose.
+    /// The clock that all future writes exceed, according to the last delivery; 0 for a store with
+    /// a total order. Marks up to it are dropped, so a write at or below it could win although it
+    /// should lose.
     #[must_use]
     pub fn floor(&self) -> u64 {
         self.convergent.as_ref().map_or(0, |convergent| convergent.floor)
@@ -375,6 +376,8 @@ impl Convergent {
                 responses.push(response);
             }
         }
+        // The caller sets the outermost revision. etcd leaves the header of a nested transaction
+        // empty.
         TxnReply { revision: 0, succeeded: true, responses }
     }
 }

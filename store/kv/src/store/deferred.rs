@@ -21,8 +21,8 @@ type Keys = BTreeSet<Box<[u8]>>;
 
 /// The store's part of deferred deletions.
 ///
-/// Invariant: `revoked` has one entry for each of the view's deletions that names a lease, in the
-/// same order.
+/// Invariant: `revoked` has one entry for each of the view's deletions that names a lease (lease 0
+/// means the deletion of a range), in the same order.
 #[derive(Debug)]
 pub(super) struct DeferredWork {
     /// The number of keys above which a deletion is deferred.
@@ -113,8 +113,9 @@ impl Store {
         self.write(Audience::None, |writer| writer.defer(keys, id, weight));
     }
 
-    /// Passes the write that was just applied to the watchers. Those that a deferred deletion
-    /// concerns get the whole revision from the history, once it is there.
+    /// Passes the write that was just applied to the watchers. A deferred deletion has no events
+    /// yet, so the watchers of its keys are held back. They get the whole revision from the history
+    /// once its tombstones are written.
     pub(super) fn publish(&mut self, changes: &[Change]) {
         let view = &self.mvcc.view;
         let newest_first = view.deletions.iter().rev();

@@ -9,8 +9,9 @@ use crate::quota::ledger::Ledger;
 use crate::version::Totals;
 
 impl Store {
-    /// A digest of the whole replicated state: equal states have equal digests on every machine.
-    /// Cheap enough to compare after every command, except while [`Store::is_deleting`].
+    /// A digest of the replicated state, except the lineage and the marks of a convergent store:
+    /// equal states have equal digests on every machine. Cheap enough to compare after every
+    /// command, except while [`Store::is_deleting`].
     #[must_use]
     pub fn digest(&self) -> u64 {
         self.digest_with(self.mvcc.totals(), &self.mvcc.quotas)

@@ -1,5 +1,6 @@
 //! The store's side of the files that hold its long values: reading them ahead, reclaiming their
-//! space, and asking for the snapshot that lets the old files go. No reply depends on any of it.
+//! space, and asking for the snapshot after which the old files can be deleted. No reply depends on
+//! any of it.
 
 use std::io;
 use std::sync::{Arc, OnceLock};
@@ -40,11 +41,13 @@ pub(super) struct Upkeep {
     pub(super) stale_bytes: u64,
     /// Bytes of commands until the volume is measured again.
     pub(super) unmeasured_bytes_left: u64,
+    /// Whether to ask the replica for a snapshot, because that would free disk space.
     pub(super) wants_snapshot: bool,
     pub(super) rounds: Rounds,
 }
 
-/// Decides when reclaiming continues without another compaction.
+/// Decides when reclaiming continues without another compaction. A *round* is one `Reclaim`, and a
+/// *check* is one call of `take_reclaim`.
 #[derive(Debug, Default)]
 pub(super) struct Rounds {
     /// What the last round has left undone.
@@ -67,6 +70,8 @@ impl Rounds {
         self.was_short = is_short;
         self.checks = self.checks.saturating_add(1);
         match self.remainder {
+            // A lack of space lowers the threshold for rewriting a file, so more files may qualify
+            // now.
             Remainder::None => has_become_short,
             Remainder::Postponed(bytes) => files.can_rewrite(bytes),
             Remainder::Failed => self.checks > self.pause,
@@ -161,8 +166,8 @@ impl Store {
         self.prefetched.as_ref().and_then(|values| values.get()).unwrap_or(PrefetchedValues::NONE)
     }
 
-    /// Counts an applied command, and measures the volume before a burst of them can take its
-    /// reserve.
+    /// Counts an applied command of `bytes` bytes. Measures the free disk space often enough that a
+    /// burst of commands cannot use up the reserve unnoticed.
     #[inline]
     pub(super) fn count_logged(&mut self, bytes: usize) {
         self.upkeep.unmeasured_bytes_left =
@@ -179,6 +184,7 @@ impl Store {
     fn estimate_snapshot(&self) {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
+            // A member, with its name and URLs, is estimated as four entries.
             let entries = arena.values.run_count()
                 + self.leases.len()
                 + 4 * self.members.len()

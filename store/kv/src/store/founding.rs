@@ -17,8 +17,9 @@ use crate::once::Clients;
 use crate::snapshot::{FrozenStore, REVISION_MAX, State, invalid};
 
 impl FrozenStore {
-    /// Returns the state of `snapshot` for a new cluster, as of the delivery at `at`. Its revision
-    /// is raised by `bump` and, unless that is zero, compacted there.
+    /// Returns the state of `snapshot` for a new cluster, with `at` as its applied log position.
+    /// Unless `bump` is zero, the revision is raised by `bump`, and the history is compacted at the
+    /// new revision.
     ///
     /// # Errors
     /// If the snapshot cannot be read or decoded, or was written without a total order; if the

@@ -1,5 +1,5 @@
-//! Changes that another cluster has committed already, for a copy that follows it. They are never
-//! in a log.
+//! Applies changes that another cluster has committed already, to a store that follows that cluster
+//! as a copy. These changes do not go through a log.
 
 use synod_core::Audience;
 
@@ -9,11 +9,12 @@ use crate::lease::Lease;
 use crate::op::Txn;
 
 impl Store {
-    /// Applies the changes of one revision. Unlike a request, they may put and delete the same key:
-    /// the check of requests misses a range that is open at its end, so a history can contain both.
+    /// Applies the changes of one revision, without validating them. They may put and delete the
+    /// same key: etcd's check for duplicate keys misses some cases, such as a deletion without an
+    /// upper end, so a history can contain both.
     ///
     /// # Errors
-    /// For a lease that does not exist.
+    /// If a put names a lease that does not exist, or exceeds the quota of a prefix.
     pub fn import_revision(&mut self, changes: &Txn) -> Result<(), OpError> {
         self.txn(changes, Audience::None).map(drop)
     }

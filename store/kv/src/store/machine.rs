@@ -171,8 +171,8 @@ impl Store {
         };
         self.deferred.abandon();
         self.frozen = Weak::new();
-        // A leader never restores another replica's snapshot. If this replica leads after all, it
-        // is promoted again.
+        // The timers of leases belong to the old state, too. A leader normally restores no snapshot
+        // of another replica; if this replica is the leader nevertheless, it is promoted again.
         self.lessor = Default::default();
         match state.convergent {
             None => self.hub.history_replaced(&self.mvcc.view),
@@ -186,6 +186,7 @@ impl Store {
     /// continue in the other one.
     fn take_over(&mut self, mut theirs: Convergent) {
         let own = self.convergent.take().expect("the caller compared the kinds");
+        // After a restart, the store has applied no delivery when it restores its own snapshot.
         let is_restart = theirs.node == own.node && own.vector.is_empty();
         theirs.node = own.node;
         self.convergent = Some(theirs);

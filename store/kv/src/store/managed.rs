@@ -1,5 +1,5 @@
-//! The store as the state of a node: the table of members, alarms of removed ones, background work
-//! and leases.
+//! What the node needs from its state machine: the lineage, the table of members, feature levels,
+//! background work, disk space and the expiry of leases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -22,8 +22,9 @@ use crate::op_wire::MARK;
 const RESERVE_WRITE_BYTES_MAX: u64 = 512;
 
 impl Store {
-    /// Adds a command to the [`Lineage`]. If the command is a [`NodeCommand::Mark`], that is its
-    /// only effect, and its reply is returned.
+    /// Adds a command to the [`Lineage`], by which members check that they have applied the same
+    /// commands. A [`NodeCommand::Mark`] has no other effect, so its reply is returned. For other
+    /// commands the result is `None`, and the caller applies them.
     #[inline]
     pub(super) fn extend_lineage(&mut self, at: Index, command: &Command) -> Option<Reply> {
         let Some(Ok(number)) = command.payload.strip_prefix(&[MARK]).map(<[u8; 8]>::try_from)
@@ -78,10 +79,10 @@ impl Managed for Store {
         alarms.map(|alarm| Op::Alarm(AlarmAction::Deactivate(*alarm)).payload()).collect()
     }
 
-    /// The budget counts the versions that lagging watchers read; the scrubber checks a quarter as
-    /// many.
+    /// `budget` is the number of versions to read for lagging watchers. The cleanup after deletions
+    /// and compactions visits a quarter as many keys.
     fn background_work(&mut self, now: Time, budget: usize) -> bool {
-        // Leases that this flush has granted or renewed start now.
+        // Leases whose grant or renewal was applied since the last call start to run now.
         self.lessor.advance(now);
         if self.alarms.iter().any(|alarm| alarm.kind == AlarmKind::Corrupt) {
             // The store refuses renewal commands meanwhile, so it cannot know which leases were

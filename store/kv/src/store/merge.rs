@@ -1,4 +1,5 @@
 //! Merges the states of two replicas that have each discarded messages which the other one needs.
+//! It is used only under causal broadcast; `convergent` explains *marks* and the *floor*.
 //!
 //! Usually a replica adopts another's snapshot and then delivers again what it had beyond it. After
 //! a long partition both sides may have discarded broadcasts that the other one needs. No snapshot
@@ -39,8 +40,8 @@ impl Store {
         if let Some(files) = self.files() {
             merged.keep_values_in(files.clone());
         }
-        // No replica with this many commands was ever at a lower revision: the merged history
-        // begins here.
+        // Each delivered command counts one revision. So this is the revision of a replica that has
+        // delivered the commands of both states, and neither state's revision is higher.
         let revision = merged.revision() + both.commands.total() as i64;
         let mut keys: BTreeSet<Bytes> = BTreeSet::new();
         for view in [&self.mvcc.view, &other.mvcc.view] {

@@ -166,7 +166,8 @@ impl Store {
         }
     }
 
-    /// Applies a command and records its position.
+    /// Applies the command at the log position `at`. `audience` says whether a client waits for the
+    /// reply at this replica; it never changes the effect.
     pub fn apply_command(&mut self, at: Index, command: &Command, audience: Audience) -> Reply {
         assert!(at >= self.applied, "positions ascend: {at:?} after {:?}", self.applied);
         self.applied = at;
@@ -230,6 +231,7 @@ impl Store {
                 self.mvcc.quotas.set(&self.mvcc.view, prefix, *limits).map(|()| OpReply::Done)
             }
             Op::Auth(change) => self.change_auth(change),
+            // Decoding never nests these two, and a caller that builds an `Op` must not either.
             Op::Once(_) | Op::Signed(_) => unreachable!("they were taken apart above"),
         };
         self.reply_to(audience, result)
@@ -485,7 +487,7 @@ impl Store {
     /// Reads a range at the current or an earlier revision.
     ///
     /// # Errors
-    /// If the revision cannot be read.
+    /// If the revision or a value cannot be read.
     pub fn range(&self, request: &RangeRequest) -> Result<RangeReply, OpError> {
         self.mvcc.view.range(request)
     }
@@ -493,7 +495,7 @@ impl Store {
     /// Runs a read-only transaction.
     ///
     /// # Errors
-    /// As [`Store::range`]; [`OpError::Malformed`] if it could write.
+    /// As [`Store::range`]; [`OpError::Malformed`] if the chosen branch has anything but ranges.
     pub fn read_txn(&self, txn: &Txn) -> Result<TxnReply, OpError> {
         self.mvcc.view.read_txn(txn)
     }
@@ -599,8 +601,9 @@ impl Store {
         self.mvcc.quotas.quotas()
     }
 
-    /// The size of all versions that are not compacted, with a fixed overhead for each. It is equal
-    /// on all replicas, and limited by the quota.
+    /// The bytes that the quota limits: all versions that are not compacted, with a fixed overhead
+    /// for each. With a total order, this is equal on all replicas. A convergent store adds the
+    /// marks of its recent writes.
     #[must_use]
     pub fn size(&self) -> u64 {
         self.mvcc.size() + self.convergent.as_ref().map_or(0, Convergent::bytes)

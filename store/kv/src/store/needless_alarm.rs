@@ -1,9 +1,10 @@
 //! Keeps a write that would store nothing from raising the NOSPACE alarm, which stops the writes of
 //! all clients.
 //!
-//! Applying a write compares its largest possible size with the store's quota before it checks
-//! anything else. That order is replicated: every release must reach the same state from the same
-//! log, so it cannot change. Instead, the member that receives the write takes two measures:
+//! Applying a write compares its cost, which for a transaction is that of the larger branch, with
+//! the store's quota before it checks anything else. That order is replicated: every release must
+//! reach the same state from the same log, so it cannot change. Instead, the member that receives
+//! the write takes two measures:
 //!
 //! 1. Before it proposes a write that would exceed the quota, it tries the write without effect
 //!    ([`Store::refuse_without_alarm`]). A write that fails this trial never enters the log.
@@ -53,6 +54,7 @@ impl Store {
         }
         // The trial reveals whether keys and leases exist, so the caller's permissions come first.
         let op = self.authorize(op)?;
+        // The server has checked its own limit of operations already.
         op.validate(usize::MAX)?;
         let Err(refusal) = self.try_without_effect(op) else { return Ok(()) };
         self.mvcc.quotas.count_refusals(&refusal.full_prefixes);

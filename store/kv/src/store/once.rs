@@ -10,7 +10,8 @@ use crate::once::{ANSWER_BYTES_MAX, Answered, ClientRequest, Once};
 use crate::op::{Op, OpReply, RangeRequest, Reply, Txn, TxnOp};
 
 impl Store {
-    /// Keeps the replies to clients' requests from now on, until they are taken.
+    /// Keeps the replies to exactly-once requests from now on. The caller must call `take_answers`
+    /// regularly, because nothing else drops them.
     pub fn keep_answers(&mut self) {
         self.answers.get_or_insert_default();
     }
@@ -74,7 +75,7 @@ impl Store {
     }
 
     /// Estimates the bytes that an operation's ranges and deletions would return now. Both branches
-    /// of a transaction count.
+    /// of a transaction count. The previous pairs of puts do not.
     fn reply_bytes(&self, op: &Op) -> u64 {
         match op {
             Op::DeleteRange(delete) if delete.prev_kv => self.view().range_bytes(&RangeRequest {

@@ -11,8 +11,8 @@ use crate::mutants::Mutant;
 use crate::view::View;
 
 impl Hub {
-    /// Cancels every watcher after a rewind, because revisions that it has seen may come again with
-    /// other events.
+    /// Cancels every watcher after applied commands were rolled back, because revisions that a
+    /// watcher has seen may come again with other events.
     pub(crate) fn taken_back(&mut self) {
         let mut all: Vec<WatcherId> = self.watchers.keys().collect();
         all.sort_unstable();
@@ -22,7 +22,8 @@ impl Hub {
         }
     }
 
-    /// Cancels watchers whose owners lack the permission for their interval.
+    /// Cancels watchers whose owners lack the permission for their interval. `allow` gets a
+    /// watcher's owner, key and range end.
     pub(crate) fn revoke(
         &mut self,
         allow: impl Fn(Option<&WatchOwner>, &[u8], &[u8]) -> Result<(), OpError>,
@@ -52,9 +53,9 @@ impl Hub {
         self.queue_reply(stream, message(watch_id));
     }
 
-    /// The store took a state from another history, which begins with `view.revision`. Every
-    /// watcher that has seen the old history, or waits for it, gets a compaction error. Watchers of
-    /// future revisions stay.
+    /// Called when a convergent store has taken another replica's state, whose history begins with
+    /// `view.revision`. Every watcher that has seen the old history, or waits for it, gets a
+    /// compaction error. Watchers of future revisions stay.
     pub(crate) fn history_ended(&mut self, view: &View) {
         self.unpin_history();
         self.revision = view.revision;
@@ -85,7 +86,8 @@ impl Hub {
         }
     }
 
-    /// The store took another state from the same history: all watchers continue at their revision.
+    /// Called when the store has restored a snapshot of the same history. Every watcher continues
+    /// with the first revision that it has not received.
     pub(crate) fn history_replaced(&mut self, view: &View) {
         self.unpin_history();
         let mut behind = Vec::new();

@@ -48,9 +48,9 @@ type BatchesByGroup = HashMap<GroupId, Vec<SharedBatch>, FixedState>;
 #[derive(Debug)]
 pub(super) struct Pass {
     batches: BatchesByGroup,
-    /// The first revision that any of its watchers misses.
+    /// The first revision that any watcher of the pass misses.
     from: i64,
-    /// The compacted revision as its watchers see it.
+    /// The compacted revision as the watchers of the pass see it; see `compacted_for`.
     compacted: i64,
     /// Where a suspended pass continues. No record moves meanwhile: see [`Hub::pins_history`].
     resume_at: Option<HistoryPosition>,
@@ -103,8 +103,8 @@ impl Hub {
                 let (from, first) = self.first_servable(view)?;
                 let compacted = self.compacted_for(view, first);
                 if from < compacted {
-                    // Events that it misses are gone. As in etcd, it is canceled, and never skips
-                    // them.
+                    // Events that the watcher misses are compacted. As in etcd, it is canceled, and
+                    // never skips them.
                     let compact_revision = view.compacted;
                     self.cancel_with(first, |watch_id| WatchOutput::Compacted {
                         watch_id,
@@ -177,7 +177,8 @@ impl Hub {
         Some(first)
     }
 
-    /// The compacted revision as a watcher sees it: compactions do not affect it while it is held.
+    /// The compacted revision as a watcher sees it. A *held* watcher lags only because of a
+    /// deferred deletion, so later compactions do not affect it; see `hold`.
     fn compacted_for(&self, view: &View, id: WatcherId) -> i64 {
         if self.watchers[id].is_held { self.hold.compacted } else { view.compacted }
     }

@@ -131,7 +131,8 @@ impl Batcher {
         self.bytes.len()
     }
 
-    /// Appends the event of a record, with the previous pair.
+    /// Appends the event of a record. `before` is the key's previous version, if the event is to
+    /// include it.
     pub(super) fn push(&mut self, arena: &Arena, record: &Record<'_>, before: Option<Record<'_>>) {
         // A tombstone's pair has only its key. In etcd, its event also has the revision of the
         // deletion.

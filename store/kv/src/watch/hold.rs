@@ -1,4 +1,5 @@
-//! Watchers that wait for the tombstones of a deferred deletion.
+//! Watchers that wait for the tombstones of a deferred deletion. Such a deletion takes effect at
+//! once, but its tombstones, from which the events are built, are written later.
 //!
 //! They lag through no fault of their own, so they are *held*: until they have caught up with the
 //! revision at which the deletion was completed, later compactions neither cancel them nor take
@@ -14,14 +15,17 @@ use crate::view::View;
 pub(super) struct Hold {
     /// The number of held watchers; all of them lag.
     pub(super) watchers: usize,
-    /// The compacted revision as they see it.
+    /// The compacted revision as the held watchers see it: the one from when the first of them was
+    /// held.
     pub(super) compacted: i64,
     /// A watcher is released when it has passed this revision.
     pub(super) until: i64,
 }
 
 impl Hub {
-    /// Holds the synced watchers whose interval a deferred deletion of the newest write `concerns`.
+    /// Holds the synced watchers that need the events of a deferred deletion in the newest write.
+    /// `concerns` says whether the deletion affects a watched interval. Call it before the write is
+    /// published, or they would get only a part of the revision.
     pub(crate) fn hold(&mut self, view: &View, concerns: impl Fn(&Interval) -> bool) {
         // Watchers that are held already must keep their older compacted revision.
         if self.hold.watchers == 0 {

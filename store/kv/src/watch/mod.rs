@@ -137,9 +137,10 @@ struct Watcher {
     /// events advance this, so it may be far below the store's revision.
     next: i64,
     flags: WatchFlags,
-    /// Whether it got anything since the last round of progress notifications.
+    /// Whether the watcher was created or got events since the last round of progress
+    /// notifications.
     was_active: bool,
-    /// Whether it lags because of a deferred deletion; see `hold`.
+    /// Whether the watcher lags because of a deferred deletion; see `hold`.
     is_held: bool,
 }
 
@@ -173,8 +174,9 @@ pub struct Hub {
     lagging: BTreeSet<(i64, WatcherId)>,
     /// Streams with messages that were not reported by [`Hub::take_ready`] yet.
     ready: Vec<StreamId>,
-    /// The size of all queues.
+    /// The bytes of events in all queues.
     bytes: usize,
+    /// The ID of the group that was created last.
     next_group: GroupId,
     /// The groups that match a write, each with the position of a matching change. Kept to reuse
     /// its allocation.
@@ -185,7 +187,8 @@ pub struct Hub {
     hold: hold::Hold,
     /// A pass that has stopped within a large revision.
     suspended: Option<catch_up::Pass>,
-    /// Versions of one revision that a pass reads at least before it stops.
+    /// A pass that is over its budget is suspended once it has read this many versions of one
+    /// revision.
     versions_at_once: usize,
 }
 
@@ -273,7 +276,8 @@ impl Hub {
         self.owners.next = None;
     }
 
-    /// Refuses to create a watcher.
+    /// Queues the refusal of a watcher that the server has rejected itself, as for a missing
+    /// permission.
     pub fn refuse(&mut self, stream: StreamId, reason: OpError) {
         let reason = WatchRefusal::Denied(reason);
         self.queue_reply(stream, WatchOutput::Refused { revision: self.revision, reason });
@@ -335,6 +339,7 @@ impl Hub {
             open.watchers.values().all(|id| self.watchers[*id].is_current(self.revision));
         mutant!(WatchProgressAhead => let all_current = true);
         if !open.watchers.is_empty() && all_current {
+            // In etcd's protocol, the ID -1 addresses all watchers of the stream.
             self.queue_reply(
                 stream,
                 WatchOutput::Progress { watch_id: -1, revision: self.revision },
@@ -461,7 +466,8 @@ impl Hub {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let stream = self.streams.get_mut(watcher.stream).expect("a watcher's stream is open");
         let cost = Stream::cost(batch);
-        // A held watcher's client has had no time to take the large batch that it waited for.
+        // A held watcher's client has had no time to take the large batch that it waited for. So
+        // the largest batch in the queue does not count against the limits.
         let exempt = if watcher.is_held { stream.largest } else { 0 };
         let fits = stream.bytes + cost <= self.queue_bytes_max + exempt
             && self.bytes + cost <= WATCH_TOTAL_BYTES_MAX + exempt;
@@ -477,7 +483,7 @@ impl Hub {
         true
     }
 
-    /// Marks a watcher as synced.
+    /// Marks a watcher as synced. The caller must have removed it from its previous list.
     fn sync(&mut self, id: WatcherId) {
         let watcher = self.watchers.get_mut(id).expect("a known watcher");
         let group = self.groups.get_mut(&watcher.group).expect("a watcher's group exists");
@@ -659,7 +665,7 @@ pub struct WatchCounts {
     pub streams: usize,
     /// All watchers.
     pub watchers: usize,
-    /// Watchers that lag.
+    /// Watchers that lag, including those that wait for room in their stream's queue.
     pub slow_watchers: usize,
     /// The bytes of queued events; shared bytes count for each stream.
     pub queued_bytes: usize,

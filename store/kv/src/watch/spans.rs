@@ -37,7 +37,8 @@ type Ids = SmallVec<[GroupId; 2]>;
 pub(super) struct Spans {
     keys: HashMap<Bytes, Ids, FixedState>,
     prefixes: HashMap<Bytes, Ids, FixedState>,
-    /// The number of prefixes of each length.
+    /// The number of watched prefixes of each length, so that a key is looked up only at those
+    /// lengths.
     lengths: BTreeMap<usize, usize>,
     froms: BTreeMap<Bytes, Ids>,
     ranges: BTreeMap<(Bytes, Bytes), Ids>,
@@ -66,7 +67,7 @@ impl Span {
         })
     }
 
-    /// The key and the range end that mean the same.
+    /// The interval as the key and the range end of a request.
     pub(super) fn bounds(&self) -> (&[u8], Cow<'_, [u8]>) {
         match self {
             Span::Key(key) => (key, Cow::Borrowed(&[])),

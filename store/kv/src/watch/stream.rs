@@ -19,16 +19,16 @@ new_key_type! {
 /// Why a watcher was refused.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum WatchRefusal {
-    /// Its interval is empty.
+    /// The requested interval is empty.
     #[error("mvcc: watcher range is empty")]
     EmptyRange,
-    /// Its stream has a watcher with this ID.
+    /// The stream already has a watcher with the requested ID.
     #[error("mvcc: duplicate watch ID provided on the WatchStream")]
     DuplicateId,
-    /// Its start revision is negative.
+    /// The start revision is negative.
     #[error("etcdserver: mvcc: required revision has been compacted")]
     NegativeRevision,
-    /// Its client may not see these keys.
+    /// The client may not read these keys.
     #[error("{0}")]
     Denied(OpError),
 }
@@ -38,7 +38,7 @@ pub enum WatchRefusal {
 pub enum WatchOutput {
     /// The watcher was created; always before its first event.
     Created {
-        /// Its ID.
+        /// The watcher's ID.
         watch_id: i64,
         /// For the response header.
         revision: i64,
@@ -64,14 +64,14 @@ pub enum WatchOutput {
     },
     /// The client has canceled the watcher.
     Canceled {
-        /// Its ID.
+        /// The watcher's ID.
         watch_id: i64,
         /// For the response header.
         revision: i64,
     },
     /// The watcher was canceled because its next revision is compacted. The header's revision is 0.
     Compacted {
-        /// Its ID.
+        /// The watcher's ID.
         watch_id: i64,
         /// The lowest readable revision.
         compact_revision: i64,
@@ -79,15 +79,15 @@ pub enum WatchOutput {
     /// The watcher was canceled because applied commands were undone, and its events may be void.
     /// To be sent with the reason [`TAKEN_BACK`].
     TakenBack {
-        /// Its ID.
+        /// The watcher's ID.
         watch_id: i64,
-        /// For the response header: the revision after the rewind.
+        /// For the response header: the revision after the rollback.
         revision: i64,
     },
     /// The watcher is gone, because its owner may not see these keys any more, or a value cannot be
     /// read.
     Revoked {
-        /// Its ID.
+        /// The watcher's ID.
         watch_id: i64,
         /// For the response header.
         revision: i64,
@@ -103,7 +103,7 @@ pub enum WatchOutput {
     },
 }
 
-/// The cancel reason after a rewind.
+/// The cancel reason after applied commands were rolled back.
 pub const TAKEN_BACK: &str = "synod: a reorganisation or a failover rolled back applied writes, so events sent to this watch may be \
  invalid: read again, then watch from the revision of that read";
 
@@ -157,7 +157,7 @@ pub(super) struct Stream {
     pub(super) parked: Vec<WatcherId>,
     /// Where the search for a free watcher ID continues.
     next_id: i64,
-    /// Whether another thread is reading the values of its next message.
+    /// Whether another thread is reading the values of the stream's next message.
     is_being_read: bool,
 }
 
@@ -177,6 +177,8 @@ impl Stream {
         id
     }
 
+    /// Queues a message other than events. It is never refused: the server limits such messages
+    /// with `has_room_for_replies`.
     pub(super) fn push(&mut self, output: WatchOutput) {
         self.replies += 1;
         self.queue.push_back(Item::Ready(output));
