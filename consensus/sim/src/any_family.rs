@@ -139,6 +139,8 @@ impl fmt::Debug for dyn AnyFamily {
     }
 }
 
+/// Implements `AnyFamily` for `F`. The marker is `fn() -> F` so that the type is `Sync` for any
+/// `F`.
 struct Erased<F>(PhantomData<fn() -> F>);
 
 impl<F: Family> AnyFamily for Erased<F> {

@@ -4,8 +4,8 @@
 //! equivocates (sends different messages to different peers), stays silent, replays old messages,
 //! sends one peer's message to another, or behaves correctly for a while, which is the hardest to
 //! tolerate. The transport authenticates senders, so a liar cannot impersonate another replica.
-//! Signatures inside messages are the protocol's own, and
-//! [`Family::bend`](crate::family::Family::bend) forges them badly.
+//! Signatures inside messages are the protocol's own. In
+//! [`Family::bend`](crate::family::Family::bend), a liar can sign only with its own key.
 //!
 //! Liars collude: each knows what any of them has received ([`SharedInbox`]), and can send every
 //! peer a message that fits it.
@@ -16,7 +16,7 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_core::{AnyMessage, Index, NodeId, Rng};
 use synod_replica::{Chunk, Packet};
 
-/// The number of a liar's messages that are kept for replays.
+/// The number of a liar's packets that are kept for replays.
 const MEMORY_MAX: usize = 64;
 
 /// A liar's earlier messages.
@@ -138,8 +138,9 @@ impl Tactic {
 const STATE_BYTES: usize = 64;
 
 impl Memory {
-    /// A forged snapshot that the receiver did not ask for, with a valid checksum and `message`
-    /// attached.
+    /// Forges a snapshot at `at` that the receiver did not ask for, as one chunk with a valid
+    /// checksum and `message` attached. The content is a remembered snapshot, or zeros, with one
+    /// bit flipped.
     pub(crate) fn false_state(&self, at: Index, message: AnyMessage, rng: &mut Rng) -> Chunk {
         let given = self.sent.iter().rev().find_map(|(_, packet)| match packet {
             Packet::Chunk(chunk) if chunk.offset == 0 && chunk.end.is_some() => {

@@ -14,11 +14,12 @@ use crate::subject::{RecordOf, ReplyOf, Subject};
 /// One client.
 #[derive(Clone, Debug)]
 pub struct Client {
-    /// The replica that it uses.
+    /// The replica that the client uses. `NodeId(0)` means none, after a refused connection.
     pub node: NodeId,
     /// The client's identity in the history. The operations of one process never overlap.
     process: u32,
-    /// The number of its operation: late replies and timeouts of earlier ones are ignored.
+    /// The number of the client's latest operation. Late replies and timeouts of earlier operations
+    /// are ignored.
     pub turn: u64,
     /// The index in [`Clients::records`] of the operation in flight.
     pub open: Option<usize>,
@@ -70,7 +71,7 @@ impl<S: Subject> Clients<S> {
         clients
     }
 
-    /// Adds a client that uses one replica; returns its index.
+    /// Adds a client that begins at the replica `node`, and returns the client's index.
     pub fn hire(&mut self, node: NodeId) -> usize {
         let process = self.new_process();
         self.clients.push(Client { node, process, turn: 0, open: None, token: Vector::default() });
@@ -87,7 +88,7 @@ impl<S: Subject> Clients<S> {
         self.rng.span(max / 10, max)
     }
 
-    /// Chooses a client's next replica and request.
+    /// Chooses a client's next request, and its replica among `nodes`, which must not be empty.
     pub fn choose(&mut self, subject: &mut S, client: usize, nodes: &[NodeId]) -> (NodeId, S::Ask) {
         let before = self.clients[client].node;
         let moves = self.rng.chance(0.2) || !nodes.contains(&before);
@@ -139,7 +140,8 @@ impl<S: Subject> Clients<S> {
         client.open.map(|index| &self.records[index].ask)
     }
 
-    /// Records the end of an operation, and returns it.
+    /// Records the end of a client's open operation, and returns the operation; `None` if it has
+    /// none.
     pub fn end(
         &mut self,
         client: usize,

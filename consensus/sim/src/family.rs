@@ -4,6 +4,9 @@
 //! so for ours. The simulator itself is not generic over the family:
 //! [`erase`](crate::any_family::erase) turns the type into the object that it calls. A new item of
 //! this trait therefore needs a counterpart in [`AnyFamily`](crate::any_family::AnyFamily).
+//!
+//! The *core* is the set of replicas that are healed at the end of a run, and must then make
+//! progress. A *liar* is a Byzantine replica.
 
 use std::ops::RangeInclusive;
 use std::time::Duration;
@@ -32,7 +35,8 @@ pub trait Family: Sized + 'static {
     /// How reads are answered.
     const READS: Reads = Reads::Fenced;
 
-    /// The largest difference between the machines' clocks at the start.
+    /// The largest difference between the machines' clocks at the start. The default is about 18
+    /// minutes.
     const CLOCKS_APART: Duration = Duration::from_nanos(1 << 40);
 
     /// Whether any replica can be elected whose log is as up to date as those of a majority (Raft
@@ -53,7 +57,7 @@ pub trait Family: Sized + 'static {
     }
 
     /// Describes how a replica has broken a promise; `None` if it has kept it. The simulator checks
-    /// this after a restart, and whenever the replica makes another promise.
+    /// this after a restart, after a repair, and whenever the replica makes another promise.
     fn forgot(_promised: &Promise, _protocol: &Self::Protocol) -> Option<String> {
         None
     }
@@ -64,7 +68,8 @@ pub trait Family: Sized + 'static {
         None
     }
 
-    /// Whether, as far as this replica knows, a decision is on a majority of the voters.
+    /// Returns whether, as far as this replica knows, each decision is stored on a majority of the
+    /// voters. Faults that destroy a member's entries use this to make sure that a copy is left.
     fn copies_on_majority(_protocol: &Self::Protocol) -> bool {
         true
     }
@@ -107,8 +112,8 @@ pub trait Family: Sized + 'static {
         None
     }
 
-    /// The longest time in which a healthy core replies. Clients use it as a timeout, and liveness
-    /// is measured in it.
+    /// The longest time in which a healthy core replies. The clients' timeouts and the deadline for
+    /// recovery are proportional to it.
     fn answer_within(options: &<Self::Protocol as Protocol>::Options) -> Duration {
         Self::election_timeout(options)
     }
@@ -118,7 +123,8 @@ pub trait Family: Sized + 'static {
         Disruption::Harmless
     }
 
-    /// Whether linearizable reads of this protocol depend on synchronised clocks.
+    /// Returns how much clock drift the protocol tolerates with these options. Leases, for example,
+    /// need a bound.
     fn clocks(_options: &<Self::Protocol as Protocol>::Options) -> Clocks {
         Clocks::Free
     }
@@ -157,8 +163,9 @@ pub trait Family: Sized + 'static {
         format!("term {number}")
     }
 
-    /// Appends the entries of the replica's in-memory log, by ascending index: for log matching and
-    /// leader completeness.
+    /// Appends the entries of the replica's in-memory log, by ascending index and without gaps.
+    /// They are checked for log matching and leader completeness. The default appends nothing,
+    /// which skips these checks.
     fn log(_protocol: &Self::Protocol, _entries: &mut Vec<LogEntry>) {}
 
     /// How often a liar changes this message.
@@ -218,15 +225,17 @@ pub enum Finality {
     Probable,
 }
 
-/// A promise that a replica made to others, and that its disk must keep.
+/// A promise that a replica made to others, and that its disk must keep. `Family::promise` creates
+/// it, and `Family::forgot` interprets it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Promise {
-    /// The instance that the promise is about, for protocols in which each one has ballots of its
-    /// own; otherwise it covers all.
+    /// The slot, sequence number or view that the promise is about. `None` if it covers the whole
+    /// log.
     pub place: Option<Index>,
-    /// The replica has reached this term, and never returns to an earlier one.
+    /// The term, view or ballot that the replica has reached. It never returns to an earlier one.
     pub term: u64,
-    /// While in that term, its log holds everything up to this index, whose entry has this term.
+    /// The position at which the replica has accepted something, and a number that identifies what.
+    /// The number is the entry's term in Raft, a digest in PBFT, and otherwise the ballot.
     pub holds: Option<(Index, u64)>,
 }
 

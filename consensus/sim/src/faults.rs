@@ -143,8 +143,9 @@ impl FaultSet {
         FaultKind::ALL.iter().copied().filter(move |kind| self.has(*kind))
     }
 
-    /// Parses `all`, `none`, or names separated by commas; `-name` removes one from those before it
-    /// (from all, if it comes first).
+    /// Parses a list that is separated by commas, from left to right. A name adds its kind, and
+    /// `-name` removes it. `all` and `none` replace the set so far, and an empty item counts as
+    /// `none`. A list that begins with `-name` starts from all kinds.
     ///
     /// # Errors
     /// The unknown name, with its column.
@@ -267,8 +268,8 @@ pub enum Packets {
 pub enum Until {
     /// When its time is over.
     Clock,
-    /// When a leader has been elected, so that the previous one returns without knowing of it; at
-    /// the latest when its time is over.
+    /// Shortly after the next election, so that the previous leader returns without knowing of its
+    /// successor. Without an election, when the fault's time is over.
     Lead,
 }
 
@@ -284,9 +285,9 @@ pub enum Until {
 pub enum Fault {
     /// A network partition, for this time or until some time after the next election.
     Partition { shape: Shape, lasts: Duration, until: Until, draw: u64 },
-    /// Partitions a leader that was just asked for something from the result; or, after a
-    /// configuration change, the members that need not know of it from the leader and the new
-    /// member.
+    /// A partition that keeps some members from learning the result of an operator's request. After
+    /// `Cue::Asked` it cuts off the leader that was asked. After `Cue::Members` it separates the
+    /// leader and the newest machine from the others.
     LeaveOut { lasts: Duration },
     /// A link delays all packets.
     Clog { draw: u64, lasts: Duration },
@@ -296,7 +297,7 @@ pub enum Fault {
     Power { target: Target, loss: Loss, down: Duration },
     /// All machines lose power.
     Blackout { loss: Loss, down: Duration },
-    /// The power fails at a call to the disk, after `skip` others.
+    /// The power fails at the disk call that `trap` selects.
     CrashAtDisk { target: Target, trap: DiskTrap, loss: Loss, down: Duration },
     /// The process ends at a packet that it sends, after `skip` others, or `skip` others of a rare
     /// kind. With a `loss` its machine loses power, too.
@@ -318,7 +319,8 @@ pub enum Fault {
     StuckDisk { target: Target, lasts: Duration },
     /// The disk is full.
     FullDisk { target: Target, lasts: Duration },
-    /// The disk has so many free bytes; if `is_log_apart`, the log has a volume of its own.
+    /// The disk has only `free` bytes left. If `is_log_apart`, the log has a volume of its own, and
+    /// the limit applies only to the other files.
     NearlyFull { target: Target, lasts: Duration, free: u64, is_log_apart: bool },
     /// A call to the disk fails. A replica that stops because of it restarts later.
     DiskError { target: Target, trap: DiskTrap, down: Duration },
@@ -340,8 +342,8 @@ pub enum Fault {
     FalseHint { target: Target, lasts: Duration },
     /// The next step of a cluster that grows to `voters`.
     Grow { voters: usize, draw: u64 },
-    /// A member restarts with the current release; if it has that and `may_roll_back`, with an
-    /// older one.
+    /// A member of the older release restarts with the current release. A member of the current
+    /// release restarts with the older release if `may_roll_back`.
     Upgrade { target: Target, may_roll_back: bool, down: Duration },
     /// A client sends a command that the older release does not know.
     NewCommand { draw: u64 },

@@ -19,7 +19,7 @@ use synod_node::workers::{FileGuard, Intake};
 
 use crate::own_files::OwnFiles;
 
-/// Writes a peer's snapshot in a replica's own form.
+/// Converts a peer's snapshot into the form in which this replica stores its own snapshots.
 pub type Converter =
     Box<dyn FnOnce(&SnapshotRef, &mut dyn io::Write) -> io::Result<FileGuard> + Send>;
 
@@ -52,7 +52,8 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
         None
     }
 
-    /// Called before a flush, for what a server's threads do about a lack of disk space.
+    /// Called before a flush. The state machine may react to a lack of disk space here, as
+    /// background threads do in the server.
     fn tend_volume(&mut self) {}
 
     /// Returns a converter if the state machine stores a peer's snapshot in its own files.
@@ -70,7 +71,8 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
         None
     }
 
-    /// The clock that all future commands exceed, without a total order.
+    /// For protocols without a total order: returns the logical clock that every future command
+    /// must exceed.
     fn floor(&self) -> u64 {
         0
     }
@@ -87,7 +89,7 @@ pub struct Applied {
     pub id: CommandId,
     /// A digest of its payload.
     pub payload: u64,
-    /// The chain after it.
+    /// The value of `Audited::chain` after this command.
     pub chain: u64,
 }
 
@@ -97,7 +99,7 @@ pub struct Audited<M> {
     pub inner: M,
     /// The number of commands applied since the start.
     pub count: u64,
-    /// The digest over all of them, and over the state after each.
+    /// The digest over all applied commands, and over the state after each.
     pub chain: u64,
     /// The commands applied since the oracles last took them.
     pub trail: Vec<Applied>,
@@ -113,7 +115,7 @@ pub struct Audited<M> {
     /// Evidence that a command's clock did not exceed [`Auditable::floor`]: the clock, and the
     /// floor.
     pub late: Option<(u64, u64)>,
-    /// Bytes that make each snapshot larger, as a large state would.
+    /// The number of bytes that pad each snapshot, to imitate a large state.
     pub ballast: u64,
 }
 
@@ -211,6 +213,8 @@ impl<M: Auditable> Machine for Audited<M> {
         self.inner.is_saturated()
     }
 
+    /// Lets the state machine convert its part of the snapshot, and keeps the audit header in
+    /// front.
     fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
         let own = AuditedSnapshot::read(snapshot)?.inner;
         let header = snapshot.read(0, (snapshot.bytes - own.bytes) as usize)?;

@@ -1,6 +1,7 @@
-//! Mutants of the layers other than the protocol: log, replica, node and state machine. The option
-//! `mutant=NAME` activates one, as with a protocol's own; they exist only with the cargo feature
-//! `mutants`.
+//! Mutants of the layers other than the protocol: log, replica, node and state machine.
+//!
+//! A *mutant* is a deliberate bug that the simulator must find. The option `mutant=NAME` activates
+//! one. Mutants exist only with the cargo feature `mutants`.
 
 use std::marker::PhantomData;
 
@@ -10,7 +11,7 @@ use crate::any_family::AnyFamily;
 pub use crate::subject::Mutant;
 use crate::subject::Subject;
 
-/// All mutants; none in an ordinary build.
+/// Returns the mutants of all layers other than the protocol; none in an ordinary build.
 #[must_use]
 pub fn all<S: Subject>() -> Vec<Mutant> {
     let mut all = Vec::new();
@@ -46,7 +47,7 @@ pub fn of<S: Subject>(family: &'static dyn AnyFamily) -> Vec<Mutant> {
     mutants
 }
 
-/// The mutant of this name, if there is one.
+/// Returns `name` as a static string, if a layer other than the protocol has such a mutant.
 #[must_use]
 pub fn named<S: Subject>(name: &str) -> Option<&'static str> {
     all::<S>().into_iter().map(|mutant| mutant.name).find(|known| *known == name)
@@ -56,7 +57,8 @@ pub fn named<S: Subject>(name: &str) -> Option<&'static str> {
 pub struct ActiveMutant<S: Subject>(PhantomData<S>);
 
 impl<S: Subject> ActiveMutant<S> {
-    /// Activates the mutant of this name. A protocol's own is set in its options instead.
+    /// Activates the mutant of this name, or none. A protocol's mutants are set in its options
+    /// instead.
     #[must_use]
     pub fn new(name: Option<&str>) -> Self {
         activate::<S>(name);

@@ -9,7 +9,8 @@ use std::time::Duration;
 
 use synod_core::{NodeId, Rng, Time};
 
-/// The number of replicas that ever take part in one simulation, replaced ones included.
+/// The exclusive upper bound of the replica IDs in one simulation. Replaced replicas use up IDs,
+/// too.
 pub const NODES_MAX: usize = 4096;
 
 /// The rates of network faults, apart from cuts and clogs.
@@ -17,7 +18,7 @@ pub const NODES_MAX: usize = 4096;
 pub struct Rates {
     /// The minimum latency.
     pub delay_min: Duration,
-    /// The unit of the delays' tail, which doubles.
+    /// The range of the random delay that is added to `delay_min`, before any doubling.
     pub delay_step: Duration,
     /// How often the tail may double: the longest delay is
     /// `delay_min + delay_step * 2^doublings_max`.
@@ -93,7 +94,7 @@ pub enum Form {
     Value,
     /// Encoded, and decoded on arrival.
     Encoded,
-    /// Encoded, with a bit flipped.
+    /// Encoded, with up to three bits flipped.
     Corrupt,
 }
 
@@ -130,12 +131,12 @@ struct Lane {
 pub struct Load {
     /// Whether it is a snapshot chunk, which has a connection of its own.
     pub is_bulk: bool,
-    /// The time that it takes to leave; zero on a link without a limit.
+    /// The time to transmit the packet; zero on a link with unlimited bandwidth.
     pub takes: Duration,
 }
 
-/// A packet that would wait this many times as long as it takes to leave is dropped: queues are
-/// bounded.
+/// The capacity of a connection's send queue. A packet is dropped if it would wait longer than this
+/// many packets of its own size take to transmit.
 const QUEUED_PACKETS: u32 = 256;
 
 impl Network {

@@ -13,14 +13,16 @@ pub struct RepairEffects {
     pub messages: Vec<(NodeId, Bytes)>,
     /// Whether a new snapshot must replace the last one.
     pub rewrites_files: bool,
-    /// Data that it has given up, although the member's log had a copy.
+    /// Describes data that the repair has given up although the member's log had a copy. That is a
+    /// violation.
     pub wrongly_lost: Option<String>,
 }
 
 /// The files of a state machine.
 pub trait OwnFiles {
-    /// The parts of files that the state needs. With a position, only those that were written after
-    /// the snapshot there: their repair must succeed without a peer.
+    /// Returns the file names and byte ranges that the state needs, for the simulator to damage. No
+    /// range may be empty. With `after`, it returns only ranges written after the snapshot at that
+    /// position, which must be repairable without a peer.
     fn parts(&mut self, after: Option<Index>) -> Vec<(String, Range<u64>)>;
 
     /// Reads all files, and returns whether the state has damage.
@@ -29,9 +31,10 @@ pub trait OwnFiles {
     /// Whether the repair needs further steps.
     fn is_repairing(&self) -> bool;
 
-    /// Does the next step of the repair. Steps follow at this interval.
+    /// Runs the next step of the repair. `interval` is the time between steps, and `peers` are the
+    /// members that may be asked for copies.
     fn step(&mut self, now: Time, interval: Duration, peers: &[NodeId]) -> RepairEffects;
 
-    /// Takes the message of a peer's state machine; a step follows.
+    /// Receives a message from a peer's state machine. The simulator calls `step` soon afterwards.
     fn receive(&mut self, from: NodeId, message: Bytes);
 }

@@ -28,7 +28,8 @@ pub fn show_packet(packet: &Packet) -> String {
     }
 }
 
-/// The first word of a message or record in words: its kind.
+/// Returns the kind of a formatted message or record, which is its first word: `Vote` for
+/// `Vote { .. }`.
 #[must_use]
 pub fn kind_of(shown: &str) -> &str {
     shown.split([' ', '{', '(']).next().unwrap_or_default()
@@ -50,7 +51,7 @@ pub fn show_envelope(envelope: &Envelope) -> String {
     }
 }
 
-/// `voters 1 2 3, outgoing 1 2, learners 4`, without empty parts.
+/// Formats a configuration as `voters 1 2 3, outgoing 1 2, learners 4`, without the empty sets.
 pub(crate) fn show_members(members: &Members) -> String {
     let sets = [
         ("voters", &members.voters),

@@ -11,7 +11,7 @@ use synod_core::{NodeId, Rng};
 pub enum Shape {
     /// One replica is isolated.
     OneAlone,
-    /// Two groups, a majority and the rest.
+    /// Two groups of random sizes. If they are equal, neither has a majority.
     Halves,
     /// Two groups that both reach one replica in the middle.
     Bridge,
@@ -73,7 +73,8 @@ impl Shape {
         if n < 2 {
             return Vec::new();
         }
-        // In half of the cases the leader is the isolated replica, in the minority, or the bridge.
+        // In half of the cases the leader is moved to position 0. Depending on the shape it is then
+        // isolated, in the smaller group, the bridge, or the end of the chain.
         if let Some(place) = leader.and_then(|leader| order.iter().position(|node| *node == leader))
             && rng.chance(0.5)
         {
@@ -99,6 +100,7 @@ impl Shape {
                 // direction.
                 Shape::MajoritiesRing if n <= 3 => (b + n - a) % n == 1,
                 Shape::MajoritiesRing => {
+                    // A replica keeps just enough neighbours on each side to reach a majority.
                     let apart = (a + n - b) % n;
                     apart.min(n - apart) > (n / 2).div_ceil(2)
                 }

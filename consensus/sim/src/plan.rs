@@ -1,4 +1,7 @@
 //! The plan of a run: cluster, workload and faults. [`crate::swarm`] draws it from a seed.
+//!
+//! A run has two phases. Faults occur in the *safety phase*. In the *liveness phase* enough
+//! replicas to decide, the *core*, are healed and must make progress.
 
 use std::time::Duration;
 
@@ -34,9 +37,9 @@ pub struct Plan {
     pub calm: Rates,
     /// The shortest and longest time of a write with its sync.
     pub disk: (Duration, Duration),
-    /// The clock drift, in parts per million.
+    /// The most by which a machine's clock runs fast, in parts per million.
     pub drift_ppm: u32,
-    /// Deliveries between two snapshots.
+    /// The number of delivered log positions between two snapshots.
     pub snapshot_every: u64,
     /// The number of commands that one flush may apply.
     pub applies_max: usize,
@@ -59,11 +62,12 @@ pub struct Plan {
     /// Whether two more clients use the new and the previous leader after every election (see
     /// `world/callers.rs`).
     pub passers: bool,
-    /// The share of faults that wait for a cue.
+    /// The share of faults that wait for a cue, such as the next election, instead of starting at
+    /// their planned time.
     pub lurking: f64,
     /// The number of operations that clients may start, limited by what the checker can handle.
     pub operations_max: usize,
-    /// The end of the safety phase.
+    /// The duration of the safety phase.
     pub safety: Duration,
     /// The replicas that may lose their disk permanently.
     pub victims: Vec<NodeId>,
@@ -82,7 +86,7 @@ pub struct Plan {
     pub detection: Detection,
     /// The members with a higher priority for leadership.
     pub preferred: Vec<NodeId>,
-    /// The memory that a member's writes may hold while they wait for its disk.
+    /// The bytes of memory that a member's writes may hold while they wait for its disk.
     pub unsynced_bytes_max: usize,
     /// The single faults, in the order of time.
     pub planned: Vec<Planned>,
@@ -147,8 +151,9 @@ impl Plan {
 /// How the operators of a run change the members.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Changes {
-    /// As clients of the server do: by requests at any member, which overlap.
+    /// By membership requests at any member, as clients of the server do. Requests may overlap.
     Requested,
-    /// At the protocol itself, also several at once and without a check.
+    /// By calling the protocol directly, which bypasses the node's checks. One call may carry
+    /// several changes.
     Direct,
 }

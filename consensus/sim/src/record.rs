@@ -2,10 +2,10 @@
 
 use synod_core::{NodeId, Time};
 
-/// One operation of the history, as its client knows it.
+/// One operation of the history, as its client knows it. `A` is the request, and `R` the reply.
 #[derive(Clone, Copy, Debug)]
 pub struct Record<A, R> {
-    /// Its sequential process in the history.
+    /// The client's identity in the history. The operations of one process never overlap.
     pub process: u32,
     /// The replica that was asked.
     pub node: NodeId,
@@ -15,9 +15,12 @@ pub struct Record<A, R> {
     pub ended: Ended<R>,
     /// The time of the request.
     pub invoked: Time,
-    /// The time of the reply.
+    /// The time of the reply, the failure or the timeout. It equals `invoked` while the operation
+    /// is open.
     pub completed: Time,
-    /// The greatest position in any reply before this request.
+    /// The greatest position (for the store, the revision) in any client's reply before this
+    /// request. With a total order of final decisions, this operation's reply must not be older. It
+    /// is zero for a read that may be stale.
     pub floor: i64,
 }
 

@@ -1,4 +1,5 @@
-//! The report of a campaign: figures that add up over seeds and over shards.
+//! The report of a *campaign*, which runs many seeds with the same options. A *shard* is the part
+//! of the seeds that one process runs.
 //!
 //! A report is one JSON object. [`Report::merge`] adds the reports of shards, and refuses those of
 //! different campaigns. It contains the trace hash of every seed: if two machines disagree about
@@ -61,12 +62,12 @@ pub struct Seed {
     pub hash: String,
 }
 
-/// One crash point.
+/// The statistics of one crash point: the moment before or after a kind of disk call or message.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub struct CrashPoint {
-    /// How often it was passed.
+    /// How often it was passed. For a message, only the passes with a crash are counted.
     pub passed: u64,
-    /// How often the power was cut there.
+    /// How often a crash was injected there.
     pub cut: u64,
 }
 
@@ -234,10 +235,10 @@ impl Report {
         self.failures.extend(failure);
     }
 
-    /// Merges the reports of shards.
+    /// Merges the reports of shards. A seed that is in several reports is counted each time.
     ///
     /// # Errors
-    /// If they belong to different campaigns, or disagree about a seed.
+    /// If there are no reports, or they belong to different campaigns, or disagree about a seed.
     pub fn merge(reports: impl IntoIterator<Item = Report>) -> Result<Report, MergeError> {
         let mut reports = reports.into_iter();
         let mut sum = reports.next().ok_or(MergeError::Nothing)?;

@@ -1,4 +1,7 @@
 //! Draws the single faults of a plan: their times, cues, targets and durations.
+//!
+//! A *cue* is an event, such as the next election, for which a fault waits after its planned time.
+//! Most durations are proportional to the election timeout, so that they suit any protocol options.
 
 use std::time::Duration;
 
@@ -148,7 +151,8 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
     };
     let draw = rng.next_u64();
     let loss = Loss::ALL[rng.below(Loss::ALL.len() as u64) as usize];
-    // A disk that fails at every start would do nothing else if it were retried at once.
+    // The downtime after a disk fault has a minimum. Otherwise a member whose disk fails at every
+    // start would restart in a tight loop.
     let repair = down.max(election / 2);
     let harm = |rng: &mut Rng, damage| {
         Some(Fault::Harm { target: draw_victim(rng, plan)?, damage, down: repair })
@@ -178,7 +182,7 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
             Some(Fault::CrashAtDisk { target, trap: trap(rng, effect), loss, down })
         }
         FaultKind::Pause => {
-            // Some end before the others notice, so that a lease may cover the pause or just not.
+            // Some pauses end before the peers notice, shortly before or after a lease expires.
             let short = rng.span(election / 20, election);
             Some(Fault::Pause { target, lasts: if rng.chance(0.4) { short } else { lasts } })
         }

@@ -16,7 +16,8 @@ use crate::world::{Counts, Observer, Outcome, Recovery, World};
 
 /// Runs one seed.
 ///
-/// A panic (an assertion of a protocol, an overflow) counts as a violation.
+/// A panic (an assertion of a protocol, an overflow) counts as a violation. The outcome then has
+/// the recorded events, but its hash and statistics are zero.
 ///
 /// # Errors
 /// If the options are invalid.

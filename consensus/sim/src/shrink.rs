@@ -17,7 +17,7 @@ use crate::subject::Subject;
 use crate::swarm::{self, RunOptions, RunOptionsError};
 use crate::trace::Recorder;
 
-/// The number of runs spent on shrinking one seed.
+/// The most runs that are spent on shrinking one seed.
 pub const RUNS_MAX: u32 = 150;
 
 /// A smaller plan with the same failure.
@@ -33,8 +33,9 @@ pub struct Shrunk {
     pub faults_before: usize,
 }
 
-/// Shrinks a seed that violates `violation` with these options. `may_continue` is asked before each
-/// run.
+/// Shrinks a seed that fails with `violation` under the options `wishes`. `may_continue` is called
+/// before each run, and skips it by returning false. The result is the smallest failing plan found,
+/// which need not be minimal.
 ///
 /// # Errors
 /// If the options are invalid.

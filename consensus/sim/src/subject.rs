@@ -44,7 +44,7 @@ pub trait Subject: Sized + 'static {
     /// to them if `may_link`.
     ///
     /// # Errors
-    /// Those of the disk.
+    /// If a disk operation fails.
     fn attach(
         _machine: &mut Self::Machine,
         _disk: Arc<dyn Disk>,
@@ -73,8 +73,9 @@ pub trait Subject: Sized + 'static {
     /// The reply to a read, or to a renewal that the leader has confirmed.
     fn serve(machine: &Self::Machine, ask: &Self::Ask) -> ReplyOf<Self>;
 
-    /// The position of the state that gave a reply. With a total order it is never below that of a
-    /// reply that preceded the request.
+    /// Returns the position of the state that gave a reply, such as the store's revision. With a
+    /// total order of final decisions, it must be at least the position of every reply that
+    /// preceded the request.
     fn position(reply: &ReplyOf<Self>) -> i64;
 
     /// Called when an operation ends.
@@ -83,7 +84,8 @@ pub trait Subject: Sized + 'static {
     /// Called when a member proposes `command` to revoke an expired lease.
     fn expiring(&mut self, _command: CommandId, _lease: i64) {}
 
-    /// Called after a replica has applied a command, and possibly later ones.
+    /// Called for each command that a correct replica has applied. The call follows the flush, so
+    /// `machine` may already include later commands.
     ///
     /// # Errors
     /// A violated property.
@@ -103,7 +105,7 @@ pub trait Subject: Sized + 'static {
         None
     }
 
-    /// Checks the clients' history at the end of a run.
+    /// Checks the clients' history at the end of a run. `name` is the protocol's name.
     ///
     /// # Errors
     /// If it does not have the consistency level.
@@ -145,25 +147,26 @@ pub trait Subject: Sized + 'static {
     fn activate_mutant(_name: Option<&str>) {}
 }
 
-/// The values of a state machine, in bytes.
+/// The space that a state machine's values take.
 #[derive(Clone, Copy, Debug, Default)]
 pub struct FileUsage {
-    /// In its files.
+    /// The bytes in the state machine's files.
     pub stored: u64,
-    /// In memory, until they can be written.
+    /// The bytes that wait in memory until they can be written.
     pub waiting: u64,
 }
 
-/// What an operator does about disk space. Keys have numbers, and no client uses them.
+/// A command of the trials with a nearly full volume. Keys are named by numbers, which the subject
+/// must map to keys that no client uses.
 #[derive(Clone, Copy, Debug)]
 pub enum SpaceCommand {
-    /// Gives a key a value of this length that does not compress.
+    /// Writes an incompressible value. The fields are the key, and the value's length in bytes.
     Put(u64, u64),
     /// Deletes a key.
     Delete(u64),
     /// Drops the history.
     Compact,
-    /// Clears a member's alarm.
+    /// Clears a member's disk space alarm.
     Disarm(NodeId),
 }
 

@@ -101,6 +101,7 @@ pub fn draw<S: Subject>(
     seed: u64,
     wishes: &RunOptions,
 ) -> Result<Plan, RunOptionsError> {
+    // The world's generator starts from the plain seed. The constant gives the plan other numbers.
     let mut rng = Rng::new(seed ^ 0x5eed_0f5e_ed0f);
     let possible = family.nodes();
     let nodes = match wishes.nodes {
@@ -161,7 +162,8 @@ pub fn draw<S: Subject>(
 
     let clocks = family.clocks(&options);
     if clocks != Clocks::Free {
-        // No system's leases survive a pause or a clock jump: see the paper's own caveat.
+        // A clock jump would exceed the drift that the protocol tolerates, and could break a lease
+        // without any bug.
         faults = faults.without(FaultKind::Jump);
     }
     // Every number is drawn whether it is needed or not: leaving a fault out must not change the
@@ -171,7 +173,7 @@ pub fn draw<S: Subject>(
         Clocks::Bounded(ppm) => rng.below(u64::from(ppm) + 1) as u32,
     };
     let drift_ppm = if faults.has(FaultKind::Drift) { drift_ppm } else { 0 };
-    // One in four takes a snapshot after every decision, for example in the middle of a
+    // One seed in four takes a snapshot after every decision, for example in the middle of a
     // configuration change.
     let snapshot_every = [1, 6, 60, 60][rng.below(4) as usize].min(rng.between(3, 60));
     let rates = draw_network(&mut rng.fork(), faults, election);
@@ -211,8 +213,8 @@ pub fn draw<S: Subject>(
         clients: rng.between(1, 6) as usize,
         watchers: rng.below(4) as usize,
         think: Duration::from_millis(rng.between(5, 250)),
-        // Clients with a short timeout ask often where there is no reply: a deposed leader then
-        // gets reads until it steps down.
+        // With a short timeout, clients often retry at a replica that does not answer. A deposed
+        // leader then gets reads until it steps down.
         patience: family.answer_within(&options) * [1, 2, 4, 4, 8][rng.below(5) as usize] / 2,
         keys: rng.between(1, 6),
         workload: rng.below(WORKLOADS as u64) as usize,
@@ -242,7 +244,8 @@ pub fn draw<S: Subject>(
         defect,
         options,
     };
-    // A single client must have the cluster for itself in some seeds.
+    // A seed with one client gets no extra clients after elections, so that some runs have no
+    // concurrent clients.
     plan.passers = plan.clients > 1;
     plan.planned = schedule(&mut rng.fork(), &plan);
     if let Some(keep) = &wishes.keep {
@@ -309,7 +312,8 @@ fn draw_fault_kinds(rng: &mut Rng, intensity: Intensity, allowed: FaultSet, seed
     for kind in FaultKind::ALL.iter().copied().filter(|kind| !kind.is_accident()) {
         let is_drawn = match (intensity, kind) {
             (Intensity::Calm, _) => false,
-            // These two kinds exclude the loss of members, so even a full seed may lack them.
+            // These two kinds rule out the permanent loss of members, so even a full seed may lack
+            // them. They share one hash, so only a third of the seeds has either.
             (_, FaultKind::Decay) => crate::machine::mix(3, seed).is_multiple_of(3),
             (_, FaultKind::ReadError) => crate::machine::mix(3, seed).is_multiple_of(6),
             (Intensity::Full, _) => true,
@@ -344,9 +348,11 @@ fn draw_preferred_leaders(rng: &mut Rng, nodes: u64) -> Vec<NodeId> {
     preferred
 }
 
-/// Adds accidents to one seed in five, or to most seeds if the members never change. They exclude
-/// some faults: a member can be shown to have a wrong directory only by peers that have known it,
-/// and have kept their own.
+/// Adds accidents with data directories to about one seed in five, or to most seeds if the fault
+/// `members` is not allowed.
+///
+/// A seed with accidents loses the `excluded` kinds. A wrong directory can be detected only by
+/// peers that have known the member, and have kept their own data.
 fn with_accidents(mut faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
     let excluded = [
         FaultKind::Members,
@@ -375,7 +381,8 @@ fn with_accidents(mut faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSe
 
 /// Draws a cluster size from `low` to `high`, with a bias towards the sizes that people deploy.
 fn usual_nodes(rng: &mut Rng, low: u64, high: u64) -> u64 {
-    // With an even number, adding and removing one member give majorities that may not overlap.
+    // Even sizes are included because adding one member and removing another then give majorities
+    // that need not overlap.
     let sizes = [3, 3, 3, 5, 5, 1, 2, 4, 4, 7];
     sizes[rng.below(sizes.len() as u64) as usize].clamp(low, high)
 }
@@ -401,7 +408,7 @@ fn draw_network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
         let drawn = rng.unit() * max;
         if faults.has(kind) { drawn } else { 0.0 }
     };
-    // Mostly little: with two in five lost for a whole run, hardly anything is decided.
+    // The cube makes most rates small. With 40 % loss for a whole run, hardly anything is decided.
     rates.loss = cube(share(FaultKind::Loss, 1.0)) * 0.4;
     rates.duplication = share(FaultKind::Duplicate, 0.5);
     rates.corruption = share(FaultKind::Corrupt, 0.02);
@@ -416,8 +423,9 @@ fn draw_network(rng: &mut Rng, faults: FaultSet, election: Duration) -> Rates {
     rates
 }
 
-/// The plan of a long run: a wide-area cluster of three, with every kind of fault at `pace` on
-/// average.
+/// Returns the plan of a long run: a wide-area cluster of three, or of the protocol's minimum size.
+/// `pace` is the mean time between two faults of one kind. Accidents and the kinds in
+/// `for_short_runs` are left out.
 ///
 /// Heartbeats of 1 s and election timeouts of 10 to 20 s suit a cluster across continents; one
 /// packet in a thousand is lost, one duplicated, one in ten thousand corrupted. Disks are corrupted
@@ -477,7 +485,7 @@ pub fn long_life<S: Subject>(
     plan.changes = Changes::Direct;
     plan.is_automatic = manages_members(&family.protocol().properties)
         && family.finality(&plan.options) == Finality::Certain;
-    // Beats would multiply the events of a year.
+    // The messages of the failure detector would multiply the events of a year.
     plan.detection = Detection::Off;
     plan.rates = Rates::calm(Duration::from_millis(20), Duration::from_millis(10));
     plan.rates.loss = 0.001;

@@ -69,6 +69,7 @@ impl Frozen for Tally {
     }
 }
 
+/// Decodes what `write_to` has written; `None` if it is truncated.
 fn decode(mut bytes: Bytes) -> Option<Vec<(Index, CommandId, Bytes)>> {
     let mut applied = Vec::new();
     while !bytes.is_empty() {
@@ -99,7 +100,7 @@ impl Merging<u64, Tally> for Tally {
         self.apply(at, command, audience)
     }
 
-    /// Its own commands, followed by those that only the other has.
+    /// Returns this state's commands, followed by the commands that only `other` has.
     fn merge(&self, other: &SnapshotRef, _at: Index) -> io::Result<Tally> {
         let mut theirs = Tally::default();
         theirs.restore(other)?;

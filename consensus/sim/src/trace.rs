@@ -17,7 +17,7 @@ use crate::faults::FaultKind;
 /// A recorded event.
 #[derive(Clone, Debug)]
 pub struct TraceEvent {
-    /// When.
+    /// The simulated time.
     pub at: Time,
     /// The replica; `None` for events of the whole cluster.
     pub node: Option<NodeId>,
@@ -57,9 +57,9 @@ pub enum TraceKind {
         /// The reason.
         why: &'static str,
     },
-    /// Records are written.
+    /// Records are written. The simulator itself does not record this kind.
     Records(String),
-    /// Records are durable.
+    /// The log is durable up to this sequence number.
     Synced(u64),
     /// Role and term change.
     Stands {
@@ -88,7 +88,7 @@ pub enum TraceKind {
     },
     /// Links work again.
     Mended {
-        /// The links; none: all of them.
+        /// The restored links. An empty list means all links, at the start of the liveness phase.
         links: Links,
         /// Their description.
         text: String,
@@ -113,11 +113,11 @@ pub type Links = Vec<(NodeId, NodeId)>;
 /// When a fault ends.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum FaultDuration {
-    /// It takes no time, or its end is told by other events.
+    /// The fault takes no time, or other events report its end.
     AMoment,
-    /// Until then.
+    /// The fault ends at this time.
     Until(Time),
-    /// Until these links are [mended](TraceKind::Mended).
+    /// The fault ends when these links are [restored](TraceKind::Mended).
     UntilMended(Links),
 }
 
@@ -167,8 +167,8 @@ impl TraceKind {
     }
 }
 
-/// Records events, if enabled. Clones write into the same recording, so that it survives a panic of
-/// the run.
+/// Records events. The default recorder is disabled, and records nothing. Clones write into the
+/// same recording, so that it survives a panic of the run.
 #[derive(Clone, Debug, Default)]
 pub struct Recorder {
     recording: Option<Rc<RefCell<Recording>>>,
@@ -248,8 +248,8 @@ impl Recording {
     }
 }
 
-/// The number of recorded events: about half a gigabyte of memory. Later events are only counted,
-/// except for violations, faults, starts and changes of role.
+/// The most events that are recorded, which take about half a gigabyte of memory. Later events are
+/// only counted, except for violations, faults, starts and changes of role.
 pub const HAPPENINGS_MAX: usize = 2_000_000;
 
 /// The number of changes of role, faults and starts that are recorded beyond [`HAPPENINGS_MAX`], so
@@ -310,6 +310,7 @@ pub fn text(happenings: &[TraceEvent], filter: &Filter) -> String {
 pub fn shiviz(happenings: &[TraceEvent], filter: &Filter) -> String {
     let mut clocks: BTreeMap<NodeId, BTreeMap<NodeId, u64>> = BTreeMap::new();
     let mut flights: BTreeMap<u64, BTreeMap<NodeId, u64>> = BTreeMap::new();
+    // The first line is the regular expression with which ShiViz parses the events.
     let mut out = String::from("(?<host>\\S*) (?<clock>{.*})\\n(?<event>.*)\n\n");
     for event in happenings {
         let Some(node) = event.node else { continue };

@@ -1,20 +1,22 @@
 //! A compact form of many events for a page: columns of numbers in base 64, and texts whose numbers
 //! are taken out.
 //!
-//! Most texts of a run differ in their numbers only: `applies n1#7 at @9`. Such a text is a form,
-//! which the page holds once, and a few numbers. A number takes seven bits a byte, the lowest
-//! first; the eighth bit says that more follow (LEB128).
+//! Most texts of a run differ in their numbers only: `applies n1#7 at @9`. Such a text is split
+//! into its numbers and a *form*, the text with a placeholder for each number. The page holds each
+//! form once. Numbers are encoded as LEB128: seven bits in each byte, lowest first, and the eighth
+//! bit says that more follow.
 
 use std::collections::BTreeMap;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 
-/// A place for a number in a form. Texts do not contain it: recorded events escape control
-/// characters.
+/// The placeholder for a number in a form. It is a control character, and is replaced if a text
+/// contains it.
 pub const HOLE: char = '\u{1}';
 
-/// Longer numbers stay in the form: the page calculates with 53 bits.
+/// The most digits of a number that is taken out of a text. Longer numbers stay in the form,
+/// because JavaScript's integers are exact only up to 53 bits.
 const DIGITS_MAX: usize = 15;
 
 /// A column of numbers.
@@ -42,7 +44,7 @@ impl Column {
 #[derive(Clone, Debug, Default)]
 pub struct Texts {
     forms: BTreeMap<String, u64>,
-    /// For each text its form, and the numbers in it.
+    /// For each text, the index of its form, followed by the numbers for the form's placeholders.
     pub column: Column,
 }
 
@@ -77,7 +79,7 @@ fn taken_apart(text: &str) -> (String, Vec<u64>) {
         let (before, from) = rest.split_at(start);
         let zeros = from.len() - from.trim_start_matches('0').len();
         let length = from.find(|letter: char| !letter.is_ascii_digit()).unwrap_or(from.len());
-        // A single zero is a number.
+        // In a run of only zeros, the last zero is the number.
         let kept = if zeros == length { length - 1 } else { zeros };
         push_plain(&mut form, before);
         form.push_str(&from[..kept]);

@@ -1,5 +1,5 @@
-//! The same page for a run of real processes, which has named rows and log lines, but no roles or
-//! leaders.
+//! Renders a run of real processes as the HTML page that simulated runs use. Such a run has named
+//! rows and log lines, but no roles or leaders. All times count from the start of the run.
 
 use std::time::Duration;
 
@@ -12,7 +12,7 @@ use super::{Columns, fill};
 pub enum Kind {
     /// A message that arrived.
     Message,
-    /// A message that did not.
+    /// A message that was lost.
     Lost,
     /// A client's operation completes.
     Operation,
@@ -66,7 +66,7 @@ pub struct ExternalRun {
     pub command: String,
     /// The heading.
     pub verdict: String,
-    /// The lines below it.
+    /// The text below the heading.
     pub evidence: String,
     /// Whether the run is valid, if that is known.
     pub valid: Option<bool>,
@@ -85,10 +85,11 @@ pub struct ExternalRun {
 }
 
 impl ExternalRun {
-    /// The page.
+    /// Renders the run as one HTML page that works offline.
     #[must_use]
     pub fn page(mut self) -> String {
         let nanos = |time: Duration| time.as_nanos() as u64;
+        // The page numbers rows from 1, and 0 stands for the whole cluster.
         let row = |row: Option<usize>| row.map_or(0, |row| row as u64 + 1);
         self.events.sort_by_key(|event| event.at);
         let mut columns = Columns::default();

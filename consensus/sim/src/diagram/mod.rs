@@ -1,13 +1,13 @@
 //! Renders a recorded run as one HTML page that works offline: the verdict, the [story], and a
 //! picture of all events.
 //!
-//! In the picture replicas are lines and time runs to the right. From afar it shows who leads, what
-//! fails, and how much is sent, lost and applied; from near every message is an arrow, as in
-//! Lamport's space-time diagrams, and every event is told in [words](crate::phrasebook). A canvas
-//! shows the visible part alone, so the page copes with a million events.
+//! In the picture replicas are lines and time runs to the right. Zoomed out, it shows the leaders,
+//! the faults, and how much is sent, lost and applied. Zoomed in, every message is an arrow, as in
+//! Lamport's space-time diagrams, and every event is described in [words](crate::phrasebook). Only
+//! the visible part is drawn, so the page copes with a million events.
 //!
-//! `page.html` is the template; `data.js` reads the [columns], `picture.js` draws, `page.js`
-//! reacts.
+//! `page.html` is the template; `data.js` reads the [columns], `picture.js` draws, and `page.js`
+//! handles the user's input.
 
 pub mod columns;
 pub mod external;
@@ -55,8 +55,8 @@ const KINDS: [&str; 10] = [
     "violation",
 ];
 
-/// The page for a run. The filter picks events of the picture; the story is always that of the
-/// whole run.
+/// Renders the page for a run. The filter selects the events of the picture; the story always
+/// covers the whole run.
 #[must_use]
 pub fn page(run: &RecordedRun<'_>, filter: &Filter) -> String {
     page_with_phrases(run, filter, &[])
@@ -70,8 +70,8 @@ pub fn page_with_phrases(run: &RecordedRun<'_>, filter: &Filter, phrases: &[Phra
 
 /// The template, filled with a run's data.
 fn fill(data: &serde_json::Value) -> String {
-    // A text may hold anything, also "</script>"; in JSON text "<" may be written as an escape
-    // everywhere.
+    // A text may contain "</script>", which would end the element that holds the data. In JSON, "<"
+    // occurs only in strings, where it can be escaped.
     let data = data.to_string().replace('<', "\\u003c");
     let template = include_str!("page.html");
     let mut page = String::with_capacity(template.len() + data.len() + 64 * 1024);
@@ -147,6 +147,7 @@ fn data(run: &RecordedRun<'_>, filter: &Filter, book: &Phrasebook) -> serde_json
 #[derive(Default)]
 struct Columns {
     count: usize,
+    /// The time of the last event, in nanoseconds.
     last: u64,
     at: Column,
     kind: Column,
@@ -184,7 +185,8 @@ impl Columns {
     }
 }
 
-/// An event of the picture: a message from sending to arrival, or a mark.
+/// An event of the picture: a message from sending to arrival, or a mark on one row. Times are in
+/// nanoseconds, and `kind` is an index into `KINDS`.
 struct Event {
     at: u64,
     kind: u64,
@@ -194,7 +196,7 @@ struct Event {
     text: String,
 }
 
-/// Kinds below this are messages.
+/// The number of leading `KINDS` that are messages: arrived and lost.
 const MESSAGES: u64 = 2;
 
 /// The events to draw, by time. A message is drawn if any of its events passes the filter.

@@ -13,16 +13,16 @@ use crate::oracle::Violation;
 use crate::phrasebook::Phrasebook;
 use crate::trace::{TraceEvent, TraceKind};
 
-/// The sentences of a story at most.
+/// The most sentences in a story.
 pub const LINES_MAX: usize = 10;
 
-/// The kinds of faults that the story counts by name.
+/// The most kinds of faults that the story names. Rarer kinds are counted as "others".
 const KINDS_NAMED_MAX: usize = 6;
 
-/// The turns that are told before a violation.
+/// How many of the last elections, faults, heals and crashes before a violation the story lists.
 const TURNS_TOLD: usize = 3;
 
-/// A shorter time without a leader or a decision is part of an ordinary run.
+/// The shortest time without a leader or a decision that the story mentions.
 const WORTH_TELLING: Duration = Duration::from_millis(1);
 
 /// The story of a run.
@@ -104,7 +104,7 @@ fn before(violation: &Violation, run: &RecordedRun<'_>) -> Option<Line> {
         .map(|turn| {
             let who = turn.node.map(|node| format!("{node:?}: ")).unwrap_or_default();
             let text = book.event(&turn.what, run.term);
-            // The details stand in the picture.
+            // Keep only the first clause. The picture has the details.
             let ends = [": ", "; ", " for "].into_iter().filter_map(|end| text.find(end));
             let brief = &text[..ends.min().unwrap_or(text.len())];
             let ago = violation.at.since(turn.at);
@@ -186,7 +186,7 @@ fn without_leader(happenings: &[TraceEvent], timeline: &Timeline) -> Option<Line
     Some(Line { text, at: Some((from, to)) })
 }
 
-/// The longest time in which the log grew on no replica.
+/// Describes the longest time in which the highest applied position of the cluster did not advance.
 fn without_decision(happenings: &[TraceEvent]) -> Option<Line> {
     let mut highest = 0;
     let mut last = Time::ZERO;
@@ -301,7 +301,8 @@ fn messages(happenings: &[TraceEvent]) -> Option<Line> {
     Some(whole(format!("{text}.")))
 }
 
-/// The end of the faults, and the first decision after it.
+/// Describes the end of all faults, which is a `Mended` event without links, and the first decision
+/// after it.
 fn healing(happenings: &[TraceEvent]) -> Option<Line> {
     let is_healing = |event: &TraceEvent| match &event.what {
         TraceKind::Mended { links, .. } => links.is_empty(),
@@ -346,7 +347,7 @@ fn number(number: u64) -> String {
     out
 }
 
-/// A duration with three digits.
+/// Formats a duration in s, ms or µs, with about three digits.
 fn seconds(time: Duration) -> String {
     match time.as_secs_f64() {
         seconds if seconds >= 100.0 => format!("{seconds:.0} s"),

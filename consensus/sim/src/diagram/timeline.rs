@@ -8,10 +8,10 @@ use synod_core::{NodeId, Time};
 use crate::faults::FaultKind;
 use crate::trace::{FaultDuration, Links, TraceEvent, TraceKind};
 
-/// The spans of a recorded run.
+/// The periods of roles, leadership and faults in a recorded run.
 #[derive(Clone, Debug, Default, PartialEq)]
 pub struct Timeline {
-    /// All replicas that an event mentions.
+    /// All replicas that an event mentions, in ascending order.
     pub nodes: Vec<NodeId>,
     /// The time of the last event.
     pub end: Time,
@@ -54,7 +54,7 @@ pub struct FaultPeriod {
 }
 
 impl Timeline {
-    /// Reads the spans from the events of a run.
+    /// Derives the periods from the events of a run, which must be in the order of time.
     #[must_use]
     pub fn of(happenings: &[TraceEvent]) -> Timeline {
         let end = happenings.iter().map(|event| event.at).max().unwrap_or(Time::ZERO);
@@ -105,6 +105,7 @@ impl Timeline {
                     timeline.faults.push(FaultPeriod { node, kind: *kind, from: at, to });
                 }
                 (TraceKind::Mended { links, .. }, _) => {
+                    // An empty list of links ends all partitions.
                     let mended = |(other, _): &(&Links, usize)| links.is_empty() || *other == links;
                     for (_, fault) in cut.extract_if(.., |entry| mended(entry)) {
                         timeline.faults[fault].to = at;
@@ -141,7 +142,7 @@ impl Timeline {
         *leader = now;
     }
 
-    /// The times without a leader.
+    /// Returns the start and end of each period without a leader.
     #[must_use]
     pub fn interregnums(&self) -> Vec<(Time, Time)> {
         let starts = self.reigns.iter().map(|reign| reign.from).chain([self.end]);

@@ -1,5 +1,5 @@
-//! Primary-backup in the simulator: synchronous and asynchronous in one family, because the seed
-//! chooses.
+//! Primary-backup in the simulator. One family covers synchronous and asynchronous replication, and
+//! each seed draws one of them.
 
 use std::time::Duration;
 
@@ -38,6 +38,7 @@ impl Family for Simulated<PrimaryBackup> {
 
     fn forgot(promised: &Promise, protocol: &PrimaryBackup) -> Option<String> {
         let now = protocol.view().number.0;
+        // A promise about a ballot has its view in `place`. A primary's promise has it in `term`.
         let known = promised.place.map_or(promised.term, |view| view.0);
         if now < known {
             return Some(format!("it took part in view {known}, and knows of view {now} only"));
@@ -92,7 +93,7 @@ impl Family for Simulated<PrimaryBackup> {
             Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
         let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
         let mut options = Options::timed(heartbeat, election);
-        // The narrower the range, the more often two candidates compete.
+        // The smaller the jitter, the more often two candidates compete.
         options.election_jitter = election / [1, 1, 2, 4][rng.below(4) as usize];
         options.backup_timeout = heartbeat * rng.between(2, 12) as u32;
         options.lease_reads = rng.chance(0.5);
@@ -118,6 +119,7 @@ impl Family for Simulated<PrimaryBackup> {
         options.election_timeout + options.election_jitter
     }
 
+    /// A `loss` of zero means that no failover may have lost writes.
     fn admits_loss(protocol: &PrimaryBackup) -> bool {
         protocol.view().loss > ViewNumber(0)
     }
@@ -139,6 +141,8 @@ impl Family for Simulated<PrimaryBackup> {
             .extend(protocol.entries().map(|(at, entry)| log_entry(at, entry.view.0, &entry.body)));
     }
 
+    /// Asynchronous replication needs bounded drift even without lease reads, because a lease stops
+    /// the old primary.
     fn clocks(options: &Options) -> Clocks {
         if !options.lease_reads && options.replication == Replication::Sync {
             return Clocks::Free;
@@ -147,7 +151,7 @@ impl Family for Simulated<PrimaryBackup> {
     }
 }
 
-/// A ballot as one number in the same order; there are few simulated replicas.
+/// Packs a ballot into one number that sorts as ballots do. Simulated replica IDs fit into 16 bits.
 fn number(ballot: Ballot) -> u64 {
     ballot.round << 16 | ballot.node.0
 }

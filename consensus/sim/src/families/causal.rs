@@ -33,7 +33,8 @@ impl Family for Simulated<Causal> {
         options
     }
 
-    /// There are no elections: this is how long a retransmission may take.
+    /// There are no elections. Faults and recovery are timed in units of ten retransmission
+    /// intervals instead.
     fn election_timeout(options: &Options) -> Duration {
         options.resend * 10
     }

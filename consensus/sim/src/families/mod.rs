@@ -63,7 +63,8 @@ fn lower_memory_limits(rng: &mut Rng, chance: f64, delivered: &mut usize, all: &
     }
 }
 
-/// An entry of a replicated log, to be compared with those of other replicas.
+/// Summarizes a log entry for the comparison with other replicas' entries. The digest covers the
+/// term and the IDs of the commands or members, but no payloads.
 fn log_entry(at: Index, term: u64, body: &Body) -> LogEntry {
     let digest = match body {
         Body::Batch(batch) => batch
@@ -76,8 +77,8 @@ fn log_entry(at: Index, term: u64, body: &Body) -> LogEntry {
     LogEntry { at, term, digest }
 }
 
-/// Returns how much clock rates may differ without breaking a lease. A lease is shorter than the
-/// election timeout by `drift`; the simulator uses up to 90 % of that margin.
+/// Returns how much clock rates may differ without breaking a lease, in parts per million. A lease
+/// is shorter than the election timeout by `drift`; the simulator uses up to 90 % of that margin.
 fn clocks_for_leases(drift: Duration, election_timeout: Duration) -> Clocks {
     Clocks::Bounded((drift.as_secs_f64() / election_timeout.as_secs_f64() * 900_000.0) as u32)
 }

@@ -12,8 +12,8 @@ impl Family for Simulated<MultiPaxos> {
     type Protocol = MultiPaxos;
     const LEVEL: Consistency = Consistency::Linearizable;
 
-    /// What a message promises: an acceptor's ballot and values, and the ballot that a proposer has
-    /// begun (PMMC, figures 4 and 6).
+    /// An acceptor must remember its promised ballot and its accepted values, and a proposer the
+    /// ballot that it has begun ("Paxos Made Moderately Complex", figures 4 and 6).
     fn promise(message: &Message, sender: &MultiPaxos) -> Option<Promise> {
         let (ballot, through) = match message {
             Message::Prepare { ballot, .. } | Message::Promise { ballot, .. } => {
@@ -27,7 +27,8 @@ impl Family for Simulated<MultiPaxos> {
             }
             _ => return None,
         };
-        // A decided slot counts as accepted in any ballot.
+        // A decided slot counts as accepted in any ballot, so only an undecided slot must be held
+        // in this ballot.
         let holds = (through > sender.decided()).then(|| (through, number(ballot)));
         Some(Promise { place: None, term: number(ballot), holds })
     }
@@ -40,6 +41,7 @@ impl Family for Simulated<MultiPaxos> {
                 promised.term
             ));
         }
+        // The slots up to `base` have been replaced by a snapshot.
         let (at, ballot) = promised.holds.filter(|(at, _)| *at > protocol.base())?;
         let held = protocol.accepted_at(at);
         if held.is_some_and(|held| number(held) >= ballot) {
@@ -63,7 +65,7 @@ impl Family for Simulated<MultiPaxos> {
             options.log_bytes_max = rng.between(100, 20_000) as usize;
             options.backlog_bytes_max = options.log_bytes_max * rng.between(2, 10) as usize;
         }
-        // The narrower the range, the more often two candidates compete.
+        // The smaller the jitter, the more often two candidates compete.
         options.election_jitter = election / [1, 1, 2, 4][rng.below(4) as usize];
         lower_memory_limits(rng, 0.4, &mut options.log_bytes_max, &mut options.backlog_bytes_max);
         options
@@ -94,11 +96,12 @@ impl Family for Simulated<MultiPaxos> {
     }
 }
 
-/// More than the replicas of a simulated cluster.
+/// The factor that packs a ballot's round and replica ID into one number. It must exceed every
+/// replica ID of the run.
 const BALLOTS_PER_ROUND: u64 = 1000;
 
-/// A ballot as one number. It consists of a round and a replica: two replicas may lead in one
-/// round, one after the other.
+/// Packs a ballot into one number, which the oracles use as its term. The round alone would not do,
+/// because two replicas may be the leader in one round, one after the other.
 fn number(ballot: Ballot) -> u64 {
     ballot.round.saturating_mul(BALLOTS_PER_ROUND).saturating_add(ballot.node.0)
 }

@@ -12,8 +12,8 @@ impl Family for Simulated<Paxos> {
     type Protocol = Paxos;
     const LEVEL: Consistency = Consistency::Linearizable;
 
-    /// What a message promises for each slot: the acceptor's durable state (2.5), and the ballot
-    /// that a proposer has begun.
+    /// For each slot, an acceptor must remember what it has promised and accepted, and a proposer
+    /// the ballot that it has begun ("Paxos Made Simple", section 2.5).
     fn promise(message: &Message, _: &Paxos) -> Option<Promise> {
         let (slot, ballot, accepts) = match message {
             Message::Prepare { slot, ballot } | Message::Promise { slot, ballot, .. } => {
@@ -40,7 +40,9 @@ impl Family for Simulated<Paxos> {
         if protocol.may_begin_again(slot, begun) {
             return Some(format!("it has begun {begun:?} in {slot:?}, and may begin it once more"));
         }
+        // There is nothing to check once the slot is decided.
         let (now, accepted) = protocol.acceptor_at(slot)?;
+        // A replica's own ballot may come from its `Prepare`, which is no promise of its acceptor.
         if now < begun && !protocol.is(begun.node) {
             return Some(format!("it has promised {begun:?} in {slot:?}, and stands at {now:?}"));
         }
@@ -66,9 +68,9 @@ impl Family for Simulated<Paxos> {
     }
 
     fn election_timeout(options: &Options) -> Duration {
-        // There are no elections: this is how long a slot may stay open before another replica
-        // proposes in it, with a second attempt; doubled, because with several competing proposers
-        // one may lose for long.
+        // There are no elections. `patience` is how long a slot may stay open before another
+        // replica proposes in it. The factor allows for several attempts, because a proposer may
+        // repeatedly lose to its competitors.
         options.patience * 10
     }
 
@@ -77,7 +79,8 @@ impl Family for Simulated<Paxos> {
     }
 }
 
-/// A ballot as one number in the same order; there are few simulated rounds, replicas and restarts.
+/// Packs a ballot into one number that sorts as ballots do. In a simulation the round fits into 32
+/// bits, and the replica ID and its count of restarts into 16 bits each.
 fn number(ballot: Ballot) -> u64 {
     ballot.round << 32 | ballot.node.0 << 16 | ballot.life
 }

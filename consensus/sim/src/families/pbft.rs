@@ -1,4 +1,5 @@
-//! PBFT in the simulator, with its Byzantine replicas.
+//! PBFT in the simulator, with its Byzantine replicas, the *liars*. To *bend* a message is to
+//! falsify it. A liar knows what all liars have received, but signs only with its own key.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -61,6 +62,7 @@ impl Family for Simulated<Pbft> {
         ))
     }
 
+    /// Tolerating f liars takes 3f + 1 replicas, so these sizes tolerate one to three.
     fn nodes() -> std::ops::RangeInclusive<u64> {
         4..=10
     }
@@ -101,8 +103,8 @@ impl Family for Simulated<Pbft> {
         (role, view.0)
     }
 
-    /// A new view that omits decided requests needs more than a Byzantine primary: all lies about
-    /// such a view, and in it, are consistent.
+    /// A Byzantine primary alone cannot establish a view that omits decided requests. So in an
+    /// attacked view, all liars falsify every view change, new view and vote.
     fn lie_frequency(sealed: &Sealed) -> LieFrequency {
         let view = match &sealed.message {
             Message::ViewChange(view_change) => view_change.view,
@@ -157,7 +159,7 @@ fn is_attacked(view: View) -> bool {
     view.0 > 0 && Rng::new(view.0 ^ 0x9107).chance(0.5)
 }
 
-/// The message that a Byzantine replica sends instead.
+/// Returns the message that a liar sends instead of `message`; `None` if it has no lie for it.
 fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<Message> {
     Some(match message {
         Message::PrePrepare { view, at, proposal } => {
@@ -173,7 +175,8 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
             Message::Commit { view, at, digest }
         }
         Message::Request(request) => {
-            // In the name of another replica, or changed in transit.
+            // The request is changed, and may name the receiver as its origin, but keeps its old
+            // signature.
             let origin = if rng.chance(0.5) { lie.to } else { request.origin };
             let number = request.number + rng.below(3);
             let batch = request.batch.iter().skip(1).cloned().collect();
@@ -220,8 +223,8 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
                     *proposal = Arc::new(other);
                 }
             }
-            // With contents that fit the lie, or only with digests that the other Byzantine
-            // replicas also send.
+            // The digests match the proposals that are included. Some other digests become the null
+            // proposal's, a lie on which several liars can agree.
             let digests =
                 digests.iter().enumerate().map(|(place, digest)| match proposals.get(place) {
                     Some(proposal) => proposal.digest(),
@@ -241,8 +244,9 @@ fn bend(message: &Message, lie: &Lie<'_>, keys: &Keys, rng: &mut Rng) -> Option<
     })
 }
 
-/// Another proposal for the same sequence number: fewer requests, or those of another proposal.
-/// They carry valid signatures, so a backup cannot detect it alone.
+/// Returns another proposal for the same sequence number: some of its requests in reverse order, or
+/// one other request that the liars have received. The requests keep their signatures, so a backup
+/// cannot detect the lie alone.
 fn conflicting_proposal(
     proposal: &Proposal,
     heard: &SharedInbox,
@@ -299,7 +303,8 @@ fn bend_vote(
     }
 }
 
-/// The keys are kept, because deriving them takes longer than the rest of a lie.
+/// Returns a liar's keys. They are cached, because deriving them takes longer than the rest of a
+/// lie.
 fn keys_of(liar: NodeId) -> Keys {
     thread_local!(static ALL: Keys = Keys::from_names());
     ALL.with(|all| all.of(liar))
@@ -337,8 +342,8 @@ fn forge_certificate(certificate: &Certificate, liar: NodeId, rng: &mut Rng) -> 
 fn bend_view_change(view_change: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> ViewChange {
     let mut bent = view_change.clone();
     if is_attacked(view_change.view) {
-        // Null requests prepared everywhere, in the latest possible view. The same for all
-        // receivers, and correctly signed.
+        // The liar claims to have prepared only null requests, in the latest possible view. The
+        // claim is the same for all receivers, and correctly signed.
         for claim in bent.prepared.iter_mut().chain(&mut bent.pre_prepared) {
             claim.digest = Proposal::null().digest();
             claim.view = View(bent.view.0 - 1);
@@ -347,13 +352,13 @@ fn bend_view_change(view_change: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> V
         return bent;
     }
     match rng.below(6) {
-        // Nothing prepared here, and nothing was proposed.
+        // The liar hides what it has prepared, and in the next case also what was proposed to it.
         0 => bent.prepared.clear(),
         1 => {
             bent.prepared.clear();
             bent.pre_prepared.clear();
         }
-        // Another request prepared here in a later view: an unknown one, or a null request.
+        // The liar claims an unknown or null request, prepared in the latest possible view.
         2 => {
             let other =
                 if rng.chance(0.5) { random_digest(rng) } else { Proposal::null().digest() };
@@ -383,7 +388,8 @@ fn bend_view_change(view_change: &ViewChange, lie: &Lie<'_>, rng: &mut Rng) -> V
 fn bend_new_view(new_view: &NewView, lie: &Lie<'_>) -> NewView {
     let mut bent = new_view.clone();
     let null = Proposal::null().digest();
-    // The same for all receivers in one view, or no quorum would accept it.
+    // The lie depends only on the view. All receivers must get the same one, or no quorum would
+    // accept it.
     match Rng::new(new_view.view.0).below(5) {
         // Null requests replace the whole selection, or its first half.
         _ if is_attacked(new_view.view) => {

@@ -1,9 +1,10 @@
 //! Proof of work in the simulator, with its Byzantine replicas.
 //!
-//! Commits are only probable, so the simulator checks what a replica can know by itself, whenever
-//! its best chain changes (`Pow::examine`): the chain is valid and has the most work; the delivered
-//! blocks are its beginning, have their confirmations, and are on disk. At the end all replicas
-//! have the same chain, and acknowledged commands of orphaned blocks have been mined again.
+//! Any decision may be undone, so the simulator checks what a replica can know by itself, whenever
+//! its best chain changes (`Pow::examine`). The chain must be valid and have the most work. The
+//! delivered blocks must be a prefix of it, have their confirmations, and be on disk. At the end
+//! all replicas must have the same chain, and acknowledged commands of orphaned blocks must have
+//! been mined again, unless a replica reports otherwise.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -22,8 +23,8 @@ impl Family for Simulated<Pow> {
     const SCRIPTS: Order = Order::Causal;
     const LEVEL: Consistency = Consistency::Eventual;
     const READS: Reads = Reads::Local;
-    /// Negligible compared with the two hours that the protocol allows, but not with the interval
-    /// between difficulty adjustments, which is seconds here.
+    /// Clocks start close together. The protocol allows two hours of difference, but block
+    /// timestamps also set the difficulty, which is adjusted every few seconds here.
     const CLOCKS_APART: Duration = Duration::from_millis(500);
 
     fn finality(_: &Options) -> Finality {
@@ -37,6 +38,7 @@ impl Family for Simulated<Pow> {
         let mut options = Options::drawn(spacing, alone);
         options.confirmations = rng.between(1, 6);
         options.gossip_every = spacing * [1, 1, 2, 4][rng.below(4) as usize] / 2;
+        // Timestamps are whole seconds, so a difficulty period must cover at least 4 s of blocks.
         let fewest = 4_000u64.div_ceil(spacing.as_millis() as u64);
         options.retarget_blocks = fewest + rng.below(20);
         options.settled_after =
@@ -56,7 +58,7 @@ impl Family for Simulated<Pow> {
         options
     }
 
-    /// There are no elections: faults follow the interval of blocks.
+    /// There are no elections. Faults are timed in units of two block intervals instead.
     fn election_timeout(options: &Options) -> Duration {
         options.spacing * 2
     }
@@ -77,6 +79,8 @@ impl Family for Simulated<Pow> {
         protocol.admits_loss()
     }
 
+    /// A replica that has refused to switch to a chain with more work cannot converge with the
+    /// others.
     fn is_estranged(protocol: &Pow) -> bool {
         protocol.counts().reorganisations.refused > 0
     }
@@ -85,6 +89,8 @@ impl Family for Simulated<Pow> {
         protocol.examine()
     }
 
+    /// The count of changes of the best block stands in for the term, so that each change triggers
+    /// `examine`.
     fn role_and_term(protocol: &Pow) -> (Role, u64) {
         (Role::Miner, protocol.switches())
     }
@@ -109,17 +115,20 @@ impl Family for Simulated<Pow> {
     }
 }
 
-/// A target above every limit: a block costs one or two hashes.
+/// A target, in Bitcoin's compact encoding, that is easier than any valid one: a block costs one or
+/// two hashes.
 const FREE_BITS: u32 = 0x2100_ffff;
 
-/// A block that violates one rule, usually with valid work.
+/// Returns a copy of `block` that violates one rule, usually with valid work. Returns `None` if the
+/// liar knows no suitable other block, or gives up mining.
 fn bend(block: &Block, lie: &Lie<'_>, rng: &mut Rng) -> Option<Block> {
     let mut bent = block.clone();
     match rng.below(8) {
         0 => bent.header.time = bent.header.time.saturating_sub(1_000),
         1 => bent.header.time = bent.header.time.saturating_add(10_000),
         2 => bent.header.bits = FREE_BITS,
-        // Two or more times as easy as required, or harder, which is invalid too.
+        // The target is not the required one: its mantissa or its exponent is raised by one, up to
+        // a cap.
         3 => {
             bent.header.bits =
                 bent.header.bits.wrapping_add(1 << (24 * rng.below(2))).min(0x207f_ffff)

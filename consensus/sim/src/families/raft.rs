@@ -13,14 +13,16 @@ impl Family for Simulated<Raft> {
     const LEVEL: Consistency = Consistency::Linearizable;
     const ELECTS_BY_LOG: bool = true;
 
-    /// What a message promises: "Persistent state on all servers, updated on stable storage before
-    /// responding to RPCs" (figure 2).
+    /// A replica must remember the term of a granted vote, and the entries that it has
+    /// acknowledged: persistent state is "updated on stable storage before responding to RPCs"
+    /// (Raft paper, figure 2). A pre-vote (`Probe`) promises nothing.
     fn promise(message: &Message, sender: &Raft) -> Option<Promise> {
         let (term, holds) = match message {
             Message::Vote { term, granted: true, purpose } if *purpose != Purpose::Probe => {
                 (*term, None)
             }
-            // Without a match it only informs an old leader of a new term, and promises nothing.
+            // A reply with index zero only informs an old leader of a new term, and promises
+            // nothing.
             Message::Appended { term, matched } if *matched > Index::ZERO => {
                 (*term, Some(*matched))
             }
@@ -84,7 +86,7 @@ impl Family for Simulated<Raft> {
             Duration::from_millis([150, 150, 300, 300, 500, 1000, 2000][rng.below(7) as usize]);
         let heartbeat = election / [3, 5, 10, 10][rng.below(4) as usize];
         let mut options = Options::timed(heartbeat, election);
-        // The narrower the range, the more often two candidates compete in one term.
+        // The smaller the jitter, the more often two candidates compete in one term.
         options.election_jitter = election / [1, 1, 2, 4][rng.below(4) as usize];
         options.pre_vote = rng.chance(0.75);
         options.check_quorum = rng.chance(0.6);
@@ -95,7 +97,8 @@ impl Family for Simulated<Raft> {
             options.append_bytes_max = rng.between(1, bytes_max) as usize;
             options.inflight_max = rng.between(1, 4) as usize;
             if options.append_bytes_max < 100 {
-                // One entry in each message: a new member must still catch up in time.
+                // A message then holds about one entry. The window is widened, so that a new member
+                // still catches up in time.
                 options.inflight_max *= 4;
             }
         }

@@ -25,9 +25,9 @@ struct CommittedEntry {
     /// The term in which the entry was created.
     made_in: u64,
     digest: u64,
-    /// It was decided in this term or before: the lowest term of the replicas that knew of it. An
-    /// entry may be decided long after the term that created it (figure 8), and a leader of a term
-    /// in between may still win an election, with votes that were in flight.
+    /// The entry was decided in this term or before: the lowest term of the replicas that knew of
+    /// the decision. An entry may be decided long after the term that created it (figure 8), and a
+    /// leader of a term in between may still win an election, with votes that were in flight.
     decided_by: u64,
 }
 
@@ -57,8 +57,8 @@ impl Leaders {
         self.by_term.len()
     }
 
-    /// Records the decided entries of a log whose owner, in this term, knows everything up to
-    /// `decided` to be decided.
+    /// Records the entries of `log` up to `decided` as decided. `node` is the log's owner, and
+    /// `term` its current term.
     ///
     /// # Errors
     /// If a different entry was decided at an index.
@@ -84,7 +84,8 @@ impl Leaders {
                 ));
             }
             if self.committed.contains_key(&entry.at.previous()) && entry.at.0 % 16 != 0 {
-                // Earlier entries were compared before, except for a sample.
+                // The walk stops where entries are already recorded. At every 16th index it
+                // compares one more, as a sample.
                 break;
             }
         }
@@ -98,7 +99,7 @@ impl Leaders {
     /// before its log are in its snapshot, which the ledger checks.
     ///
     /// # Errors
-    /// If one is missing.
+    /// If `log` lacks an entry that was decided in an earlier term.
     pub fn complete(&self, node: NodeId, term: u64, log: &[LogEntry]) -> Result<(), Broken> {
         let Some(first) = log.first() else { return Ok(()) };
         for (at, &CommittedEntry { made_in, digest, decided_by }) in
@@ -127,7 +128,7 @@ const COMMITTED_MAX: usize = 20_000;
 /// Log matching: two logs with the same term at an index are identical up to there (Raft 5.3).
 ///
 /// # Errors
-/// If they are not.
+/// If the logs differ at or before such an index.
 pub fn logs_match(a: (NodeId, &[LogEntry]), b: (NodeId, &[LogEntry])) -> Result<(), Broken> {
     let (node_a, log_a) = a;
     let (node_b, log_b) = b;

@@ -16,7 +16,7 @@ use crate::machine::{Applied, Audited};
 /// How applied commands are checked.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum Judging {
-    /// Every position has one command, for ever.
+    /// Every position has one command, which never changes.
     #[default]
     Places,
     /// Every replica applies submitted commands, each once, in any order.
@@ -31,8 +31,8 @@ struct Submission {
     state: CommandState,
     /// Whether its client got a reply.
     acknowledged: bool,
-    /// What its replica had applied when it was submitted, without a total order: its client may
-    /// have seen that.
+    /// For protocols without a total order: what the command's replica had applied at its
+    /// submission. The client may have seen those commands, so every replica must apply them first.
     seen: Option<Box<Vector>>,
 }
 
@@ -66,7 +66,7 @@ pub struct Ledger {
     decided_unordered: usize,
     /// The decided configurations, each with the replica that delivered it first.
     members: BTreeMap<Index, (NodeId, Members)>,
-    /// Every replica that ever was a member.
+    /// Every replica that a delivered configuration has named.
     known: BTreeSet<NodeId>,
     submitted: BTreeMap<CommandId, Submission>,
 }
@@ -120,7 +120,8 @@ impl Ledger {
         self.decided.last().map_or(0, |decided| decided.applied.chain)
     }
 
-    /// The latest decided configuration.
+    /// Returns the latest decided configuration; `None` before the first is delivered, and always
+    /// with `Judging::Sets`.
     #[must_use]
     pub fn members(&self) -> Option<&Members> {
         self.members.values().next_back().map(|(_, members)| members)
@@ -132,8 +133,8 @@ impl Ledger {
         self.known.contains(&id)
     }
 
-    /// Records that a member proposes a command. Its ID must be new, unless the last attempt was
-    /// refused.
+    /// Records that a member proposes a command, with the digest of its payload. Panics if the ID
+    /// is not new, unless the last attempt was refused.
     pub fn submit(&mut self, id: CommandId, payload: u64) {
         if let Some(known) = self.submitted(id) {
             assert_eq!(known.state, CommandState::Refused, "the number of {id:?} is used twice");
@@ -268,10 +269,12 @@ impl Ledger {
         }
     }
 
-    /// Checks the state of a state machine that was restored instead of applying commands.
+    /// Checks a state machine's current state. Unlike `apply`, this also covers a state that was
+    /// restored from a snapshot.
     ///
     /// # Errors
-    /// If no replica ever had that state.
+    /// If no replica had that state after the same number of commands. With `Judging::Sets`, if the
+    /// state machine has applied a command twice.
     pub fn stands<M>(&self, node: NodeId, machine: &Audited<M>) -> Result<(), Broken> {
         if self.judging == Judging::Sets {
             return match machine.doubled {

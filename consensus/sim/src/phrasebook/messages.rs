@@ -1,4 +1,8 @@
 //! The phrases for messages between members. The sender is the subject of each phrase.
+//!
+//! A phrase is a pattern of a message's debug text, and the words that replace it. In a pattern,
+//! `<name>` captures text and `<_>` skips it. In the words, `<name:style>` formats the captured
+//! text (see `styles`). The first match is used, so a specific pattern must precede a general one.
 
 use super::Phrase;
 

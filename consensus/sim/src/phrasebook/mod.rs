@@ -31,8 +31,8 @@ pub struct Phrasebook {
 }
 
 impl Phrasebook {
-    /// The phrases for Synod's protocols and for the simulator, after `own` phrases for a state
-    /// machine's operations.
+    /// Creates a phrasebook for Synod's protocols and the simulator. `own` adds phrases for a state
+    /// machine's operations, which take precedence.
     #[must_use]
     pub fn new(own: &[Phrase]) -> Phrasebook {
         let mut by_first_word: BTreeMap<&str, Vec<Phrase>> = BTreeMap::new();
@@ -53,8 +53,8 @@ impl Phrasebook {
         }
     }
 
-    /// Any other event in words. `term_name` gives the protocol's name for a term, such as
-    /// `view 3`.
+    /// Returns the words for an event other than a message. `term_name` gives the protocol's name
+    /// for a term, such as `view 3`.
     #[must_use]
     pub fn event(&self, what: &TraceKind, term_name: fn(u64) -> String) -> String {
         if let TraceKind::Stands { role, term } = what {
@@ -74,6 +74,8 @@ impl Phrasebook {
         None
     }
 
+    /// Replaces each *hole* in `words`, a `<name>` or `<name:style>`, by the text that `holes` has
+    /// for that name.
     fn fill(&self, words: &str, holes: &[(&str, &str)]) -> String {
         let mut filled = String::new();
         let mut rest = words;

@@ -2,10 +2,11 @@
 
 use super::Phrasebook;
 
-/// A list of commands names this many, and counts the others.
+/// The most commands that a list names. Further commands are only counted.
 const COMMANDS_NAMED: usize = 3;
 
-/// The text in the given style.
+/// Formats `text` in a style. `phrase` translates it with `book`. A pair of nouns, such as
+/// `entry/entries`, counts the items of a list. Panics on an unknown style.
 pub(super) fn apply(style: &str, text: &str, book: &Phrasebook) -> String {
     match style {
         "" => text.to_owned(),
@@ -127,6 +128,7 @@ fn counted(count: usize, one: &str, many: &str) -> String {
     }
 }
 
+/// Joins words as `a, b and c`.
 fn listed(words: &[&str]) -> String {
     match words.split_last() {
         Some((last, others)) if !others.is_empty() => format!("{} and {last}", others.join(", ")),

@@ -33,17 +33,17 @@ pub struct Cluster {
     pub members: Members,
     /// The seed of the replicas' generators.
     pub seed: u64,
-    /// Deliveries between two snapshots.
+    /// The number of delivered log positions between two snapshots; `u64::MAX` means never.
     pub snapshot_every: u64,
     /// How snapshots are sent.
     pub transfer: TransferLimits,
-    /// The effects so far, one for each line.
+    /// The effects that the runner has not taken yet, as one line of text each.
     pub effects: String,
     /// The replicas that lie.
     pub liars: Liars,
     /// The packets that the last command lost, by their numbers.
     pub lost: Vec<u64>,
-    /// The packets sent so far; each has its number.
+    /// The number of packets so far, which is also the number of the latest packet.
     pub sent: u64,
     /// The inputs that replicas got so far: a measure of the work done.
     pub inputs: u64,
@@ -105,9 +105,9 @@ pub struct Flight {
     pub packet: Packet,
     /// Its place among all packets of the cluster, from 1.
     pub number: u64,
-    /// It does not arrive by itself before this time.
+    /// The end of the packet's delay. Before then, only a command that names its number selects it.
     pub not_before: Time,
-    /// What a liar should have sent instead.
+    /// For a lie or a forged packet: a description of the true packet.
     pub truth: Option<String>,
 }
 
@@ -167,6 +167,7 @@ impl Cluster {
         // A replica that joins later belongs to no configuration until the cluster adds it.
         let members =
             if self.members.contains(id) { self.members.clone() } else { Members::default() };
+        // Each replica, and each of its starts, gets a different seed.
         let seed = self.seed.wrapping_mul(1_000_003).wrapping_add(id.0 * 1009 + node.incarnation);
         let config = Config { id, members, seed, options: self.options.clone() };
         let found = Recovered {
@@ -238,7 +239,8 @@ impl Cluster {
         Some(ReadId(node.reads))
     }
 
-    /// Completes all pending writes; returns whether there were any.
+    /// Completes a replica's pending writes, and returns whether it has completed any. Nothing
+    /// completes while the replica is paused or its disk is stuck.
     pub fn sync(&mut self, id: NodeId) -> bool {
         self.complete_writes(id, |_| true)
     }
@@ -391,7 +393,8 @@ fn stage(disk: &mut Disk, piece: Piece, replica: &mut Replica<Tally>, now: Time)
     }
 }
 
-/// The world of one replica during one flush.
+/// Receives the effects of one replica's flush. It queues writes and packets, and describes the
+/// effects as text.
 struct ScriptWorld<'a> {
     id: NodeId,
     disk: &'a mut Disk,

@@ -73,12 +73,13 @@ impl Runner {
         self.cluster.as_ref()
     }
 
-    /// A digest of all effects so far, shown or not: two runs with the same one are the same run.
+    /// Returns a digest of all effects so far, including those hidden by `quietly`. It identifies
+    /// the run.
     pub fn hash(&self) -> u64 {
         self.hash
     }
 
-    /// Executes one line and appends its effects.
+    /// Executes one line and appends its effects. `number` is the line number for error messages.
     ///
     /// # Errors
     /// [`ScriptError`] with line and column if the line is malformed or refers to something that
@@ -324,6 +325,8 @@ impl CommandLine<'_> {
         Ok(())
     }
 
+    /// Runs `submit NODE WORD ...`. Each word is the payload of one command, and all are submitted
+    /// before one flush.
     fn submit(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let id = self.node(1, cluster)?;
         self.word(2, "what to submit")?;
@@ -379,8 +382,8 @@ impl CommandLine<'_> {
         self.settle(cluster)
     }
 
-    /// One round: disks complete their writes and what is in flight arrives; if there is nothing of
-    /// either, time passes until something happens.
+    /// Runs `step [N]`. In each round the packets in flight arrive, and disks complete their
+    /// writes. If there are neither packets nor writes, time advances to the next event.
     fn step(&self, cluster: &mut Cluster) -> Result<(), ScriptError> {
         let count = match self.words.get(1) {
             None => 1,
@@ -403,7 +406,7 @@ impl CommandLine<'_> {
         Ok(())
     }
 
-    /// Fails once the script has cost more than it may.
+    /// Fails once the replicas have got more inputs than `Runner::with_inputs_max` allows.
     fn check_budget(&self, cluster: &Cluster) -> Result<(), ScriptError> {
         if cluster.inputs <= cluster.inputs_max {
             return Ok(());
@@ -465,12 +468,13 @@ fn next_event(cluster: &Cluster) -> Option<Time> {
     deadlines.chain(delayed).min()
 }
 
-/// Time must advance, or a deadline in the past would cause an endless loop.
+/// Returns `next`, but at least 1 µs from now. Time must advance, or a deadline in the past would
+/// cause an endless loop.
 fn later(cluster: &Cluster, next: Time) -> Time {
     next.max(cluster.now + Duration::from_micros(1))
 }
 
-/// Advances the time of all replicas that are not paused, and runs those with an expired deadline.
+/// Advances the cluster's time, and ticks every running replica that is not paused.
 fn advance_time(cluster: &mut Cluster, until: Time) {
     cluster.now = cluster.now.max(until);
     let ids: Vec<NodeId> = cluster.nodes.keys().copied().collect();

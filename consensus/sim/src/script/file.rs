@@ -1,4 +1,7 @@
 //! Golden trace files: reading, replaying, comparing, updating.
+//!
+//! A golden trace is a script with its expected output. Each block has commands, a line `---`, and
+//! the effects up to the next empty line.
 
 use std::fmt::Write as _;
 use std::path::Path;
@@ -11,8 +14,8 @@ use super::line::ScriptError;
 /// Replays a script and returns its text with the actual effects.
 ///
 /// # Errors
-/// [`ScriptError`] with line and column if the script is malformed or refers to something that does
-/// not exist.
+/// [`ScriptError`] with line and column if the script is malformed, refers to something that does
+/// not exist, or violates a property.
 pub fn replay(
     text: &str,
     protocol: &'static ProtocolType,

@@ -8,7 +8,7 @@ use crate::family::{Family, Finality};
 
 /// What a protocol guarantees, and how the oracle inspects one of its replicas.
 pub(super) struct Guarantees {
-    /// All replicas apply the same at each position, and never undo it.
+    /// All replicas apply the same entry at each position, and never undo it.
     pub(super) agreement: bool,
     /// A replica restarts with every command that it had applied. With a total order a replica may
     /// instead learn decisions again from its peers, and `agreement` detects a lost one.
@@ -55,7 +55,8 @@ impl Guarantees {
         }
     }
 
-    /// Returns the term in which a replica is the leader, if it is one.
+    /// Returns the term in which a replica is the leader; `None` if it is not the leader, or the
+    /// protocol's family is unknown.
     pub(super) fn leader_term(&self, protocol: &dyn AnyProtocol) -> Option<u64> {
         // The status cannot replace the family here, because its term may have several leaders:
         // Multi-Paxos reports only a ballot's round.

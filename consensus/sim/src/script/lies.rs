@@ -1,4 +1,5 @@
-//! Liars in scripts: replicas whose messages are changed on their way out, as in the simulator.
+//! Byzantine replicas, or *liars*, in scripts. A liar runs the protocol correctly, and some of its
+//! messages are falsified on their way out.
 
 use std::collections::{BTreeSet, VecDeque};
 
@@ -22,10 +23,10 @@ pub struct Liars {
     rng: Rng,
 }
 
-/// The lies that are remembered.
+/// The number of latest lies that `Liars::told` keeps.
 const TOLD_MAX: usize = 30;
 
-/// A lie: who told whom what.
+/// A falsified message, for display.
 #[derive(Clone, Debug)]
 pub struct ToldLie {
     /// The liar.
@@ -49,7 +50,8 @@ impl Liars {
         }
     }
 
-    /// Returns whether the protocol tolerates liars at all. Four replicas are the fewest that can.
+    /// Returns whether the protocol tolerates liars at all. It asks for four replicas, the fewest
+    /// with which PBFT tolerates one.
     pub fn are_possible(&self) -> bool {
         self.family.is_some_and(|family| family.protocol().properties.liars_max(4) > 0)
     }

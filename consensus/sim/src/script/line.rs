@@ -11,9 +11,9 @@ use super::oracle::PROPERTIES;
 #[derive(Debug, Clone, PartialEq, Eq, thiserror::Error)]
 #[error("{line}:{column}: {problem}")]
 pub struct ScriptError {
-    /// Counted from 1.
+    /// The line number, from 1.
     pub line: usize,
-    /// Counted from 1.
+    /// The column in bytes, from 1.
     pub column: usize,
     /// What was found, and what is allowed.
     pub problem: String,
@@ -83,6 +83,7 @@ impl<'a> CommandLine<'a> {
         (word..self.words.len()).map(|word| self.node(word, cluster)).collect()
     }
 
+    /// Parses a whole number with the unit `us`, `ms` or `s`.
     pub(super) fn duration(&self, word: usize) -> Result<Duration, ScriptError> {
         let text = self.word(word, "a duration")?;
         let number =

@@ -26,18 +26,18 @@
 //! | `deliver [FROM -> TO] [KIND] [#N] [max=N]` | delivers the packets in flight, in order, but not those that result; `#N` is the Nth packet of the run |
 //! | `drop [FROM -> TO] [KIND] [#N] [max=N]` | loses them |
 //! | `double [FROM -> TO] [KIND] [#N] [max=N]` | duplicates them |
-//! | `delay [FROM -> TO] [KIND] [#N] [max=N] DURATION` | before that much time has passed, only `#N` reaches them |
+//! | `delay [FROM -> TO] [KIND] [#N] [max=N] DURATION` | holds them back for that time, during which only `#N` selects them |
 //! | `forge [FROM -> TO] [KIND] [#N] [max=N]` | changes them so that a safety rule has no effect: Raft's `RequestVote` claims the newest log, and Paxos' `Promise` hides its value |
 //! | `flights` | shows the packets in flight |
 //! | `sync NODE ... / sync all` | the disk completes all writes so far, snapshots too |
 //! | `sync-snapshots NODE` | the disk completes the writes of snapshot files, but not those of the log |
 //! | `stick NODE`, `unstick NODE` | the disk stops completing writes, or continues (sync and settle skip it) |
-//! | `settle` | repeats sync all and deliver until no packet is in flight |
+//! | `settle` | repeats sync all and deliver until no write completes and no packet can be delivered |
 //! | `run DURATION` | time passes from deadline to deadline, settling at each |
 //! | `step [N]` | one round: what is in flight arrives and disks complete their writes; if there is neither, time passes until something happens |
-//! | `pause NODE`, `resume NODE` | the node gets no input and its clock stands still, or continues |
+//! | `pause NODE`, `resume NODE` | the node gets no input, not even ticks; or it continues, at the cluster's current time |
 //! | `crash NODE`, `restart NODE` | loses memory and everything unsynced, starts again from the disk |
-//! | `wipe NODE` | a crashed node's disk is replaced by an empty one |
+//! | `wipe NODE` | crashes the node, and replaces its disk by an empty one |
 //! | `partition A B / C D` | cuts every link between the groups; `cut A -> B` cuts one direction; `heal` repairs all links, `heal A B` those between two |
 //! | `liar NODE`, `honest NODE` | its messages are changed on their way out, or no longer (PBFT and proof of work) |
 //! | `suspect NODE`, `campaign NODE` | hints to the node that its leader is gone, and that it should seek election |

@@ -78,6 +78,7 @@ pub(super) struct Oracle {
     progress: BTreeMap<NodeId, Progress>,
     /// The entry at each position, with the first replica that applied it.
     log: BTreeMap<Index, (NodeId, Entry)>,
+    /// The first leader of each term.
     leaders: BTreeMap<u64, NodeId>,
     /// Every command that was ever applied, with the first replica that applied it. It only grows
     /// at its end.
@@ -131,6 +132,7 @@ impl Oracle {
         self.faulty.len() > self.guarantees.faulty_max
     }
 
+    /// Returns whether the protocol's guarantees apply to this replica.
     fn covers(&self, id: NodeId) -> bool {
         !self.has_too_many_faults() && !self.faulty.contains(&id)
     }
@@ -187,6 +189,7 @@ impl Oracle {
         Ok(())
     }
 
+    /// Records the leader of a term, and checks that the term has had no other.
     fn check_election(&mut self, id: NodeId, term: u64) -> Result<(), Violation> {
         let first = *self.leaders.entry(term).or_insert(id);
         if first == id {
@@ -197,7 +200,7 @@ impl Oracle {
         Err(Violation { property: ELECTION_SAFETY, evidence })
     }
 
-    /// Checks a primary that has just applied a command in `term`.
+    /// Checks that a primary that has just applied a command in `term` has no successor yet.
     fn check_fencing(&self, id: NodeId, term: u64) -> Result<(), Violation> {
         let Some((newest, successor)) = self.leaders.last_key_value() else { return Ok(()) };
         if *newest == term {
@@ -244,6 +247,8 @@ impl Oracle {
         Ok(())
     }
 
+    /// Checks that a served read sees every command that any replica had applied before the read
+    /// was requested.
     fn check_read(&mut self, replica: &Replica<Tally>, read: ReadId) -> Result<(), Violation> {
         let id = replica.id();
         let Some(required) = self.reads.remove(&(id, read)) else { return Ok(()) };

@@ -10,8 +10,8 @@ use super::cluster::{Cluster, Flight};
 use super::line::{CommandLine, ScriptError, parse_node};
 use crate::packet::{kind_of, show_packet};
 
-/// The packets in flight beyond which none is doubled: doubling again and again would fill the
-/// memory.
+/// The number of packets in flight above which `double` fails. Repeated doubling would otherwise
+/// exhaust the memory.
 const DOUBLED_MAX: usize = 10_000;
 
 impl CommandLine<'_> {
@@ -156,7 +156,8 @@ pub(super) fn deliver_or_keep(cluster: &mut Cluster, flight: Flight) -> bool {
     true
 }
 
-/// Delivers everything in flight that is due, but not what results. Returns whether anything moved.
+/// Delivers the packets in flight that are due, but not the packets sent in response. Returns
+/// whether any packet was delivered or lost.
 pub(super) fn deliver_due(cluster: &mut Cluster) -> bool {
     let mut moved = false;
     for flight in std::mem::take(&mut cluster.flights) {

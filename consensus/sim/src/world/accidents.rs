@@ -1,8 +1,10 @@
 //! Operators' accidents with data directories, among all other faults: an older copy, a volume that
 //! is mounted late, a clone.
 //!
-//! These happen only where every other voter can know, so all properties must hold, however the
-//! network behaves. The accidents that nobody present can see are in [`forks`](super::forks).
+//! An older copy or an empty directory is mounted only if every other voter is a *witness*: its
+//! file `peers` has a record of the member that exposes the directory as wrong. So all properties
+//! must hold, however the network behaves. The accidents that no running member can detect are in
+//! [`forks`](super::forks).
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -29,6 +31,7 @@ pub(super) struct VolumeCopy {
     pub(super) process: u64,
     /// The end of the member's log at that time. The copy holds no more than this.
     pub(super) end: PromisedPosition,
+    /// The voters when the copy was taken.
     pub(super) voters: Vec<NodeId>,
 }
 
@@ -41,8 +44,8 @@ pub(super) enum Step {
 }
 
 impl<S: Subject> World<S> {
-    /// Begins an accident. `lasts` is the time until a copy is put back, or until a missing volume
-    /// is mounted.
+    /// Begins an accident. `lasts` is the time until a copy is put back, the machine is reverted,
+    /// or a missing volume is mounted. `draw` is a random number.
     pub(super) fn accident(&mut self, id: NodeId, kind: FaultKind, lasts: Duration, draw: u64) {
         match kind {
             FaultKind::Clone => _ = self.start_clone(id),
@@ -59,7 +62,8 @@ impl<S: Subject> World<S> {
             }
             FaultKind::Revert => self.plan_revert(id, lasts, draw),
             FaultKind::LateMount => {
-                // Only a founder could create a second cluster from an empty directory.
+                // Only a founder could create a second cluster from an empty directory. Machine 1
+                // is always a founder.
                 let id = if self.node(id).joined == JoinMethod::AtFirst { id } else { NodeId(1) };
                 if self.is_witnessed(id, |_| true) {
                     self.record_fault(
@@ -76,6 +80,7 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Completes an accident. A copy is put back only during the safety phase, which is epoch 0.
     pub(super) fn step_accident(&mut self, step: Step) {
         match step {
             Step::PutBack(id, copy) if self.epoch == 0 => _ = self.put_back(id, *copy),
@@ -90,7 +95,8 @@ impl<S: Subject> World<S> {
         let seed = self.disk_rng.next_u64();
         let voters = self.voters();
         let process = self.greeting(id, id).credentials?.process;
-        // Any other run that a peer remembers from now on is a later one.
+        // If all peers know this process now, any other process that they remember afterwards is
+        // newer than the copy. `put_back` relies on that.
         if !self.is_witnessed(id, |seen| seen.run.process == process) {
             return None;
         }
@@ -144,7 +150,7 @@ impl<S: Subject> World<S> {
                     return false;
                 };
                 let Some(file) = node.disk.contents("peers") else { return false };
-                // The system writes the file back.
+                // An empty edit makes the file durable, as the operating system's writeback would.
                 node.disk.edit("peers", |_| ());
                 let disk = SimDisk::new(0);
                 disk.edit("peers", |content| *content = file);
@@ -154,8 +160,9 @@ impl<S: Subject> World<S> {
             })
     }
 
-    /// Puts an older copy of a directory back, if all other voters have seen more; returns whether
-    /// they have.
+    /// Replaces a member's directory by an older copy, and returns whether it has done so. That
+    /// requires unchanged voters, other copies of the member's entries, and that all other voters
+    /// have seen the member after the copy was taken.
     pub(super) fn put_back(&mut self, id: NodeId, copy: VolumeCopy) -> bool {
         let family = self.plan.family;
         let is_later =
@@ -202,8 +209,8 @@ impl<S: Subject> World<S> {
         volume
     }
 
-    /// Restarts a machine with a wrong directory whose log ends at `end`. Its own returns after
-    /// `lasts`.
+    /// Restarts a machine with a wrong directory whose log ends at `end`, which is zero for an
+    /// empty directory. The machine's own directory returns after `lasts`.
     fn mount_stray(&mut self, id: NodeId, volume: Volume, end: Index, lasts: Duration) {
         let own = self.swap_volume(id, volume);
         self.node(id).mounted = Mount::Stray(end, Box::new(own));
@@ -224,7 +231,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Whether the oracles for one history apply to this member.
+    /// Returns whether the member is compared with the ledger of decided commands. It is not if it
+    /// has a wrong directory, or if a trial has begun a second history.
     pub(super) fn is_judged(&self, id: NodeId) -> bool {
         !self.is_forked && !matches!(self.nodes[id.0 as usize - 1].mounted, Mount::Stray(..))
     }
@@ -309,8 +317,8 @@ impl<S: Subject> World<S> {
         if running.member.is_open() { report } else { report.while_replaying() }
     }
 
-    /// A second process of a member connects to its peers from elsewhere; returns those that admit
-    /// it.
+    /// Greets the other voters as a second process of member `id` would, and returns the peers that
+    /// admit it. Only the handshake is simulated: no second process runs.
     pub(super) fn start_clone(&mut self, id: NodeId) -> Vec<NodeId> {
         self.record_fault(Some(id), FaultKind::Clone, FaultDuration::AMoment, || {
             "a copy of its directory is started elsewhere".to_owned()

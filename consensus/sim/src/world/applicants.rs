@@ -1,7 +1,8 @@
 //! Machines without data that join by themselves, and scaling.
 //!
-//! A wiped machine continues as a new one at the same address, and applies until it is a member. It
-//! may be wiped again meanwhile, and sometimes the old disk was only detached, and returns.
+//! An *applicant* is a machine without data that asks the leader to make it a member. A wiped
+//! machine continues as an applicant with a new ID at the same address. It may be wiped again
+//! meanwhile, and sometimes the old disk was only detached, and returns.
 
 use std::time::Duration;
 
@@ -16,15 +17,18 @@ use crate::network::NODES_MAX;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};
 
-/// How often a request to scale is repeated.
+/// How many times a request to scale is sent. At four requests per election timeout, they cover six
+/// timeouts.
 const SCALE_REPEATS: u32 = 24;
 
+/// A scheduled step of an applicant, or of an operator who scales the cluster.
 pub(super) enum Step {
     /// This machine starts if it has become a member, and otherwise asks to join again.
     Apply(NodeId),
     /// This machine's disk is attached again.
     Return(NodeId),
-    /// A request for these peer URLs, and the number of its repeats.
+    /// Asks for a cluster of the members with these peer URLs. The number says how many times the
+    /// request is still sent.
     Scale(Vec<String>, u32),
 }
 
@@ -34,7 +38,8 @@ impl<S: Subject> World<S> {
         self.occupants.get(&self.nodes[id.0 as usize - 1].address).copied().unwrap_or(id)
     }
 
-    /// Gives a machine an empty disk.
+    /// Wipes a machine's disk, and lets an applicant take its address after `down`. Does nothing if
+    /// the run is close to its limit of machines.
     pub(super) fn wipe_and_apply(&mut self, id: NodeId, down: Duration) {
         let machines_max = if self.operator.is_some() { NODES_MAX } else { MACHINES_MAX };
         if self.nodes.len() + 2 >= machines_max {
@@ -50,7 +55,7 @@ impl<S: Subject> World<S> {
         self.replace_by_applicant(id, down);
     }
 
-    /// Ends a machine, and lets a new one apply at its address.
+    /// Stops the machine `old`, and lets a new machine apply at its address after the given delay.
     pub(super) fn replace_by_applicant(&mut self, old: NodeId, after: Duration) {
         self.detach(old);
         let id = self.new_applicant(after);
@@ -59,6 +64,8 @@ impl<S: Subject> World<S> {
         self.occupants.insert(address, id);
     }
 
+    /// Stops a machine and marks it as lost. Its disk keeps all data, so that `Step::Return` can
+    /// bring it back.
     fn detach(&mut self, id: NodeId) {
         self.crash(id, Some(Loss::Nothing), Duration::ZERO);
         self.node(id).health = Health::Dead("its disk is gone".to_owned());
@@ -73,7 +80,7 @@ impl<S: Subject> World<S> {
         id
     }
 
-    /// Asks for a cluster of some of these voters.
+    /// Asks the leader to shrink the cluster by the one or two voters with the lowest IDs.
     pub(super) fn scale_down(&mut self, members: &Members, draw: u64) {
         let kept: Vec<NodeId> =
             members.voters.iter().copied().skip(1 + draw as usize % 2).collect();
@@ -84,6 +91,8 @@ impl<S: Subject> World<S> {
         self.step_applicant(Step::Scale(urls, SCALE_REPEATS));
     }
 
+    /// Runs a step, and schedules its retry. Disks return and requests to scale are sent only
+    /// during the safety phase, which is epoch 0.
     pub(super) fn step_applicant(&mut self, step: Step) {
         let again = self.now + self.plan.election / 4;
         match step {
@@ -114,7 +123,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Starts an applicant if the leader has made it a member.
+    /// Starts an applicant if the leader has made it a member, and returns whether the leader has.
     fn enter(&mut self, id: NodeId) -> bool {
         let leader = self.leader().and_then(|leader| self.node(leader).running.as_ref());
         let members = leader.map(|running| running.replica().protocol().members_in_force());
@@ -126,6 +135,7 @@ impl<S: Subject> World<S> {
         true
     }
 
+    /// Asks the leaders to admit `id`, as if they had already reached the applicant at `peer_urls`.
     fn apply(&mut self, id: NodeId, peer_urls: Vec<String>) {
         self.ask_leaders(&MemberRequest::Join(Applicant {
             id,
@@ -149,7 +159,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// The sound machines that stand in for a wiped voter, and have no vote.
+    /// Returns the healthy machines that have taken over a lost member's address, but are not
+    /// voters yet. The liveness phase waits until there are none.
     pub(super) fn unreplaced(&self) -> Vec<NodeId> {
         // Operators may have removed them on purpose.
         if self.plan.faults.has(FaultKind::Members) {

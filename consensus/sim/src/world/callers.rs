@@ -1,4 +1,8 @@
-//! The clients' requests and replies, which are checked at once.
+//! The clients in the event loop: they choose a replica, send a request, and get a reply or time
+//! out. Each reply is checked when it arrives.
+//!
+//! A client is named by its index, and its operations are numbered by *turn*. A *ticket* is the
+//! pair of both, by which a late reply or timeout of an earlier operation is recognized.
 
 use std::time::Duration;
 
@@ -20,7 +24,8 @@ use crate::trace::TraceKind;
 /// these milliseconds, and the other clients are too slow for them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct ElectionClients {
-    /// Their indices among the clients, the writer first; `None` in runs with a single client.
+    /// The indices of the writer and the reader among the clients. `None` if the plan has no
+    /// election clients, or the protocol has no total order of final decisions.
     places: Option<(usize, usize)>,
     /// The number of requests that the writer still sends.
     writes_left: u32,
@@ -58,13 +63,13 @@ impl<S: Subject> World<S> {
         }
         self.election_clients.writes_left = WRITES_MAX;
         self.election_clients.reads_left = READS_MAX;
-        // The writer at once, before the new leader has committed an entry of its term.
+        // The writer starts at once, before the new leader has committed an entry of its term.
         self.events.push(self.now, Event::Call { client: writer });
         let at = self.now + self.think_time(reader);
         self.events.push(at, Event::Call { client: reader });
     }
 
-    /// A client's pause before its next request.
+    /// Draws a client's pause before its next request.
     fn think_time(&mut self, client: usize) -> Duration {
         let most = if self.election_clients.has(client) {
             self.plan.election / 20
@@ -108,8 +113,8 @@ impl<S: Subject> World<S> {
         if self.clients.clients[client].open.is_some() {
             return;
         }
-        // Clients must trust the replica that they use: a liar may tell them anything (see the
-        // proxy of PBFT).
+        // Clients must trust the replica that they use, so they avoid Byzantine replicas, which
+        // could answer anything.
         candidates.retain(|id| !self.plan.liars.contains(id));
         if candidates.is_empty() {
             return;
@@ -149,8 +154,8 @@ impl<S: Subject> World<S> {
         if self.plan.family.sessions(&self.plan.options) == Sessions::Carried
             && self.calling == Calling::Yes
         {
-            // The replica holds the request until it has applied everything in the token; or the
-            // client changes to another one.
+            // The session token covers all that the client has seen. If the replica has not applied
+            // that much, the client tries again later, possibly at another replica.
             let token = &self.clients.clients[client].token;
             if self.vector_of(node).is_some_and(|vector| !vector.dominates(token)) {
                 let at =
@@ -191,8 +196,8 @@ impl<S: Subject> World<S> {
         self.events.push(now + patience.min(self.plan.patience), give_up);
         let life = self.node(id).life;
         match self.paused(id) {
-            // It waits in the machine's memory until the process resumes, even if the client has
-            // given up by then.
+            // The request waits in the machine's memory until the process resumes, even if the
+            // client has given up by then.
             Some(until) => {
                 let at = super::turn_after_pause(until, super::Waits::Clients);
                 self.events.push(at, Event::Reaches { node: id, life, client, turn, ask });
@@ -201,7 +206,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A request arrives at the process, if that has not restarted since.
+    /// Passes a request to a member, unless the process `life` to which it was sent has ended.
     pub(super) fn reach(&mut self, id: NodeId, life: u64, ticket: (usize, u64), ask: S::Ask) {
         let node = self.node(id);
         if node.life != life || node.running.is_none() {
@@ -221,7 +226,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Gives a command to a running member.
+    /// Gives a command to a running member. `ticket` is `None` if no client waits for the reply.
     pub(super) fn propose(&mut self, id: NodeId, payload: Bytes, ticket: super::outside::Ticket) {
         // The member numbers its commands consecutively, so this is the command's ID if the member
         // proposes it at once.
@@ -233,14 +238,16 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Serves a read, or a confirmed renewal, from the present state.
+    /// Answers a read, or a lease renewal that the leader has confirmed, from the replica's current
+    /// state.
     pub(super) fn serve(&mut self, id: NodeId, (client, turn): (usize, u64)) {
         let Some(ask) = self.clients.waiting(client, turn) else { return };
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         self.end_operation(client, Ended::Said(S::serve(&running.replica().machine().inner, ask)));
     }
 
-    /// Passes a member's answer to its client, if that still waits.
+    /// Passes a member's answer to its client, if the client still waits. The answer to an
+    /// operator's request is only counted and traced.
     pub(super) fn answer(&mut self, id: NodeId, answered: Answer<ReplyOf<S>>) {
         let (ticket, ended) = match answered {
             Answer::Written(ticket, command, Ok(said)) => {
@@ -280,7 +287,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Ends a client's open operation. A reply also advances its session token.
+    /// Ends a client's open operation. A reply also advances the client's session token, unless the
+    /// client has no replica (ID 0).
     pub(super) fn end_operation(&mut self, client: usize, ended: Ended<ReplyOf<S>>) {
         let node = self.clients.clients[client].node;
         if matches!(ended, Ended::Said(_))

@@ -25,8 +25,9 @@ const SILENT_PINGS: u32 = 5;
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Connection {
     state: State,
-    /// Identifies the attempt: steps of earlier ones are ignored.
+    /// Identifies the connection attempt. Scheduled steps of earlier attempts are ignored.
     attempt: u64,
+    /// The number of pings in a row that got no answer.
     silent_pings: u32,
     /// The incarnation of the receiver that got the greeting.
     receiver_life: u64,
@@ -55,8 +56,9 @@ enum Stage {
     Dial,
     /// The greeting arrives.
     Hello,
-    /// The answer arrives.
+    /// The receiver's answer arrives: its feature level, or why it refuses the connection.
     Answer(Result<Level, Rejection>),
+    /// The dialling member learns that the connection has closed.
     Closed,
     /// The member is told that the connection has closed, or is up again, while it works all the
     /// time.
@@ -75,8 +77,8 @@ impl<S: Subject> World<S> {
         self.connection(from, to).is_some_and(|connection| connection.state == State::Up)
     }
 
-    /// Whether the receiver has restarted unnoticed, so that it resets the connection at the next
-    /// packet.
+    /// Returns whether the receiver has restarted unnoticed, so that it resets the connection at
+    /// the next packet. This is modelled only in runs whose members compare their histories.
     pub(super) fn is_orphaned(&mut self, from: NodeId, to: NodeId) -> bool {
         let life = self.node(to).life;
         self.compares_histories
@@ -98,7 +100,7 @@ impl<S: Subject> World<S> {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)
     }
 
-    /// Schedules a step of the present attempt, after the time of a packet and `pause`.
+    /// Schedules a step of the current attempt, after the network's minimum latency plus `pause`.
     fn schedule(&mut self, from: NodeId, to: NodeId, pause: Duration, what: Stage) {
         let at = self.now + self.network.rates.delay_min + pause;
         if let Some(Connection { attempt, .. }) = self.connection(from, to).copied() {
@@ -106,8 +108,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Begins a new attempt after `pause`; without one, the connection stays down until its peer
-    /// starts.
+    /// Marks a connection as down, cancels its scheduled steps, and dials after `pause`. With
+    /// `None` it does not dial: the peer's start or greeting, or a step that the caller schedules,
+    /// continues from there.
     fn redial(&mut self, from: NodeId, to: NodeId, pause: Option<Duration>) {
         self.attempts += 1;
         let down = Connection {
@@ -134,7 +137,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// The dialling member learns that its connection has closed, unless the network hides that.
+    /// Lets `from` learn that its connection to `to` has closed, unless the link back to `from` is
+    /// cut. The fault `MissingHint` may delay that by an election timeout.
     pub(super) fn close(&mut self, from: NodeId, to: NodeId) {
         if self.is_up(from, to) && !self.network.is_cut(to, from) {
             let is_late = self.plan.faults.has(FaultKind::MissingHint) && self.rng.chance(0.5);
@@ -145,8 +149,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// The receiver has admitted another process of the dialling member, and has closed this one's
-    /// connection.
+    /// Closes the connection of `from`, because `to` has admitted a clone of that member in its
+    /// place.
     pub(super) fn displace(&mut self, from: NodeId, to: NodeId) {
         self.redial(from, to, None);
         self.schedule(from, to, Duration::ZERO, Stage::Closed);
@@ -168,7 +172,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Tells all others that their connection to this member has closed, and later that it is up.
+    /// Falsely reports to all connected peers that member `id` is gone, and after `lasts` that it
+    /// is back. The connections keep working.
     pub(super) fn report_as_gone(&mut self, id: NodeId, lasts: Duration) {
         for other in (1..=self.nodes.len() as u64).map(NodeId) {
             if self.is_up(other, id) {
@@ -193,7 +198,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Closes the connections whose end a partition has hidden, as the next ping would.
+    /// Closes all connections whose receiver is down or has dropped the sender. A partition may
+    /// have hidden that from the sender.
     pub(super) fn close_abandoned(&mut self) {
         let all = || (1..=self.nodes.len() as u64).map(NodeId);
         let pairs = all().flat_map(|from| all().map(move |to| (from, to)));
@@ -203,7 +209,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A member has started: those who know it find it with their next attempt.
+    /// Lets the peers of a member that has just started dial it again, after their usual backoff.
     pub(super) fn let_dial(&mut self, id: NodeId) {
         for other in (1..=self.nodes.len() as u64).map(NodeId) {
             self.dial_if_down(other, id, self.plan.election / 4);
@@ -308,7 +314,9 @@ impl<S: Subject> World<S> {
         Greeting { from, addresses: node.urls(), level: node.level, credentials }
     }
 
-    /// Changes at the protocol itself store no address, so a member is told one when it needs it.
+    /// Gives member `id` the address of member `of`, by a greeting that bypasses the network. This
+    /// is needed only for configuration changes that go directly to the protocol, because they
+    /// store no address.
     pub(super) fn tell_address(&mut self, id: NodeId, of: NodeId) {
         if self.plan.changes == Changes::Direct
             && self.plan.changes_members()
@@ -318,7 +326,8 @@ impl<S: Subject> World<S> {
             let now = self.now;
             let node = self.node(id);
             if let Some(running) = &mut node.running {
-                // It refuses a member that it knows to be removed.
+                // The result is ignored: the member rightly refuses a peer that it knows to be
+                // removed.
                 _ = running.member.admit(node.clock.shows(now), greeting);
             }
         }
@@ -353,13 +362,14 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// The time after which a peer counts as steadily connected. Runs without membership requests
-    /// do not need that, and save the pings.
+    /// Returns the time after which a peer counts as steadily connected. Runs without membership
+    /// requests send no pings, to save events. They use 2^27 s, about four years, which stands for
+    /// never.
     pub(super) fn steady_after(&self) -> Duration {
         if self.has_requests() { self.plan.election * 2 } else { Duration::from_secs(1 << 27) }
     }
 
-    /// Every member pings its peers.
+    /// Lets every member ping its connected peers, and schedules the next round.
     pub(super) fn ping(&mut self) {
         self.events.push(self.now + self.steady_after() / 2, Event::Pings);
         for from in (1..=self.nodes.len() as u64).map(NodeId) {

@@ -3,6 +3,9 @@
 //! Unlike after other corruption, a repaired replica must keep its promises, and the liveness phase
 //! needs all replicas back. What is damaged has a copy: each entry on another replica or in the
 //! newest snapshot.
+//!
+//! The *outline* is a file beside the log that says which entries the log had, so that a replica
+//! knows what it has lost. The *scrub* is a running member's check of its own files.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::ops::Range;
@@ -38,7 +41,7 @@ fn identity(node: NodeId) -> Identity {
     Identity { cluster: CLUSTER, node }
 }
 
-/// The files with this prefix, and their lengths.
+/// Returns the names and lengths of the non-empty files with this prefix.
 pub(super) fn files(disk: &SimDisk, prefix: &str) -> Vec<(String, usize)> {
     disk.files()
         .into_iter()
@@ -46,6 +49,7 @@ pub(super) fn files(disk: &SimDisk, prefix: &str) -> Vec<(String, usize)> {
         .collect()
 }
 
+/// Draws a bit within this range of bytes, and returns its offset in the file, in bits.
 fn any_bit(bytes: &Range<usize>, rng: &mut Rng) -> usize {
     bytes.start * 8 + rng.below(bytes.len() as u64 * 8) as usize
 }
@@ -83,14 +87,15 @@ impl<S: Subject> World<S> {
         stored
     }
 
-    /// While a replica is repaired: its damage, or what the repair waits for.
+    /// Returns a replica's damage, or what its repair waits for; `None` if the replica is down or
+    /// not in repair.
     #[must_use]
     pub fn repair_status(&self, id: NodeId) -> Option<&str> {
         self.nodes[id.0 as usize - 1].running.as_ref()?.replica().repair_status()
     }
 
-    /// Stops a replica for this time, with all that it has written on its disk, so that the disk
-    /// can be damaged.
+    /// Stops a replica for the duration `down`, so that the caller can damage its disk. Unsynced
+    /// writes are kept. The replica is expected to repair the damage.
     pub fn stop_for_damage(&mut self, id: NodeId, down: Duration) {
         let noted = self.node(id).running.as_ref().map(|running| running.storage.noted());
         self.crash(id, Some(Loss::Nothing), down);
@@ -107,12 +112,14 @@ impl<S: Subject> World<S> {
     /// Whether the cluster could repair new damage now. Otherwise none is injected, since a failed
     /// repair would show no bug.
     pub(super) fn can_repair_from_peers(&self, voters: &[NodeId]) -> bool {
-        // Earlier damage has taken copies, and a member that stays away can block a repair.
+        // A repair may need an answer from every voter, and a member that knows no peer refuses a
+        // damaged log.
         let is_ready = |id: &NodeId| {
             let node = &self.nodes[id.0 as usize - 1];
             node.has_run && node.health == Health::Fine && node.known.addresses.len() > 1
         };
-        // While the members change, the others' copies may leave with them.
+        // During a configuration change, the intact copies may be on members that are about to
+        // leave.
         let is_stable = self.nodes.iter().filter(|node| voters.contains(&node.id)).all(|node| {
             let protocol = node.running.as_ref().map(|running| running.replica().protocol());
             let latest = protocol
@@ -122,6 +129,7 @@ impl<S: Subject> World<S> {
                 || latest
                     .is_some_and(|members| !members.is_joint() && members.voters.iter().eq(voters))
         });
+        // Earlier damage must be repaired first, because it has already destroyed copies.
         voters.len() > 1
             && is_stable
             && voters.iter().all(is_ready)
@@ -171,7 +179,8 @@ impl<S: Subject> World<S> {
             .iter()
             .flat_map(|prefix| files(&disk, prefix))
         {
-            // Without the outline, some losses at the end of a log look like a power failure.
+            // Spare the outline if only it exposes the damage. Without it, some losses at the end
+            // of a log look like a power failure.
             let is_evidence = file.0 == "outline"
                 && Log::examine(Arc::new(disk.copy(0)), identity(id)).is_ok()
                 && is_found();
@@ -185,8 +194,9 @@ impl<S: Subject> World<S> {
         });
     }
 
-    /// With the end of its log, a replica may forget what nobody relies on: its own candidacy, or
-    /// an undecided entry.
+    /// Relaxes the check of promises if damage has destroyed the end of a replica's log. The
+    /// replica may then forget what nobody relies on, such as its own candidacy or an undecided
+    /// entry. Only promises about decided entries are still checked.
     pub(super) fn excuse_lost_end(&mut self, id: NodeId) {
         if self.salvage(id, self.disk(id)) == Some(false) {
             let decided = self.nodes.iter().map(|node| node.shown_upto).max().unwrap_or_default();
@@ -224,12 +234,14 @@ impl<S: Subject> World<S> {
         else {
             return;
         };
-        // Where decisions may be lost, that snapshot may be of another history.
+        // Where a failover may lose decisions, the newest snapshot may belong to an abandoned
+        // history. It then counts as a copy of no entry.
         if self.plan.finality() != Finality::Certain {
             covered = Index::ZERO;
         }
         let mut holders = self.batches_by_entry(&logs);
-        // The keeper's snapshot stays intact. For each later entry, one batch is spared.
+        // The newest snapshot, which `keeper` has, stays intact. For each later entry, one batch is
+        // spared.
         holders.retain(|(at, _), _| *at > covered);
         let spared: BTreeSet<(NodeId, usize)> = holders
             .values()
@@ -326,13 +338,14 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// The damage that a running replica's scrub finds.
+    /// Scrubs a running replica's files, and returns a description of the damage, if it finds any.
     pub(super) fn scrub(&self, id: NodeId) -> Option<String> {
         let running = self.nodes[id.0 as usize - 1].running.as_ref()?;
         running.storage.scrubber().check(&mut |_| true).err()?.damage()
     }
 
-    /// At the end of a run: the scrub must find nothing on a disk that was never damaged.
+    /// Checks at the end of a run that the scrub reports no damage on an uncorrupted disk. Runs
+    /// with decay or read errors are exempt.
     pub(super) fn judge_scrubs(&mut self) {
         let mut sound = self.nodes.iter().filter(|node| !node.harmed && !self.has_repairs());
         if let Some((id, damage)) = sound.find_map(|node| Some((node.id, self.scrub(node.id)?))) {
@@ -343,10 +356,12 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// After a checkpoint: a replica that is whole again must have every promise that it had made.
+    /// Checks after a checkpoint that a replica whose repair has ended still has every promise that
+    /// it had made. `was_repairing` is its state before the checkpoint completed.
     pub(super) fn judge_repair(&mut self, id: NodeId, was_repairing: bool) {
         let family = self.plan.family;
-        // A checkpoint from before a rollback was found may end during its repair.
+        // The checkpoint need not be the repair's: it may have begun before the member found that
+        // its directory is an older copy.
         if self.repair_status(id).is_some() {
             return;
         }

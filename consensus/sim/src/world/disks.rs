@@ -1,4 +1,8 @@
-//! The disks' workers: when writes start, how long they take, and how the replica is notified.
+//! Runs each member's two disk workers, for the log and for snapshots, in simulated time: when
+//! writes start, how long they take, and how the member is notified.
+//!
+//! The argument `life` identifies the process that scheduled an event. The event is ignored if that
+//! process has ended.
 
 use std::time::Duration;
 
@@ -40,8 +44,8 @@ impl<S: Subject> World<S> {
                 running.mark_due = true;
                 self.events.push(done, Event::LogDone { node: id, life });
             }
-            // A worker with jobs is idle at once only after it has found room, which the node must
-            // hear.
+            // `NoRoom` needs a retry. `Idle` in spite of queued jobs means that the worker has just
+            // found space again, and the retry passes that report to the node.
             Ok(Step::NoRoom | Step::Idle) => {
                 running.waits_for_room = true;
                 self.events.push(now + self.plan.election / 10, Event::LogRetry { node: id, life });
@@ -50,7 +54,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Retries after a full disk.
+    /// Lets the log worker try again after it has found the disk full.
     pub(super) fn try_for_room(&mut self, id: NodeId, life: u64) {
         let node = self.node(id);
         if node.life != life {
@@ -62,7 +66,8 @@ impl<S: Subject> World<S> {
         self.start_workers(id);
     }
 
-    /// Passes on what the log worker has reported between two steps.
+    /// Passes on reports of the log worker that belong to no completed job, such as a full disk. A
+    /// paused member gets them when it resumes.
     fn report_late_events(&mut self, id: NodeId, life: u64) {
         if self.node(id).running.as_mut().is_none_or(|running| running.storage.events().is_empty())
         {
@@ -107,7 +112,7 @@ impl<S: Subject> World<S> {
         self.report_events(id, life);
     }
 
-    /// Passes the workers' reports to the node.
+    /// Passes the workers' reports to the member, and flushes it.
     fn report_events(&mut self, id: NodeId, life: u64) {
         let now = self.now;
         let node = &mut self.nodes[id.0 as usize - 1];

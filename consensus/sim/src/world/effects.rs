@@ -1,5 +1,9 @@
-//! The effects of a member's flush: passes its state to the oracles, its packets to the network,
-//! and its replies to clients.
+//! Flushes a member, and handles the effects: its state goes to the oracles, its writes to the
+//! disk, its packets to the network, and its replies to clients.
+//!
+//! A member buffers the results of its inputs until it is *flushed*. The *trail* is the list of
+//! commands that it has applied in one flush. The *ledger* is the one history that all correct
+//! replicas must apply.
 
 use std::time::Duration;
 
@@ -16,8 +20,8 @@ use crate::machine::{Applied, mix};
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 
-/// The writes that may wait for a disk beyond what a member's limit allows: those that its own
-/// timers cause.
+/// The number of writes that may wait for a disk beyond a member's limit. It allows for the writes
+/// that the member's own timers cause.
 const QUEUE_SLACK: usize = 64;
 /// The fewest bytes that a member counts against its limit for one write.
 const WRITE_BYTES_MIN: usize = 256;
@@ -75,8 +79,10 @@ impl<S: Subject> World<S> {
                 self.disk_failed_with(id, "the power is off");
                 return;
             }
+            // A deadline of zero asks for another flush at once.
             let again = running.member.deadline() == Some(Time::ZERO);
-            // The lanes of the last flush keep their allocations.
+            // The member gets the emptied buffers of the last flush, so their allocations are
+            // reused.
             std::mem::swap(&mut self.effects, running.member.host_mut());
             if expects_nothing && self.effects.is_something() {
                 let what = format!(
@@ -132,8 +138,8 @@ impl<S: Subject> World<S> {
         running.term = term;
         self.judge_mounted(id);
         let is_liar = self.plan.liars.contains(&id);
-        // Where decisions may be revoked, a primary decides alone. Once another one leads, it must
-        // not decide any more.
+        // Where decisions may be revoked, a primary decides alone. So it must stop deciding before
+        // the primary of a later term takes over.
         let newest = self.leaders.newest();
         if role == Role::Primary
             && term < newest
@@ -149,7 +155,8 @@ impl<S: Subject> World<S> {
         }
         let mut trail = std::mem::take(&mut self.trail);
         self.judge_applied(id, &trail);
-        // After the ledger, so that a disagreement is not blamed on the state machine.
+        // This follows the ledger's check, so that a disagreement is not blamed on the state
+        // machine.
         self.poll_subject();
         self.observe_pasts(id, &trail);
         let applied = !trail.is_empty();
@@ -233,10 +240,12 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Checks that a replica's state, from applied commands, a peer's snapshot or its own disk, is
-    /// one that some correct replica has had or will reach. The ledger only holds what correct
-    /// replicas applied: a liar may be the first to learn of a decision, and restart from a
-    /// snapshot after it before the others have learned of it.
+    /// Checks that a replica's state is the one that the ledger has after the same number of
+    /// commands. That also covers a state from a peer's snapshot or from the replica's own disk.
+    ///
+    /// Byzantine replicas are exempt, because the ledger holds only what correct replicas have
+    /// applied. A Byzantine replica may be the first to learn of a decision, and so be ahead of the
+    /// ledger.
     pub(super) fn judge_state(&mut self, id: NodeId) {
         if self.plan.liars.contains(&id) || !self.is_judged(id) {
             return;
@@ -248,8 +257,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Without a total order: checks that commands were applied after their dependencies, and that
-    /// visible state never goes back.
+    /// For protocols without a total order: checks that no command arrives with a clock that the
+    /// replica considers settled, that visible state never goes back, and that commands were
+    /// applied after their dependencies.
     fn observe_pasts(&mut self, id: NodeId, trail: &[Applied]) {
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
@@ -305,7 +315,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Records the decisions that a replica knows of before it goes away.
+    /// Records the decided entries in a replica's log, which later leaders must have. Called before
+    /// a crash discards the log in memory.
     pub(super) fn examine_committed(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         if self.plan.liars.contains(&id) || !self.is_judged(id) {
@@ -363,7 +374,8 @@ impl<S: Subject> World<S> {
                 }
                 OwnedReport::Latest(members) => self.start_added(&members),
                 OwnedReport::Published => self.node(id).has_published = true,
-                // The ledger is kept only while every committed entry has a copy.
+                // This code runs only while every committed entry has a copy. A trial that destroys
+                // all copies ends these checks first.
                 OwnedReport::LossAccepted => self.report_violation((
                     "durability",
                     format!("{id:?} accepts a loss, but nothing was lost"),

@@ -5,12 +5,15 @@ use std::collections::BinaryHeap;
 
 use synod_core::Time;
 
+/// With more pending events than this, messages are taken to multiply without a bound.
 const FLOOD_EVENTS: usize = 1_000_000;
 
 /// Events by time. The payloads are stored separately, so that heap operations move three words.
 pub(crate) struct Events<E> {
+    /// The time, the insertion number and the index in `slots` of each event, earliest first.
     heap: BinaryHeap<Reverse<(Time, u64, u32)>>,
     slots: Vec<Option<E>>,
+    /// The indices of the empty `slots`.
     free: Vec<u32>,
     /// The number of events pushed so far, which orders events of equal time.
     pushed: u64,

@@ -14,8 +14,8 @@ use crate::oracle::Violation;
 use crate::partition::Shape;
 use crate::subject::{RecordOf, Subject};
 
-/// Declares the trait and its one implementation, in which each method calls the method of the same
-/// name.
+/// Declares the trait `Experiment`, and implements it for `World`: each method calls the inherent
+/// method of the same name.
 macro_rules! experiment {
     (
         &self { $(fn $query:ident($($query_arg:ident: $query_type:ty),*) -> $answer:ty;)* }

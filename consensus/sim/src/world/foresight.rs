@@ -21,8 +21,8 @@ use super::World;
 use crate::family::{Family, LogEntry};
 use crate::subject::Subject;
 
-/// The number of checks after an election or a configuration change: later decisions build on
-/// these.
+/// The number of checks after an election or a configuration change. Only the first few decisions
+/// are checked, because later decisions build on them.
 pub(super) const LOOKS_MAX: u32 = 6;
 
 /// The log with which a replica could campaign and vote.
@@ -31,8 +31,9 @@ pub(crate) struct Candidacy {
     log: Vec<LogEntry>,
     /// The end of the durable log.
     durable: Index,
+    /// The configuration whose voters it would ask for votes.
     members: Members,
-    /// Whether its log is empty: it votes for every log.
+    /// Whether the replica has neither entries nor a snapshot, so that it votes for every log.
     is_new: bool,
 }
 
@@ -48,6 +49,8 @@ impl Candidacy {
         durable.map(|entry| (entry.term, entry.at.0))
     }
 
+    /// Returns whether the log ends before the decided entry, or has another entry at its index. An
+    /// empty log proves nothing, and gives false.
     fn lacks(&self, decided: &LogEntry) -> bool {
         // Entries before the log are in its snapshot.
         self.log.first().is_some_and(|first| {
@@ -69,7 +72,8 @@ impl Candidacy {
 }
 
 impl<S: Subject> World<S> {
-    /// Runs the check if this replica leads and has decided more since the last one.
+    /// Checks that no replica could be elected without the last entry that `leader` has applied.
+    /// Does nothing unless that replica is the leader, and has applied more since the last check.
     pub(super) fn judge_electable_logs(&mut self, leader: NodeId) {
         let Some(running) = &self.nodes[leader.0 as usize - 1].running else { return };
         let decided = running.replica().applied();
@@ -130,7 +134,8 @@ impl<S: Subject> World<S> {
         Some(Candidacy { id, log, durable, members, is_new })
     }
 
-    /// Records the durable log of a replica that goes away.
+    /// Records the durable log of a replica that is about to crash, so that the check can include
+    /// the replica while it is down.
     pub(super) fn remember_candidacy(&mut self, id: NodeId) {
         let Some(running) = &self.nodes[id.0 as usize - 1].running else { return };
         let durable = self.plan.family.durable(running.replica().protocol());

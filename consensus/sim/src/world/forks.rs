@@ -1,8 +1,12 @@
 //! The last trial of a run with accidents. It stages an accident that no running member can detect,
 //! so that a second history begins: a *fork*.
 //!
-//! The ledger holds one history, so its checks end there. Instead, when the two sides meet, the
-//! smaller one must stop, and the other must continue as one cluster.
+//! The ledger of decided commands holds one history, so its checks end at the fork. Instead, when
+//! the two sides meet, one side must stop. That is usually the single member that differs, and the
+//! others must continue as one cluster.
+//!
+//! Trials of a clone, a blocked repair and a revert also start here, although they need not fork. A
+//! trial whose preconditions do not hold ends without a verdict.
 
 use std::time::Duration;
 
@@ -40,6 +44,7 @@ impl<S: Subject> World<S> {
         if voters.len() < 3 || !is_whole || !voters.iter().all(|id| self.is_open(*id)) {
             return;
         }
+        // The trials assign their roles by position, so this chooses a random victim.
         let turn = self.rng.below(voters.len() as u64) as usize;
         voters.rotate_left(turn);
         self.restore_changes_id = self.rng.chance(0.5);
@@ -91,13 +96,13 @@ impl<S: Subject> World<S> {
         false
     }
 
-    /// Writes at a member until it has applied a few commands more than `count`. Returns whether it
-    /// does so in time.
+    /// Writes at a member until it has applied more than `count + 3` commands, and returns whether
+    /// it does so in time. With `None`, the member only has to run.
     pub(super) fn write_past(&mut self, at: NodeId, count: Option<u64>) -> bool {
         self.write_until(at, |world| world.stands_behind(at) > count.map(|count| count + 3))
     }
 
-    /// Checks that `odd` stops, and that the others continue.
+    /// Checks that `odd`, the member on another history, stops, and that the other voters continue.
     fn expect_exclusion(&mut self, odd: NodeId, voters: &[NodeId]) {
         let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != odd).collect();
         if !self.write_until(others[0], |world| world.stopped(odd).is_some()) {
@@ -156,7 +161,8 @@ impl<S: Subject> World<S> {
             self.submit(first);
             self.run_for(self.plan.answer / 2);
         }
-        // With automatic replacement it waits for the other founders.
+        // With automatic replacement the founder may not have started, because it waits for the
+        // other founders.
         if self.node(first).running.is_some() {
             for id in voters {
                 self.bring_up(*id);
@@ -276,7 +282,9 @@ impl<S: Subject> World<S> {
         self.expect_exclusion(back, voters);
     }
 
-    /// A repair after a rollback needs every voter, so with a dead one the member must be replaced.
+    /// Checks that a blocked repair ends with the member's replacement. `back` is rolled back, and
+    /// its repair needs an answer from every voter, but `dead` stays down. `writer` takes writes
+    /// meanwhile.
     fn block_a_repair(&mut self, dead: NodeId, back: NodeId, writer: NodeId) {
         let Some(copy) = self.copy_volume(back) else { return };
         self.write_past(writer, self.stands_behind(writer));

@@ -33,7 +33,8 @@ impl<S: Subject> World<S> {
         leading.max_by_key(|(_, running)| running.term).map(|(id, _)| id)
     }
 
-    /// One of the replicas that propose, in protocols without a leader.
+    /// Returns the running proposer that the random number `draw` selects. Only Basic Paxos has
+    /// this role.
     #[must_use]
     pub fn proposer(&self, draw: u64) -> Option<NodeId> {
         let running = self.nodes.iter().filter_map(|node| Some((node.id, node.running.as_ref()?)));
@@ -71,8 +72,8 @@ impl<S: Subject> World<S> {
         self.counts.events
     }
 
-    /// The number of the plan's faults that have been injected. Those of the manual controls do not
-    /// count.
+    /// Returns the number of injected faults, including corrupted packets. Faults from the manual
+    /// controls do not count.
     #[must_use]
     pub fn faults_injected(&self) -> u64 {
         self.counts.faults.values().sum()
@@ -84,7 +85,8 @@ impl<S: Subject> World<S> {
         self.conclude()
     }
 
-    /// Has the members that start from now on compare their histories.
+    /// Makes members compare their histories with their peers', as in the server. It affects only
+    /// members that start afterwards.
     pub fn compare_histories(&mut self) {
         self.compares_histories = true;
     }
@@ -94,13 +96,15 @@ impl<S: Subject> World<S> {
         self.calling = Calling::No;
     }
 
-    /// Restarts a stopped replica.
+    /// Schedules the immediate start of a replica that is down, unless it has stopped permanently.
     pub fn bring_up(&mut self, id: NodeId) {
         self.node(id).held_down = false;
         self.events.push(self.now, Event::Start { node: id });
     }
 
-    /// The number of acknowledged commands, and of those that this replica's state lacks.
+    /// Returns the number of acknowledged commands, and how many of them the replica `at` lacks.
+    /// The second number is zero if the replica is down, or the protocol has a total order of final
+    /// decisions.
     #[must_use]
     pub fn acknowledged(&self, at: NodeId) -> (usize, usize) {
         let running = self.nodes[at.0 as usize - 1].running.as_ref();
@@ -164,7 +168,8 @@ impl<S: Subject> World<S> {
         &self.nodes[id.0 as usize - 1].disk
     }
 
-    /// What a replica has applied, without a total order.
+    /// Returns the vector clock of what a replica has applied; `None` if it is down, or the
+    /// protocol has a total order.
     #[must_use]
     pub fn vector(&self, id: NodeId) -> Option<&synod_core::Vector> {
         self.vector_of(id)

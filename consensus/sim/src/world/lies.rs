@@ -11,7 +11,8 @@ use crate::family::Family;
 use crate::subject::Subject;
 
 impl<S: Subject> World<S> {
-    /// Sends the packets that a liar makes of a packet.
+    /// Sends what the Byzantine replica `from` makes of `packet`: nothing, the true packet, a
+    /// falsified one or a replay. A forged snapshot that `to` has not asked for may follow.
     pub(super) fn send_lies(&mut self, from: NodeId, to: NodeId, packet: Packet) {
         let memory = self.memories.entry(from).or_default();
         let heard = &self.heard_by_liars;

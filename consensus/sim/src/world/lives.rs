@@ -26,12 +26,12 @@ use crate::oracle::ledger::Judging;
 use crate::subject::{Start, Subject};
 use crate::trace::{FaultDuration, TraceKind};
 
-/// Small, so that logs often start new segments.
+/// The size of a log's first segment. It is small, so that logs often start new segments.
 const SEGMENT_BYTES: u64 = 16 << 10;
 
 /// The padding of each snapshot in runs with limited bandwidth, so that its transfer takes time.
 pub(super) const BALLAST_BYTES: u64 = 16 << 10;
-/// The size of a snapshot's chunks in those runs.
+/// The size of a snapshot's chunks in runs with limited bandwidth.
 const NARROW_CHUNK_BYTES: usize = 2 << 10;
 
 /// The number of versions that lagging watchers catch up with in each flush.
@@ -65,7 +65,8 @@ impl<S: Subject> World<S> {
             steady_after: self.steady_after(),
             background_budget: BACKGROUND_BUDGET,
             level: node.level,
-            // Experiments with fixed members count their own commands.
+            // Publishing attributes takes a command, which would distort the counts of experiments
+            // with fixed members.
             attributes: plan.changes_members().then(attributes),
             first_number: node.commands,
             replaces_itself: node.replaces_itself,
@@ -96,8 +97,9 @@ impl<S: Subject> World<S> {
         if node.running.is_some() || node.held_down || node.health != Health::Fine {
             return;
         }
-        // A reverted process has ended before it noticed. Its peers may not recognize its directory
-        // as an older copy, so the operator undoes the revert.
+        // The machine was reverted with its memory, and the process has ended before it noticed
+        // that. Its peers may not recognize the directory as an older copy, so the operator undoes
+        // the revert.
         if node.revert.is_some() {
             self.mount_own(id);
             return;
@@ -197,6 +199,8 @@ impl<S: Subject> World<S> {
         }
         node.has_run = true;
 
+        // The note beside the log proves how far the log was synced. Recovery must not accept a
+        // shorter log.
         if found.storage.sequence < node.noted.sequence {
             let found = found.storage.sequence;
             let synced = node.noted.sequence;
@@ -388,12 +392,17 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Handles a disk error. If a trap cut the power it is a crash; otherwise the process stops,
-    /// which is only allowed after an injected disk fault.
+    /// Handles an error of the log, as `disk_failed_with` does.
     pub(super) fn disk_failed(&mut self, id: NodeId, error: &synod_wal::LogError) {
         self.disk_failed_with(id, &error.to_string());
     }
 
+    /// Handles a failed disk operation, according to its cause:
+    ///
+    /// - After a planned power failure at a disk call, the machine crashes and restarts.
+    /// - After an injected disk error, the process stops and is restarted.
+    /// - Otherwise the member stops permanently, which is a violation unless its disk was
+    ///   corrupted.
     pub(super) fn disk_failed_with(&mut self, id: NodeId, error: &str) {
         let node = self.node(id);
         if let Some(site) = node.disk.died_at() {
@@ -440,7 +449,7 @@ impl<S: Subject> World<S> {
         self.examine_committed(id);
         self.remember_candidacy(id);
         let node = self.node(id);
-        // An unsynced note is lost in a power failure.
+        // The note of the applied position is never synced, so a power failure loses it.
         node.noted = match (&node.running, loss) {
             (Some(running), None) => running.storage.noted(),
             (None, None) => node.noted,

@@ -1,8 +1,9 @@
 //! Manually controlled clients, for experiments.
 //!
-//! The simulation's own clients send random requests. These send the requests of the experiment to
-//! the replicas that it chooses, at one of the server's consistency levels; [`World::listen`]
-//! returns the replies. Replicas, faults and oracles are the same as in other runs.
+//! The simulation's own clients send random requests. Manual clients send the requests of the
+//! experiment to the replicas that it chooses, at one of the server's consistency levels;
+//! [`World::listen`] returns the replies. Replicas, faults and oracles are the same as in other
+//! runs.
 
 use std::collections::{BTreeMap, VecDeque};
 
@@ -26,10 +27,13 @@ pub enum ReadLevel {
 
 /// All manual clients.
 pub(super) struct ManualClients<S: Subject> {
-    /// The last position that each has seen, by its index among the clients.
+    /// The last position that each manual client has seen, by client index. With a total order,
+    /// this is its session token.
     seen: BTreeMap<usize, Index>,
+    /// The completed operations that `listen` has not returned yet, each with its client.
     heard: VecDeque<(usize, RecordOf<S>)>,
-    /// Reads that wait until their replica has applied what their client has seen.
+    /// The reads that wait for a paused or lagging replica: the replica, the client, and the number
+    /// of the operation.
     following: Vec<(NodeId, usize, u64)>,
 }
 
@@ -51,7 +55,8 @@ impl<S: Subject> ManualClients<S> {
 }
 
 impl<S: Subject> World<S> {
-    /// Adds a manual client; returns its index among the clients.
+    /// Adds a manual client, and returns its index among the clients. Replica 1 is a placeholder,
+    /// because each request names its replica.
     pub fn invite(&mut self) -> usize {
         let client = self.clients.hire(NodeId(1));
         self.manual.seen.insert(client, Index::ZERO);
@@ -67,8 +72,9 @@ impl<S: Subject> World<S> {
         self.clients.clients[to].token.join(&token);
     }
 
-    /// Sends a request to a replica. Returns false if that refuses connections, or if the client's
-    /// last request is still open.
+    /// Sends a request to a replica. `client` must come from `invite`, and `sees` matters only for
+    /// reads. Returns false if the replica does not serve clients, or the client's last request is
+    /// still open.
     pub fn visit(&mut self, client: usize, id: NodeId, ask: S::Ask, sees: ReadLevel) -> bool {
         if self.clients.clients[client].open.is_some() || !self.is_open(id) {
             return false;
@@ -137,7 +143,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Runs the simulation until a manual client gets a reply, at most until `end`.
+    /// Runs the simulation until an operation of a manual client ends, by a reply, a failure or a
+    /// timeout. Returns the client and the operation, or `None` at `end` or after a violation.
     pub fn listen(&mut self, end: Time) -> Option<(usize, RecordOf<S>)> {
         while self.manual.heard.is_empty() && self.violation.is_none() {
             let Some((at, event)) = self.events.pop(end) else { break };
@@ -172,7 +179,8 @@ impl<S: Subject> World<S> {
         self.node(id).paused_until = until;
     }
 
-    /// Kills and restarts a replica's process; its machine stays up.
+    /// Kills a replica's process, and restarts it after `down`; with zero, it stays down. The
+    /// machine keeps its unsynced writes.
     pub fn restart(&mut self, id: NodeId, down: std::time::Duration) {
         self.crash(id, None, down);
     }

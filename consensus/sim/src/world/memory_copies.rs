@@ -22,8 +22,9 @@ pub(super) struct Copier<S: Subject> {
     plan: Plan,
     /// The number of moments that were noted so far.
     moments: u64,
-    /// In the second world: the moment at which it ends, and the process that was taken then.
+    /// In the second world: the moment at which that world ends.
     wanted: Option<Moment>,
+    /// In the second world: the process that was taken at the `wanted` moment.
     taken: Option<ProcessCopy<S>>,
 }
 
@@ -61,7 +62,7 @@ impl<S: Subject> Copier<S> {
 impl<S: Subject> World<S> {
     /// Notes this moment, so that the process of a running member can be copied later.
     ///
-    /// Returns `None` in a second world that has reached its end.
+    /// Returns `None` in a run without reverts, and in a second world that has reached its end.
     pub(super) fn note_moment(&mut self, id: NodeId) -> Option<Moment> {
         let copier = self.copier.as_mut()?;
         copier.moments += 1;
@@ -80,6 +81,9 @@ impl<S: Subject> World<S> {
     }
 
     /// Returns a copy of the process as it was at this moment.
+    ///
+    /// Panics if the repeated run does not reach the moment. So this world must be driven by
+    /// `World::run` alone: manual controls are not repeated.
     pub(super) fn copy_process(&self, moment: Moment) -> ProcessCopy<S> {
         let copier = self.copier.as_ref().expect("a moment was noted");
         let mut second = World::<S>::with_config(

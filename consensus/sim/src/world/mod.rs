@@ -1,9 +1,10 @@
 //! The simulated cluster: virtual time, machines, a network, clients and faults.
 //!
-//! The event loop takes one event at a time, passes it to its node and flushes that; the effects
-//! become further events. Time advances only from event to event. Each component has its own random
-//! generator, forked from one seed, so that leaving a fault out changes the others as little as
-//! possible. The digest over all events ([`World::trace_hash`]) identifies a run.
+//! The event loop takes one event at a time, passes it to its member, and *flushes* the member: it
+//! collects the writes, packets and answers that result. These effects become further events. Time
+//! advances only from event to event. Each component has its own random generator, forked from one
+//! seed, so that leaving a fault out changes the other faults as little as possible. The digest
+//! over all events ([`World::trace_hash`]) identifies a run.
 //!
 //! Node, replica, log, recovery and state machine are the production code; the machines around them
 //! are simulated. The world is generic over the state machine only: it reaches the protocol through
@@ -18,6 +19,9 @@
 //! - The *ledger* is the one history that all correct replicas must apply.
 //! - A *harmed* machine has corruption that may stop its member permanently. A *decayed* machine
 //!   has damage that the cluster must repair.
+//! - The *core* is the set of replicas that the liveness phase heals, and that must then decide.
+//! - A *founder* is a member of the first configuration. A *liar* is a Byzantine replica.
+//! - An *oracle* checks a property with a view of the whole cluster, as the `judge_*` functions do.
 //! - A *trial* is a scripted scenario with an expected outcome, run once the cluster has recovered.
 //!
 //! # Reading order
@@ -110,9 +114,12 @@ use storage::{AppliedNote, DurableLog};
 
 type FrozenOf<S> = <<S as Subject>::Machine as synod_core::Machine>::Frozen;
 
-/// Something that is scheduled for a simulated time. An event with a `life` is ignored if that
-/// process has ended, and `turn` identifies one operation of a client. Faults are named by their
-/// index in the plan.
+/// Something that is scheduled for a simulated time. `World::handle_event` names the handler of
+/// each.
+///
+/// An event with a `life` is ignored if that process has ended. `turn` identifies one operation of
+/// a client, and `flight` one packet. Faults are named by their index in the plan: `Fault` is a
+/// fault's planned time, and `Strike` its start after the cue for which it has waited.
 enum Event<S: Subject> {
     Arrive { flight: u64, from: NodeId, to: NodeId, body: Body },
     Wake { node: NodeId, life: u64 },
@@ -172,7 +179,8 @@ pub struct Counts {
     pub departed: u64,
     /// Torn batches that recovery found.
     pub torn: u64,
-    /// Replicas that stopped for corruption, with a specific error.
+    /// Processes that stopped with an error: after corruption or a disk error, with a wrong
+    /// directory, after a revert, or at data of a newer release.
     pub stopped: u64,
     /// Replicas whose damaged files were repaired.
     pub repaired: u64,
@@ -184,7 +192,7 @@ pub struct Counts {
     pub revoked: u64,
     /// Replicas of the core that report at the end that they cannot follow the others.
     pub estranged: u64,
-    /// Members that reported the loss of the writes after the newest copy.
+    /// Reports that writes were lost because every member's volume was replaced by an older copy.
     pub accepted_losses: u64,
 }
 
@@ -193,22 +201,25 @@ pub struct World<S: Subject> {
     plan: Plan,
     now: Time,
     events: Events<Event<S>>,
+    /// All machines, including lost and removed ones. Machine `n` is at index `n - 1`.
     nodes: Vec<SimMachine<S>>,
     network: Network,
-    /// The time that a byte takes to leave, of messages and of snapshot chunks.
+    /// The time to transmit one byte: of a message at index 0, and of a snapshot chunk at index 1.
+    /// Zero means unlimited bandwidth.
     time_per_byte: [Duration; 2],
-    /// The number of attempts to connect.
+    /// The number of connection attempts so far, which gives each attempt its ID.
     attempts: u64,
     membership: requests::Membership,
-    /// The machine at each address whose first one was wiped.
+    /// The current machine at each address whose first machine was replaced. An address is named by
+    /// the ID of its first machine.
     occupants: BTreeMap<NodeId, NodeId>,
     subject: S,
     clients: Clients<S>,
-    /// The connection of each watcher: the replica and its incarnation.
+    /// The connection of each watcher, if it has one: the machine and its life.
     watchers: Vec<Option<(NodeId, u64)>>,
     ledger: Ledger,
-    /// Whether members compare their histories, as a server's do. Experiments count their own
-    /// commands and messages.
+    /// Whether members compare their histories, as they do in the server. It is off by default in
+    /// experiments, because the extra commands and messages would distort their counts.
     compares_histories: bool,
     /// Whether a trial has begun a second history. Members are no longer compared with the ledger
     /// then.
@@ -244,9 +255,11 @@ pub struct World<S: Subject> {
     deposed: Option<NodeId>,
     /// The clients that become active after an election.
     election_clients: callers::ElectionClients,
-    /// The decided position at the last check of electable logs.
+    /// The decided position at the last check that no electable replica lacks a decided entry (see
+    /// `foresight`).
     foresight_upto: Index,
-    /// The number of such checks that remain until the next election or configuration change.
+    /// How many more times `foresight` runs its check. An election or a configuration change resets
+    /// this budget.
     foresight_checks_left: u32,
     /// How often all faults were healed: zero during the safety phase. Faults and heals of an
     /// earlier epoch are ignored.
@@ -257,12 +270,12 @@ pub struct World<S: Subject> {
     probed: Vec<NodeId>,
     /// The operator of a long run.
     operator: Option<Operator>,
-    /// The last request of an operator to a leader.
+    /// The kind of an operator's last request: `Members` or `Transfer`.
     asked_for: Option<FaultKind>,
-    /// Faults of the plan that wait for their cue.
+    /// The indices of the planned faults that wait for their cue, such as the next election.
     awaiting_cue: Vec<usize>,
-    /// Partitions that end some time after the next election: their fault, that time, and the cut
-    /// links.
+    /// Partitions that end after the next election. Each has the index of its fault, the delay from
+    /// the election to its end, and the cut links.
     partitions_until_election: Vec<(usize, Duration, Links)>,
     /// The number of packets sent of each kind.
     kinds_sent: sending::Kinds,
@@ -541,7 +554,8 @@ impl<S: Subject> World<S> {
         self.flush(id);
     }
 
-    /// The end of a machine's pause, if it is paused.
+    /// Returns when the pause of a machine's process ends; `None` if the process is down or not
+    /// paused.
     fn paused(&mut self, id: NodeId) -> Option<Time> {
         let now = self.now;
         let node = self.node(id);
@@ -581,7 +595,8 @@ impl<S: Subject> World<S> {
         let now = self.now;
         let node = &mut self.nodes[id.0 as usize - 1];
         let Some(running) = &mut node.running else { return };
-        // Later than in the server, so that commands arrive while watchers lag and memory is freed.
+        // Background work runs later than in the server, so that commands arrive while watchers
+        // still lag or memory is still being freed.
         let background =
             running.member.has_background_work().then(|| now + self.plan.election / 20);
         let due = running.member.deadline().map(|deadline| node.clock.reaches(deadline));
@@ -599,8 +614,8 @@ impl<S: Subject> World<S> {
     }
 }
 
-/// A member whose deadline is still in the past after this many wake-ups in a row would occupy a
-/// core.
+/// The number of wake-ups in a row that may be due at once. Reaching it is a violation, because a
+/// real member would be in a busy loop.
 const SPINS_MAX: u32 = 1000;
 
 /// Events that wait at a paused machine.
@@ -612,14 +627,17 @@ enum Waits {
     Disk,
 }
 
-/// When an event that waited for the end of a pause is processed: the order between kinds is
-/// random, the order within a kind is kept. A process that resumes finds everything ready at once,
-/// and may handle any kind first.
+/// Returns when to process an event that has waited for the end of a pause at `until`.
+///
+/// A process that resumes finds everything ready at once, and may handle any kind of event first.
+/// So each kind gets a delay of 0 to 3 µs, from two bits of a hash of `until`. The order within a
+/// kind is kept.
 fn turn_after_pause(until: Time, waits: Waits) -> Time {
     let shift = [0, 2, 4, 6][waits as usize];
     Time(until.0 + ((mix(1, until.0) >> shift) & 3) * 1_000)
 }
 
+/// A member's two disk workers, which run independently of each other.
 #[derive(Clone, Copy)]
 enum Worker {
     Log,

@@ -19,7 +19,8 @@ use crate::partition::Shape;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, Links, TraceKind};
 
-/// The end of a temporary fault; void if all faults were healed in between.
+/// The scheduled end of a temporary fault. It is ignored if the world's `epoch` has changed, which
+/// means that all faults were healed in between.
 pub(super) struct PendingHeal {
     epoch: u64,
     what: Heal,
@@ -28,7 +29,8 @@ pub(super) struct PendingHeal {
 enum Heal {
     /// Restores these links.
     Links(Links),
-    /// Restores the links that this fault has cut, unless an election has scheduled that already.
+    /// Restores the links that the fault with this index in the plan has cut, unless an election
+    /// has scheduled that already.
     Apart(usize),
     /// Toggles the links now, and this many times more at this interval.
     Flap(Links, Phase, u32, Duration),
@@ -36,22 +38,24 @@ enum Heal {
     Room(NodeId),
 }
 
+/// The state of flapping links before their next toggle.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Phase {
     Cut,
     Mended,
 }
 
-/// The number of machines in a run, replaced ones included, unless an operator retires them.
+/// The limit on the machines of a run, replaced ones included. Long runs, which have an operator,
+/// use `NODES_MAX` instead. Faults stop adding machines two short of the limit.
 pub(super) const MACHINES_MAX: usize = 40;
 
-/// The number of faults that wait for one cue; others trigger by time.
+/// The most faults that wait for the same cue. Further faults start at their planned time.
 const LURKING_MAX: usize = 3;
 
-/// The number of faults that one cue triggers.
+/// The most faults that one occurrence of a cue starts.
 const STRIKES_MAX: usize = 2;
 
-/// The largest number of voters.
+/// The number of voters at which random configuration changes stop adding machines.
 pub(super) const VOTERS_MAX: usize = 7;
 
 impl<S: Subject> World<S> {
@@ -78,7 +82,7 @@ impl<S: Subject> World<S> {
         self.events.push(self.now + after, Event::Heal(PendingHeal { epoch, what }));
     }
 
-    /// A fault is due: it starts, or waits for its cue.
+    /// Starts the fault with this index in the plan, or lets it wait for its cue.
     pub(super) fn fault_is_due(&mut self, number: usize) {
         let cue = self.plan.planned[number].cue;
         let waiting =
@@ -106,7 +110,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Starts a fault; `cued` is the replica that triggered it.
+    /// Starts the fault with this index in the plan. `cued` is the replica at which its cue
+    /// occurred; `None` if the fault starts by time.
     pub(super) fn inject_fault(&mut self, number: usize, cued: Option<NodeId>) {
         if self.epoch > 0 {
             return; // The safety phase is over.
@@ -189,7 +194,8 @@ impl<S: Subject> World<S> {
                     self.change_members(draw);
                 }
                 if planned.cue != Cue::Lead && draw >> 63 == 0 {
-                    // Every other operator asks the next leader for something else at once.
+                    // In half of the cases the fault is reused, so that the next leader is asked
+                    // for another change right after its election.
                     let planned = &mut self.plan.planned[number];
                     planned.cue = Cue::Lead;
                     planned.fault = Fault::Members { draw: crate::machine::mix(1, draw) };
@@ -240,7 +246,8 @@ impl<S: Subject> World<S> {
         let planned = self.plan.planned[number];
         let may_lose_disk = matches!(planned.fault, Fault::Harm { .. } | Fault::DiskError { .. });
         let mut target = match (target, cued) {
-            // Mostly it hits the replica that triggered it, otherwise a related one.
+            // A fault with a cue hits the replica at which the cue occurred. Only half of the `Any`
+            // targets, and all fixed targets, stay as planned.
             (Target::Leader(_), Some(node)) => Target::Node(node),
             (Target::Any(draw), Some(node)) if draw >> 63 == 0 => Target::Node(node),
             (target, _) => target,
@@ -400,8 +407,9 @@ impl<S: Subject> World<S> {
         }
         let node = self.node(id);
         if damage == Damage::ZeroedEnd {
-            // The system has written the file `applied` back long ago. Any number of batches may be
-            // lost.
+            // The operating system has long since written the file `applied` back, so its note
+            // survives. Any number of batches may be lost. So the damage counts as two lost
+            // sectors, one here and one below, for which `judge_missing_records` allows any loss.
             node.noted = noted.unwrap_or(node.noted);
             node.sectors_lost += 1;
         }
@@ -411,9 +419,10 @@ impl<S: Subject> World<S> {
         self.record_fault(Some(id), kind, FaultDuration::AMoment, || what);
     }
 
-    /// Partitions a leader that was just asked for something from the result: after a transfer it
-    /// does not learn of its successor, after a configuration change the others do not hear from
-    /// it. A deposed leader does the most harm then.
+    /// Cuts off a leader that has just got an operator's request. After a request for a transfer,
+    /// the leader can send but not receive, so it does not learn of its successor. After a request
+    /// for a configuration change, both directions are cut, so the others may not learn of the
+    /// change.
     fn leave_out(&mut self, leader: NodeId, all: &[NodeId], lasts: Duration) {
         let others = || all.iter().filter(|id| **id != leader);
         let mut cuts: Links = others().map(|id| (*id, leader)).collect();
@@ -463,7 +472,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Cuts these links.
+    /// Begins a partition, and schedules the faults that wait for one. `cuts` must not be empty,
+    /// and `shape` is only for the statistics.
     fn cut_all(&mut self, shape: Shape, cuts: &Links) {
         *self.counts.partitions.entry((shape.name(), self.plan.nodes)).or_default() += 1;
         for (from, to) in cuts {
@@ -472,7 +482,8 @@ impl<S: Subject> World<S> {
         self.cue(Cue::Apart, self.leader().unwrap_or(cuts[0].0));
     }
 
-    /// An operator has sent a request to a leader.
+    /// Notes that an operator has sent a request to a leader, and schedules the faults that wait
+    /// for such a request.
     fn note_operator_request(&mut self, leader: NodeId, kind: FaultKind) {
         self.asked_for = Some(kind);
         self.cue(Cue::Asked, leader);
@@ -525,16 +536,19 @@ impl<S: Subject> World<S> {
         self.note_operator_request(leader, FaultKind::Members);
     }
 
-    /// A machine that may join: one that an earlier, refused request was for, or a new one.
+    /// Returns a machine to add to the cluster. It reuses a machine whose earlier addition has not
+    /// taken effect, or else creates one.
     pub(super) fn candidate(&mut self) -> NodeId {
         let Some(spare) = self.spare() else { return self.newcomer() };
-        // The members that it knows may all be gone.
+        // The members that the spare knows may all be gone, so it restarts with the current
+        // addresses. A delay of zero would mean no restart.
         self.crash(spare, None, Duration::from_micros(1));
         self.introduce(spare, &Members::of(self.voters()));
         spare
     }
 
-    /// A new machine, with an empty disk and an unused ID.
+    /// Creates and starts a machine with an empty disk and an unused ID. It knows the voters'
+    /// addresses, but is not a member yet.
     pub(super) fn newcomer(&mut self) -> NodeId {
         let id = NodeId(self.nodes.len() as u64 + 1);
         self.add_machine(id, JoinMethod::Directly);
@@ -598,7 +612,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Heals everything that can be healed; lost machines stay lost. Scheduled repairs are void.
+    /// Ends the safety phase: heals links, disks and pauses, upgrades all members, and cancels the
+    /// scheduled faults and heals. Lost machines stay lost, and the caller must start the processes
+    /// that it needs.
     pub(super) fn heal_everything(&mut self) {
         self.epoch += 1;
         self.network.heal_all();

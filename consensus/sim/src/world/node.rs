@@ -24,27 +24,30 @@ pub(crate) struct SimMachine<S: Subject> {
     pub(crate) id: NodeId,
     pub(crate) running: Option<Process<S>>,
     pub(crate) disk: SimDisk,
-    /// The incarnation: events of earlier ones are ignored.
+    /// Identifies the current process. It increases at every start and crash, and events that carry
+    /// an earlier value are ignored.
     pub(crate) life: u64,
     pub(crate) health: Health,
     pub(crate) clock: Clock,
     pub(crate) paused_until: Time,
     /// Whether the log was ever opened: an empty disk is an error from then on.
     pub(crate) has_run: bool,
-    /// Whether its disk was corrupted: it may stop because of that, and never come back.
+    /// Whether the disk was corrupted. The member is then allowed to stop permanently.
     pub(crate) harmed: bool,
-    /// Whether it has damage that must be repaired.
+    /// Whether the disk has injected damage that the member must repair, and has not repaired yet.
     pub(crate) is_decayed: bool,
-    /// The number of lost sectors: one may have held a batch, and another the mark that proves it.
+    /// The number of sectors that corruption has destroyed. It bounds how many synced records can
+    /// vanish undetected: see `World::judge_missing_records`.
     pub(crate) sectors_lost: usize,
-    /// Whether its disk was made to fail: it may stop because of that.
+    /// Whether a disk error was injected. The member is then allowed to stop, and is restarted.
     pub(crate) failing: bool,
     pub(crate) joined: JoinMethod,
-    /// The machine whose address it has: usually itself.
+    /// The network address, as the ID of the first machine that had it: usually this machine's own
+    /// ID.
     pub(crate) address: NodeId,
     /// What its member remembers of the peers between runs.
     pub(crate) known: KnownPeers,
-    /// Whether the cluster has ever had its member's attributes.
+    /// Whether the member has ever published its attributes (name and URLs) to the cluster.
     pub(crate) has_published: bool,
     /// The feature level of its release.
     pub(crate) level: Level,
@@ -63,14 +66,15 @@ pub(crate) struct SimMachine<S: Subject> {
     pub(crate) is_restored: bool,
     /// Whether its member gives up a blocked repair.
     pub(crate) replaces_itself: bool,
-    /// Its packets up to this one are of a process with another directory. Peers close the
-    /// connections of such a process.
+    /// The machine's packets up to this packet number are dropped. They come from before its
+    /// directory was swapped, and peers close the connections of that earlier process.
     pub(crate) flights_void: u64,
     /// Set if the process is to end at a packet that it sends.
     pub(crate) sends_left: Option<Sends>,
-    /// What follows when a trap triggers.
+    /// What happens when a planned crash or disk error strikes.
     pub(crate) end: End,
-    /// The log with which it could campaign and vote after its last incarnation.
+    /// While the machine is down: the durable log with which its member could campaign and vote
+    /// after a restart.
     pub(crate) left: Option<Candidacy>,
     /// The extra duration of each disk job until `slow_until`.
     pub(crate) slow: Duration,
@@ -79,14 +83,16 @@ pub(crate) struct SimMachine<S: Subject> {
     pub(crate) stuck_until: Time,
     /// Whether it must stay down in spite of scheduled restarts.
     pub(crate) held_down: bool,
-    /// The most recent state that it has shown to clients, without a total order.
+    /// For protocols without a total order: the vector clock of the latest state that clients could
+    /// see.
     pub(crate) shown: synod_core::Vector,
     /// The last position that clients could see.
     pub(crate) shown_upto: Index,
     /// The applied position that the last process noted without a sync. It survives a kill, but not
     /// a power failure.
     pub(crate) noted: AppliedNote,
-    /// Its latest promises, which it must keep.
+    /// The member's latest promises to peers, such as votes and acknowledgements. They must survive
+    /// a restart.
     pub(crate) promised: VecDeque<Promise>,
 }
 
@@ -95,7 +101,8 @@ impl<S: Subject> SimMachine<S> {
         matches!(self.mounted, Mount::Own)
     }
 
-    /// Its peer URLs.
+    /// Returns the machine's peer URLs. The simulator uses a single one, which is the name of the
+    /// address.
     pub(crate) fn urls(&self) -> Vec<String> {
         vec![format!("{:?}", self.address)]
     }
@@ -104,6 +111,7 @@ impl<S: Subject> SimMachine<S> {
 /// How a machine joins the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum JoinMethod {
+    /// As a founder: a member of the first configuration.
     AtFirst,
     /// By a direct change of the protocol's configuration.
     Directly,
@@ -126,9 +134,11 @@ pub(crate) struct Process<S: Subject> {
     pub(crate) wake_at: Option<Time>,
     /// The number of wake-ups in a row that were due at once.
     pub(crate) spins: u32,
+    /// The role and the term at the last observation, kept to detect a change.
     pub(crate) role: Role,
     pub(crate) term: u64,
-    /// Whether to write a mark when the log is idle.
+    /// Whether the log has been written since the last mark was scheduled. A mark proves that the
+    /// batch before it was complete.
     pub(crate) mark_due: bool,
     /// Whether the log found a full disk, and will retry.
     pub(crate) waits_for_room: bool,
@@ -144,21 +154,23 @@ impl<S: Subject> Process<S> {
     }
 }
 
-/// A process that ends at a packet that it sends.
+/// A planned crash at one of the next packets that a process sends.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Sends {
     pub(crate) side: Side,
     pub(crate) packets: Packets,
-    /// The number of packets before that.
+    /// The number of matching packets that are still sent before the one with the crash.
     pub(crate) skip: u64,
     /// If set, its machine loses power, too, with this loss.
     pub(crate) loss: Option<Loss>,
 }
 
-/// What happens to a process when a trap triggers.
+/// The consequences of a planned crash or disk error.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct End {
+    /// What the disk loses if the power fails at a disk call.
     pub(crate) loss: Loss,
+    /// The time until the restart.
     pub(crate) down: Duration,
 }
 
@@ -187,7 +199,8 @@ impl Clock {
         Clock { world: now, own, ppm }
     }
 
-    /// Its value at a simulated time.
+    /// Returns the clock's value at the simulated time `now`, which must not precede the clock's
+    /// creation.
     pub(crate) fn shows(&self, now: Time) -> Time {
         let passed = now.0 - self.world.0;
         if self.ppm == 0 {
@@ -196,7 +209,7 @@ impl Clock {
         Time(self.own.0 + (u128::from(passed) * (MILLION + u128::from(self.ppm)) / MILLION) as u64)
     }
 
-    /// The first simulated time at which its value is at least `own`.
+    /// Returns the first simulated time at which the clock shows at least `own`.
     pub(crate) fn reaches(&self, own: Time) -> Time {
         let left = own.0.saturating_sub(self.own.0);
         if self.ppm == 0 {
@@ -217,7 +230,8 @@ impl Clock {
     }
 }
 
-/// A data directory, with what the simulator keeps in its place or knows of it.
+/// A data directory that no machine has mounted. The fields are those of `SimMachine` that must be
+/// swapped together with the disk.
 pub(crate) struct Volume {
     pub(crate) disk: SimDisk,
     pub(crate) known: KnownPeers,

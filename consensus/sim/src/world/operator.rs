@@ -22,26 +22,29 @@ use crate::family::Family;
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 
-/// The interval between two checks.
+/// The interval between two rounds of the operator.
 const ROUND: Duration = Duration::from_secs(60);
 
-/// The time after which machines with corrupted disks are replaced, even if they run.
+/// The time after which the operator replaces a machine that still runs with a corrupted disk, or a
+/// wiped machine that has not replaced itself.
 const REPLACED_AFTER: Duration = Duration::from_secs(3600);
 
 /// The statistics of a long run.
 #[derive(Clone, Debug, Default)]
 pub struct Operator {
-    /// New machines that replaced lost or damaged ones.
+    /// The operator's requests to replace a lost or damaged machine, including repeated ones.
     pub replaced: u64,
-    /// Machines switched off after their removal from the cluster.
+    /// Machines that were switched off: removed members, and non-voters with a failing disk.
     pub retired: u64,
-    /// Disk faults that were skipped because the cluster was not healthy.
+    /// Disk faults and configuration changes that were skipped because the cluster was not healthy.
     pub spared: u64,
-    /// The longest time without a decision, measured in seconds.
+    /// The longest time without a decision, with a resolution of one second.
     pub longest_pause: Duration,
     /// When each failed machine was first seen as such.
     since: Vec<(NodeId, Time)>,
+    /// The number of decided commands at the last sample.
     decided: usize,
+    /// The time of the last sample at which `decided` had grown.
     decided_at: Time,
 }
 
@@ -148,7 +151,7 @@ impl<S: Subject> World<S> {
         self.operator = Some(operator);
     }
 
-    /// Switches off non-members with a failing disk, which would restart for ever.
+    /// Switches off non-voters with a failing disk, which would restart for ever.
     fn switch_off_what_fails(&mut self, operator: &mut Operator) {
         let voters = self.voters();
         let fails =
@@ -161,7 +164,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A machine that was never a member.
+    /// Returns a healthy machine that was created for a direct configuration change, but has never
+    /// been a member.
     pub(super) fn spare(&self) -> Option<NodeId> {
         let known =
             |id: NodeId| self.ledger.has_known(id) || self.membership.dismissed.contains(&id);

@@ -9,22 +9,27 @@ use synod_replica::{Io, Packet, Piece};
 
 use crate::machine::{Auditable, Audited, FrozenAudited, digest};
 
-/// A simulated client and the number of its operation; `None` for an operator.
+/// Identifies who waits for an answer: a client's index and the number of its operation. It is
+/// `None` for requests of an operator or a trial.
 pub(crate) type Ticket = Option<(usize, u64)>;
 
 /// The outcome of a request.
 pub(crate) enum Answer<R> {
+    /// The outcome of a write, with the command's ID if the simulator tracks it.
     Written(Ticket, Option<CommandId>, Result<R, Failure>),
+    /// The outcome of a read barrier. After `Ok` the read may be served from the local state.
     Released(Ticket, Result<(), Failure>),
+    /// The outcome of another request, such as a lease renewal or a membership change.
     Responded(Ticket, Result<MemberReply, Failure>),
 }
 
 /// A [`Report`] that owns its content.
 pub(crate) enum OwnedReport {
-    /// With the digest of its payload.
+    /// The member has proposed a command. The number is the digest of its payload.
     Proposed(CommandId, u64),
     Refused(CommandId, Refusal),
     Declined(Refusal),
+    /// The member has proposed this command to revoke the expired lease with this ID.
     Expiring(CommandId, i64),
     Configured(Index, Members),
     /// The newest configuration, which a joining member would be told.
@@ -34,7 +39,8 @@ pub(crate) enum OwnedReport {
     LossAccepted,
 }
 
-/// The effects of a flush, by lane.
+/// The effects of one flush, which is the call in which a node hands its pending output to its
+/// host. Each destination has its own buffer.
 pub(crate) struct Effects<M: Auditable> {
     pub(crate) log: Vec<LogJob<AnyRecord>>,
     pub(crate) snapshots: Vec<SnapshotJob<FrozenAudited<M::Frozen>>>,
@@ -43,14 +49,17 @@ pub(crate) struct Effects<M: Auditable> {
     pub(crate) reports: Vec<OwnedReport>,
     /// The peers and the barred ones among them, if they have changed.
     pub(crate) peers: Option<(KnownPeers, BTreeSet<NodeId>)>,
+    /// Text for the trace.
     pub(crate) notes: Vec<String>,
+    /// Writes to the files in which the member records its own runs and those of its peers.
     pub(crate) run_writes: Vec<RunWrite>,
     /// The applied position, and the record that it depends on.
     pub(crate) applied: Option<(Index, Lsn)>,
 }
 
 impl<M: Auditable> Effects<M> {
-    /// Whether there is any effect: a record, a message, a reply.
+    /// Returns whether the flush has produced a log job, a message or an answer. Other effects do
+    /// not count.
     pub(super) fn is_something(&self) -> bool {
         self.log.len() + self.envelopes.len() + self.answers.len() > 0
     }

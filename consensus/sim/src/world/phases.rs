@@ -1,10 +1,10 @@
 //! The two phases of a run: safety under all faults, then liveness of a healthy core.
 //!
 //! Safety and liveness are tested separately, as in TigerBeetle's simulator. In the *safety phase*
-//! any fault may happen at any time, and no property may be violated. Then a random *core*, just
-//! enough replicas to decide, is healed, and the others stay faulty: down, isolated, or partly
-//! isolated. Within [`LIVENESS_ELECTIONS_MAX`] election timeouts every replica of the core must
-//! reply to a write and have every decided command.
+//! any fault may happen at any time, and no property may be violated. In the *liveness phase* a
+//! random *core*, at least enough replicas to decide, is healed. The others stay faulty: down,
+//! isolated, or partly isolated. Within [`LIVENESS_ELECTIONS_MAX`] election timeouts every voter of
+//! the core must reply to a write and have every decided command.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
@@ -42,9 +42,11 @@ pub struct Outcome<S: Subject> {
     pub coverage: Coverage,
     /// The result of the liveness phase.
     pub recovery: Recovery,
-    /// The share of the safety phase with progress: of its periods of one election timeout, those
-    /// in which a client got a reply. Periods are longer where clients pause longer, and end with
-    /// the last operation that they may start.
+    /// The share of the safety phase in which clients got replies, from 0 to 1.
+    ///
+    /// The phase is divided into periods of `election`, or of twice a client's longest pause if
+    /// that is longer. A period counts if it has a reply. The time after the clients have used up
+    /// their operations is left out.
     pub progress: f64,
     /// The number of operations that clients started.
     pub operations: u64,
@@ -67,7 +69,8 @@ pub struct Outcome<S: Subject> {
 /// The result of the liveness phase.
 #[derive(Clone, Copy, Debug, PartialEq)]
 pub enum Recovery {
-    /// It did not run: a property was violated before, or too few replicas are left.
+    /// No recovery was measured: a property was violated, the core missed its deadline, or too few
+    /// replicas are left.
     NotTried,
     /// The core decided again after this time.
     After(Duration),
@@ -101,8 +104,8 @@ impl<S: Subject> World<S> {
             core.as_ref().map_or(Recovery::NotTried, |core| self.run_liveness_phase(core));
         self.judge_scrubs();
         let mut judged = None;
-        // Without final decisions no read is wrong: the comparison of the idle replicas has covered
-        // the rest.
+        // Under proof of work any decision may be undone, so no read is wrong. The comparison of
+        // the idle replicas has checked the writes.
         let judges = self.plan.finality() != Finality::Probable;
         if self.violation.is_none() && judges {
             match self.subject.judge(
@@ -137,7 +140,7 @@ impl<S: Subject> World<S> {
         if periods == 0 { 1.0 } else { busy.len() as f64 / periods as f64 }
     }
 
-    /// Ends the run.
+    /// Collects the run's results and statistics.
     fn finish(mut self, recovery: Recovery, judged: Option<Judged>) -> Outcome<S> {
         for node in &self.nodes {
             self.coverage.add(&node.disk.coverage());
@@ -256,8 +259,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Where positions have no meaning, the members are those of the latest primary, if there is
-    /// one.
+    /// Returns the configuration of the running primary with the highest term, if replicas are
+    /// compared by sets of commands. The ledger records no configurations in that case.
     fn primary_members(&self) -> Option<Members> {
         if self.ledger.judging() != Judging::Sets {
             return None;
@@ -308,9 +311,12 @@ impl<S: Subject> World<S> {
             if self.plan.liars.contains(&id) {
                 continue; // Liars keep lying.
             }
-            // The last way needs more than three replicas: with three, a leader that reaches one
-            // other has a majority, and correctly keeps leading out of the third one's reach (the
-            // chain of the Omni-Paxos paper).
+            // The number selects how many arms of the `match way` below are possible. If outsiders
+            // can disrupt the core, they must be down or fully isolated.
+            //
+            // The last way needs more than three replicas. With three, an outside leader that
+            // reaches one other replica has a majority, and correctly remains the leader out of the
+            // third one's reach (the chained scenario of the Omni-Paxos paper).
             let ways = match self.plan.family.disruption(&self.plan.options) {
                 Disruption::Harmful => 2,
                 Disruption::Harmless if self.plan.nodes > 3 => 5,
@@ -424,8 +430,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Once idle, all replicas of the core must have the same commands and values, and every
-    /// acknowledged command, unless the protocol may undo it: then it is counted.
+    /// Checks that the idle replicas of the core have the same commands and values, and every
+    /// acknowledged command. If the protocol may undo decisions and reports the loss, a missing
+    /// command is only counted.
     fn compare_sets(&mut self, core: &[NodeId]) {
         let mut differ = None;
         for tried in 1..=CATCH_UP_TRIES {
@@ -454,7 +461,7 @@ impl<S: Subject> World<S> {
                 };
                 let finality = self.plan.finality();
                 if finality == Finality::Probable && !lost.is_empty() && tried < QUIET_TRIES_MAX {
-                    // It is being mined again.
+                    // The missing commands may still be mined again.
                     self.run_until(self.now + self.plan.answer / 2);
                     continue;
                 }
@@ -529,6 +536,7 @@ const CATCH_UP_TRIES: u32 = (LIVENESS_ELECTIONS_MAX - 3) * 2;
 /// The number of waits for an acknowledged command to be mined again.
 const QUIET_TRIES_MAX: u32 = 12;
 
+/// The state of one direction of a replica's links.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Way {
     Open,

@@ -16,7 +16,9 @@ use crate::machine::mix;
 use crate::subject::Subject;
 
 impl<S: Subject> World<S> {
-    /// Whether an operator may request these changes from this member.
+    /// Returns whether an operator requests these changes from the member `at`. The random number
+    /// `draw` decides whether the operator consults `may_change`. Reports a violation if that rule
+    /// accepts a change that loses the connected majority.
     pub(super) fn may_request_change(
         &mut self,
         at: NodeId,
@@ -37,7 +39,8 @@ impl<S: Subject> World<S> {
         if let Ok(joint) = members.enter_joint(changes)
             && decides(&members.voters)
             && !decides(&joint.voters)
-            // A second voter is waited for: otherwise a cluster of one could not grow.
+            // The second voter may be added before it is connected, or a cluster of one could not
+            // grow.
             && (members.voters.len(), joint.voters.len()) != (1, 2)
         {
             let what = format!(
@@ -49,7 +52,7 @@ impl<S: Subject> World<S> {
         true
     }
 
-    /// Whether two members can communicate.
+    /// Returns whether `other` runs, and no direction of its link to `one` is cut.
     fn is_connected(&self, one: NodeId, other: NodeId) -> bool {
         let runs = self.nodes[other.0 as usize - 1].running.is_some();
         let is_reachable = one == other || !self.is_parted(one, other);

@@ -1,7 +1,8 @@
 //! Unreadable sectors, and the repair of a state machine's own files while its member runs.
 //!
-//! All that is hit has a copy: on the peers, or in the member's own log. So no member may stop or
-//! give up a value, and in the end every value must be readable.
+//! All damaged data has a copy: on the peers, or in the member's own log. So no member may stop or
+//! give up a value, and in the end every value must be readable. A running member finds damage by
+//! its *scrub*, which reads and verifies its files.
 
 use std::time::Duration;
 
@@ -18,8 +19,10 @@ use crate::own_files::OwnFiles;
 use crate::subject::Subject;
 use crate::trace::FaultDuration;
 
+/// The name of the property that this file checks.
 const NEVER_LOST: &str = "a value with an intact copy is never lost";
-/// Steps of a repair in an election timeout: few, so that snapshots and crashes come between them.
+/// The number of repair steps in an election timeout. It is low, so that snapshots and crashes
+/// occur between the steps.
 const STEPS_PER_ELECTION: u32 = 10;
 
 /// Where the copies of damaged values are.
@@ -87,7 +90,8 @@ impl<S: Subject> World<S> {
             return;
         };
         self.disk(id).make_unreadable(name, *offset);
-        // A crash may come before the new files.
+        // The member may crash before it has rewritten its files, and then recovers from the
+        // damaged log.
         self.excuse_lost_end(id);
         self.note_read_error(id, &format!("a sector of {name} becomes unreadable"));
         match self.scrub(id) {
@@ -143,6 +147,7 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Records the fault, and marks the machine as needing a repair.
     fn note_read_error(&mut self, id: NodeId, text: &str) {
         self.node(id).is_decayed = true;
         self.record_fault(Some(id), FaultKind::ReadError, FaultDuration::AMoment, || {
@@ -150,8 +155,9 @@ impl<S: Subject> World<S> {
         });
     }
 
-    /// The snapshot that a sound member's log stands on, if that log holds all that was applied
-    /// since.
+    /// Returns the position of the snapshot after which a member's log begins, if the member can be
+    /// damaged now. It must serve clients, and have no other fault or repair. Its log must be idle,
+    /// and so hold all that was applied since the snapshot.
     fn snapshot_if_idle(&mut self, id: NodeId) -> Option<Index> {
         let is_busy = self.paused(id).is_some() || self.repairs_own_files(id);
         let node = self.node(id);
@@ -235,7 +241,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Once the core is healed, the values of its voters must all become readable.
+    /// Checks that all values become readable again on the voters of `core`, the replicas that the
+    /// liveness phase has healed.
     pub(super) fn judge_own_files(&mut self, core: &[NodeId]) {
         let end = self.now + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         for id in core {
@@ -251,8 +258,8 @@ impl<S: Subject> World<S> {
                     ));
                     return;
                 }
-                // This scrub may have found new damage, and a server looks for marked files by the
-                // clock.
+                // This scrub may have found new damage. A server's timer would start the repair, so
+                // the simulator must schedule it.
                 self.schedule_repair_step(*id);
                 self.run_until(self.now + self.plan.election);
             }

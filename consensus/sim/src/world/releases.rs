@@ -1,8 +1,8 @@
 //! Members of an older release: it announces no feature level, and does not know the newer
 //! commands.
 //!
-//! Such a member must never be sent one of them. A member that was rolled back may find one in its
-//! log or snapshot, and must stop then.
+//! Such a member must never be sent a newer command. A member that was rolled back to the older
+//! release may find one in its log or snapshot, and must stop then.
 
 use std::time::Duration;
 
@@ -15,13 +15,14 @@ use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};
 
 impl<S: Subject> World<S> {
-    /// Restarts a member with the other release.
+    /// Upgrades a member of the older release, or rolls a current member back if `may_roll_back`.
+    /// The member restarts after `down`; with zero, the caller must start it.
     pub(super) fn change_release(&mut self, id: NodeId, may_roll_back: bool, down: Duration) {
         let protocol = self.plan.properties();
         let node = self.node(id);
         let is_older = node.level < Level::CURRENT;
-        // A rolled-back member must stop at an unknown command. Where members may lie, such a
-        // command cannot stop one, so there is no rollback.
+        // A rolled-back member must stop at an unknown command. Where peers may lie, members do not
+        // stop at unknown commands, so there is no rollback.
         let can_roll_back = may_roll_back && protocol.peers_are_honest;
         if !is_older && !can_roll_back {
             return;
@@ -48,8 +49,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A member of the older release has met a command or a snapshot that it does not know. It is
-    /// upgraded.
+    /// Upgrades a member of the older release that has stopped at an unknown command or snapshot.
+    /// Reports a violation if the cluster should not have sent it that.
     pub(super) fn stop_as_older(&mut self, id: NodeId, error: &str) {
         self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {error}")));
         // A rolled-back member may have stored the command earlier, and the cluster does not wait
@@ -66,7 +67,8 @@ impl<S: Subject> World<S> {
         self.change_release(id, false, self.plan.election);
     }
 
-    /// Upgrades all members.
+    /// Upgrades all members of the older release. That stops them, and the caller must start them
+    /// again.
     pub(super) fn upgrade_all(&mut self) {
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
             self.change_release(id, false, Duration::ZERO);

@@ -24,6 +24,7 @@ use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 
+/// The only founder. The trial runs only in clusters that began with one member.
 const FOUNDER: NodeId = NodeId(1);
 
 impl<S: Subject> World<S> {
@@ -90,13 +91,15 @@ impl<S: Subject> World<S> {
         is_dialled.then_some(successor)
     }
 
+    /// Sends a membership change to the leaders, without the guard that protects the quorum.
     fn request_edit(&mut self, edit: Edit) {
         let change =
             MemberChange { edit, guard: Guard::None, learners_max: MEMBERS_MAX, is_repeat: false };
         self.ask_leaders(&MemberRequest::Change(change));
     }
 
-    /// The call of a peer for the successor. `None` if the peer's history has no identity, as under
+    /// Returns the handshake with which `peer` dials the successor. `!CLUSTER` stands for the
+    /// cluster ID after the restore. Returns `None` if the peer's history has no identity, as under
     /// an older release.
     fn call_for(&mut self, peer: NodeId, successor: NodeId) -> Option<Caller> {
         let greeting = self.greeting(peer, successor);

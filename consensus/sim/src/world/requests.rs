@@ -1,7 +1,9 @@
 //! Operators who change the members as clients of the server do, and the oracles for membership.
 //!
 //! Requests go to any member, and often contradict one that another member gets at the same moment.
-//! A new machine starts when a member would describe it to a joining process.
+//! A new machine starts as soon as the latest configuration of any member names it.
+//!
+//! An argument `draw` is a random number. Separate choices use different bits of it.
 
 use std::collections::BTreeSet;
 
@@ -22,11 +24,14 @@ use crate::trace::FaultDuration;
 /// The history of the decided configurations.
 #[derive(Default)]
 pub(super) struct Membership {
+    /// The position of the latest decided configuration.
     at: Index,
+    /// The members of the latest decided configuration.
     present: BTreeSet<NodeId>,
+    /// The members of earlier configurations that are not `present`.
     removed: BTreeSet<NodeId>,
-    /// Those whose removal was asked of the protocol itself. A view can add and remove a member
-    /// before any entry shows it.
+    /// The members whose removal was requested directly from the protocol. They must not be reused
+    /// as spare machines: views can add and remove a member before any log entry shows it.
     pub(super) dismissed: BTreeSet<NodeId>,
 }
 
@@ -42,7 +47,7 @@ impl<S: Subject> World<S> {
         self.plan.changes_members() && self.plan.changes == Changes::Requested
     }
 
-    /// A member that serves clients, and its configuration.
+    /// Returns a random member that serves clients and is not paused, with its configuration.
     pub(super) fn any_open(&mut self, draw: u64) -> Option<(NodeId, Members)> {
         let mut open: Vec<NodeId> =
             self.nodes.iter().map(|node| node.id).filter(|id| self.is_open(*id)).collect();
@@ -80,7 +85,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Promotes a learner, or adds one, until there are enough voters.
+    /// Takes one step towards a cluster with this many voters. It lets a new machine apply by
+    /// itself, promotes a learner, or adds a learner.
     pub(super) fn grow(&mut self, voters: usize, draw: u64) {
         let Some((_, members)) = self.any_open(draw) else { return };
         let edit = match members.learners.first() {
@@ -99,7 +105,8 @@ impl<S: Subject> World<S> {
         self.request(FaultKind::Growth, edit, draw);
     }
 
-    /// The addition of a new machine, which has the address of `twin` or one of its own.
+    /// Creates a machine that stays down for now, and returns the edit that adds it. With a `twin`
+    /// it gets that machine's address, so the cluster must not add both.
     fn addition(&mut self, twin: Option<NodeId>, is_learner: bool, draw: u64) -> Edit {
         let id = NodeId(self.nodes.len() as u64 + 1);
         self.add_machine(id, JoinMethod::Requested);
@@ -148,7 +155,8 @@ impl<S: Subject> World<S> {
         self.node(id).known.addresses = addresses;
     }
 
-    /// Checks a decided configuration: nobody returns, and no two members have one address.
+    /// Checks and records a newly decided configuration: no removed member returns, and no two
+    /// members share an address.
     pub(super) fn judge_configuration(&mut self, at: Index, members: &Members) {
         if self.ledger.judging() != Judging::Places || at <= self.membership.at {
             return;
@@ -203,7 +211,8 @@ impl<S: Subject> World<S> {
     }
 
     /// Takes down a member that stops as removed, and checks that the cluster has really removed
-    /// it.
+    /// it. If only an automatic replacement can have removed it, a new machine applies at its
+    /// address.
     pub(super) fn depart(&mut self, id: NodeId) {
         if self.has_requests()
             && self.membership.present.contains(&id)
@@ -221,8 +230,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Removed members that still run, although the cluster knows them and they know one of its
-    /// voters.
+    /// Returns the removed members that should have been notified of their removal, but still run.
+    /// A member is exempt if the cluster has never had its attributes, or if it dials no current
+    /// voter.
     pub(super) fn removed_but_running(&self) -> Vec<NodeId> {
         let voters = self.voters();
         let is_untold = |id: &NodeId| {

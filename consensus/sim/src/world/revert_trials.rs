@@ -15,15 +15,16 @@ use crate::subject::Subject;
 use crate::trace::FaultDuration;
 
 impl<S: Subject> World<S> {
-    /// Takes a snapshot of the leader or of another voter, lets it work, and then uses the
-    /// snapshot.
+    /// Takes a snapshot of a voter's machine, and writes until all peers have seen the voter's
+    /// later state. Then it clones the machine, or reverts it in one of three ways.
     pub(super) fn run_revert_trial(&mut self, voters: &[NodeId]) {
         let id = match self.leader() {
             Some(leader) if self.rng.chance(0.5) => leader,
             _ => voters[0],
         };
         let Some(snapshot) = self.snapshot_machine(id) else { return };
-        // The member's own writes use the command numbers that it will use again.
+        // The writes go to this member, so that it uses up command numbers that the reverted
+        // process will use again.
         let is_outlived = self.write_until(id, |world| world.is_outlived(&snapshot));
         if !is_outlived {
             return;
@@ -68,7 +69,8 @@ impl<S: Subject> World<S> {
     }
 
     /// Checks that a reverted process stops without a handshake to warn it, and gives no false
-    /// answer. The peers may take its commands, so the ledger ends.
+    /// answer. The peers may accept its commands, so members are no longer compared with the ledger
+    /// of decided commands.
     fn revert_with_connections(&mut self, snapshot: MachineSnapshot, others: &[NodeId]) {
         let id = snapshot.id;
         self.is_forked = true;
@@ -104,6 +106,7 @@ impl<S: Subject> World<S> {
         if !self.expect_notice(id, others) {
             return;
         }
+        // If that peer is down, `Some(0)` still requires applied commands, which `None` would not.
         let applied = self.stands_behind(others[0]).max(Some(0));
         // Under PBFT the others may have to change the view several times, each with a longer
         // timeout.

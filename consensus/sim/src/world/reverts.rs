@@ -26,7 +26,8 @@ use crate::oracle::ledger::Judging;
 use crate::subject::{Route, Subject};
 use crate::trace::{FaultDuration, TraceKind};
 
-/// The client number of the probes. The number of a write is the digest of its payload.
+/// The client index in the tickets of probes, which no real client has. In place of an operation
+/// number, the ticket of a write has the digest of its payload.
 const PROBE: usize = usize::MAX;
 
 /// The number of writes and reads that probe a reverted process.
@@ -39,7 +40,8 @@ pub(super) struct MachineSnapshot {
     files: VolumeCopy,
     /// What the machine's clock showed.
     clock: Time,
-    /// The process's count of exchanges with each other voter.
+    /// The process's count of exchanges with each other voter. Peers echo this count, so an echo
+    /// above it exposes a revert.
     exchanges: Vec<(NodeId, u64)>,
 }
 
@@ -64,9 +66,11 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Takes the snapshot of a machine, if its member runs and its disk is idle.
+    /// Takes the snapshot of a machine, if its member runs, its log is idle, and all other voters
+    /// know its current process.
     pub(super) fn snapshot_machine(&mut self, id: NodeId) -> Option<MachineSnapshot> {
-        // Where peers may lie, one witness is not enough, and the others may be down.
+        // Where peers may lie, one peer's evidence of a revert is not enough. During the safety
+        // phase (epoch 0), the other peers may be down.
         if self.plan.properties().liars_max(self.voters().len()) > 0 && self.epoch == 0 {
             return None;
         }
@@ -83,8 +87,9 @@ impl<S: Subject> World<S> {
         Some(MachineSnapshot { id, moment, files, clock, exchanges })
     }
 
-    /// Whether every other voter has seen the member after its snapshot, and would remember that
-    /// after a restart.
+    /// Returns whether a revert to this snapshot is detectable and loses no decision. Every other
+    /// voter must have seen the member after the snapshot, and remember that across a restart. The
+    /// voters must be unchanged, and have other copies of the member's entries.
     pub(super) fn is_outlived(&mut self, snapshot: &MachineSnapshot) -> bool {
         let family = self.plan.family;
         let MachineSnapshot { id, files, .. } = snapshot;
@@ -114,8 +119,9 @@ impl<S: Subject> World<S> {
                 .to_lowercase()
         });
         let mut copy = self.copy_process(moment);
-        // The timers and the faults of the second world have stayed there, and ordinary clients
-        // keep away.
+        // The copy comes from a repetition of the run, whose scheduled events do not exist here. So
+        // its timers and disk faults are cleared. It counts as closed, so that only the probes use
+        // it.
         copy.running.wake_at = None;
         copy.running.mark_due = false;
         copy.running.is_open = false;
@@ -170,7 +176,7 @@ impl<S: Subject> World<S> {
     pub(super) fn judge_answers_after_revert(&mut self, id: NodeId) {
         let Some(revert) = &self.node(id).revert else { return };
         let has_connections = revert.has_connections();
-        // The other protocols answer from one member by design.
+        // Protocols without a total order of final decisions answer from one member by design.
         if self.ledger.judging() != Judging::Places {
             return;
         }
@@ -208,9 +214,10 @@ impl<S: Subject> World<S> {
         self.recorder.note(self.now, Some(id), || TraceKind::Fault(format!("stops: {stop}")));
         let has_recorded_it =
             matches!(stop, Stop::Reverted) && self.node(id).disk.died_at().is_none();
-        // An asynchronous primary has applied the probes by itself, and a process with connections
-        // may have applied anything. The ledger cannot follow that, so these continue only in a
-        // trial, where the ledger may end.
+        // An asynchronous primary has applied the probes by itself, and the ledger cannot follow
+        // that. So it keeps the reverted directory only in a trial, where the ledger's checks may
+        // end. Otherwise, or if the revert is not recorded on disk, the machine gets its own
+        // directory back.
         let is_final = self.ledger.judging() == Judging::Places;
         let is_trial = self.epoch > 0;
         let may_continue = is_final || is_trial;
@@ -233,7 +240,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Sets the clock right after a reverted process has ended.
+    /// Gives a machine its true clock back, once its reverted process has ended.
     pub(super) fn end_revert(&mut self, id: NodeId) {
         let node = self.node(id);
         if let Some(revert) = node.revert.take() {

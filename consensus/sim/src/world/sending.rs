@@ -1,4 +1,7 @@
-//! The way of a message from one member to another, and crashes at a send.
+//! Sends and delivers packets between members, and crashes a process at a planned send.
+//!
+//! A packet passes `send`, `post` and `arrive`. Its number, `flight`, connects these steps in the
+//! trace.
 
 use std::fmt::{self, Write as _};
 use std::time::Duration;
@@ -28,6 +31,7 @@ pub(super) struct Kinds {
     all: u64,
 }
 
+/// The length of the prefix of a message's name that identifies its kind.
 const KIND_BYTES: usize = 14;
 
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -36,7 +40,8 @@ enum Rarity {
     Common,
 }
 
-/// Takes the variant's name from a message's debug output, and then stops the formatting.
+/// Takes the variant's name from a message's debug output, and then stops the formatting with an
+/// error. The fields are the name and its length so far.
 struct KindOf([u8; KIND_BYTES], usize);
 
 impl fmt::Write for KindOf {
@@ -53,7 +58,7 @@ impl fmt::Write for KindOf {
 }
 
 impl Kinds {
-    /// Counts a packet, and returns whether its kind is rare.
+    /// Counts a packet, and returns whether its kind is rare: less than 2 % of all packets so far.
     fn count(&mut self, envelope: &Envelope) -> Rarity {
         let mut kind = KindOf([0; KIND_BYTES], 0);
         let _ = match envelope {
@@ -163,7 +168,8 @@ impl<S: Subject> World<S> {
         self.with_member(to, |member, now| member.receive(now, from, packet));
     }
 
-    /// Whether the process ends at this packet, and whether before or after sending it.
+    /// Counts a packet towards a planned crash. If the crash is due, returns whether it comes
+    /// before or after the send. The caller must then crash the process.
     pub(super) fn ends_at_this_send(&mut self, id: NodeId, packet: &Envelope) -> Option<Side> {
         if !self.plan.faults.has(FaultKind::CrashPoint) {
             return None;

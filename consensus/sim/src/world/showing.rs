@@ -2,8 +2,8 @@
 //!
 //! Once its replica is [open](synod_replica::Opening), a member shows its local state to clients
 //! (serializable reads, watches). From then on it must have applied everything that it had shown
-//! before it stopped. The exception is a replica that no other could tell what was decided: it
-//! shows what its disk knew.
+//! before it stopped. The main exception is a replica that opens without learning the commit index
+//! from its peers. It must reach only `known`, the applied position that it found on its disk.
 
 use synod_core::{Index, NodeId};
 use synod_replica::Opening;
@@ -54,7 +54,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Whether clients can reach this member's replica.
+    /// Returns whether the member runs and serves clients, whether or not it is paused.
     pub(super) fn is_open(&self, id: NodeId) -> bool {
         self.nodes[id.0 as usize - 1].running.as_ref().is_some_and(|running| running.is_open)
     }

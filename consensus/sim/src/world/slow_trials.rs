@@ -68,8 +68,8 @@ impl<S: Subject> World<S> {
         self.run_for(delay * 2);
     }
 
-    /// Checks that writes are committed, also after the leader's death, if each step takes this
-    /// long.
+    /// Checks that writes are committed, also after the leader is killed. `step` is the duration of
+    /// one slow sync or round trip. A failure is reported as a violation of `property`.
     fn expect_progress(&mut self, step: Duration, property: &'static str) {
         let mut voters = self.voters();
         if !self.write_until_applied(voters[0], step) {
@@ -120,7 +120,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Runs until all members have had time to learn of the leader. Returns the leader if it is
-    /// unchanged and all logs are idle.
+    /// unchanged, all logs are idle, and the protocol elects by heartbeats and timeouts.
     fn steady_leader(&mut self, timeout: Duration) -> Option<NodeId> {
         let leader = self.leader()?;
         self.run_for(timeout * 2);
@@ -164,8 +164,8 @@ impl<S: Subject> World<S> {
         if !has_margin || uses_leases || self.plan.faults.has(FaultKind::MissingHint) {
             return;
         }
-        // Its last entries arrive after the end of its connections, as they do when a receiver is
-        // busy.
+        // Delay the leader's last entries, so that they arrive after its connections have closed,
+        // as they do when a receiver is busy.
         self.network.rates.delay_step = heartbeat / 4;
         for _ in 0..3 {
             self.submit(leader);

@@ -1,9 +1,13 @@
 //! Trials of a member whose data volume is nearly full, in a cluster that has recovered from all
 //! other faults.
 //!
-//! It catches up with room for little more than what it has missed; a compaction frees space
-//! although only a part of the kept values can be rewritten at a time; further writes do not fill
-//! its memory; and it continues when there is room.
+//! The trials check, in this order:
+//!
+//! 1. A compaction frees space, although only a few of the kept values can be rewritten at a time.
+//! 2. Further writes do not fill the member's memory, and continue when there is space again.
+//! 3. The member catches up with space for little more than what it has missed.
+//!
+//! In all steps, `member` has the full volume, and `writer` proposes the commands.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -15,9 +19,11 @@ use crate::family::Family;
 use crate::subject::{FileUsage, SpaceCommand, Subject};
 use crate::trace::TraceKind;
 
+/// The size of each value that the trials write.
 const VALUE_BYTES: u64 = 400;
+/// The number of keys that are written for each trial.
 const KEYS: u64 = 120;
-/// What a key takes in a snapshot, generously.
+/// A generous estimate of the bytes that a key takes in a snapshot.
 const KEY_BYTES: u64 = 64;
 
 impl<S: Subject> World<S> {
@@ -26,13 +32,16 @@ impl<S: Subject> World<S> {
     pub(super) fn run_space_trials(&mut self) -> Option<()> {
         let mut voters = self.voters();
         let leader = self.leader();
+        // The leader sorts last, so it is the writer, and a follower gets the full volume if
+        // possible.
         voters.sort_by_key(|id| Some(*id) == leader);
         // Damaged files are kept and take space, so choose a member without any.
         let is_intact = |id: &NodeId| !self.nodes[id.0 as usize - 1].harmed;
         let member =
             voters.iter().copied().filter(is_intact).find(|id| self.usage(*id).is_some())?;
         let writer = *voters.last()?;
-        // A member that has restarted since it raised its alarm leaves it to the operator.
+        // Clear the disk space alarms of earlier faults. A member that has restarted since it
+        // raised its alarm leaves that to the operator.
         for id in (1..=self.nodes.len() as u64).map(NodeId) {
             self.propose_and_wait(writer, SpaceCommand::Disarm(id))?;
         }
@@ -113,7 +122,8 @@ impl<S: Subject> World<S> {
         S::file_usage(&self.nodes[id.0 as usize - 1].running.as_ref()?.replica().machine().inner)
     }
 
-    /// Leaves room for a snapshot, and for so many bytes more.
+    /// Limits the free space of a member's data volume to the size of its snapshot, a margin of 25
+    /// %, and `bytes`.
     fn limit_free_space(&mut self, id: NodeId, bytes: u64) -> Option<()> {
         let free = self.node(id).running.as_ref()?.replica().snapshot()?.bytes * 5 / 4 + bytes;
         self.node(id).disk.limit_data_volume(free);
@@ -127,7 +137,7 @@ impl<S: Subject> World<S> {
         keys.try_for_each(|key| self.propose_and_wait(writer, SpaceCommand::Put(key, VALUE_BYTES)))
     }
 
-    /// Proposes a command, and waits for its outcome.
+    /// Proposes a command, and waits up to two election timeouts for its outcome.
     fn propose_and_wait(&mut self, writer: NodeId, command: SpaceCommand) -> Option<()> {
         let payload = S::space_command(
             &self.node(writer).running.as_ref()?.replica().machine().inner,
@@ -155,7 +165,7 @@ impl<S: Subject> World<S> {
             if self.violation.is_some() || !self.voters().contains(&id) {
                 return None;
             }
-            // A server looks after its files by the clock.
+            // A server has a timer for the maintenance of its files. Here only a flush triggers it.
             self.flush(id);
             if holds(self)? {
                 return Some(());

@@ -1,6 +1,6 @@
-//! What can be seen of a running simulation from outside: replicas with the records of their logs,
-//! packets in flight, and cut links. Looking changes nothing: logs are read from a copy of their
-//! disk.
+//! A read-only view of a running simulation: replicas with the records of their logs, packets in
+//! flight, and cut links. Observing does not change the run, because logs are read from a copy of
+//! their disk.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -33,17 +33,17 @@ pub struct MachineView<'a, S: Subject> {
     pub lies: bool,
     /// The records of its log, as far as they can be read.
     pub records: &'a [AnyRecord],
-    /// The number of these that a loss of power would spare.
+    /// How many of `records`, from the first, would survive a power failure.
     pub durable: usize,
     /// The records that wait for the disk.
     pub waiting: Vec<&'a AnyRecord>,
 }
 
-/// The logs that were read, each with the life of its machine and the number of changes of its
-/// disk: a log is read again when either has changed.
+/// A cache of each machine's log records. The two numbers identify the machine's process and count
+/// its disk operations. A log is read again when either has changed.
 pub type Logs = BTreeMap<NodeId, ((u64, u64), Vec<AnyRecord>)>;
 
-/// A packet in progress.
+/// A packet that was sent and has not arrived yet.
 pub struct PacketInFlight {
     /// Its number.
     pub flight: u64,
@@ -98,7 +98,7 @@ impl<S: Subject> World<S> {
         })
     }
 
-    /// The packets in progress, oldest first.
+    /// Returns the packets in flight, oldest first.
     pub fn under_way(&self) -> Vec<PacketInFlight> {
         let packet = |event: &Event<S>| match event {
             Event::Arrive { flight, from, to, body } => {

@@ -18,7 +18,7 @@ use synod_wal::{Identity, Log, LogError, LogOptions, OnDamage, OutlinedLog, Scru
 use crate::disk::SimDisk;
 use crate::machine::{Auditable, BufferedIntake, FrozenAudited};
 
-/// The log and snapshots of one running replica.
+/// The log and snapshots of one running replica. `Z` is the frozen state that a snapshot saves.
 pub(crate) struct Storage<Z> {
     pub(crate) log: LogWorker<AnyRecord>,
     host: SimulatedLogHost,
@@ -56,6 +56,7 @@ impl LogHost for SimulatedLogHost {
         self.applied.durable(upto, sequence);
     }
 
+    /// Counts the durable records, so that the next start can check that recovery finds them all.
     fn progress(&mut self, progress: LogProgress) {
         let kept = &mut self.kept;
         match progress {
@@ -75,6 +76,8 @@ impl LogHost for SimulatedLogHost {
             }
             LogProgress::Truncation(snapshot, records) => {
                 kept.snapshot = snapshot;
+                // The checkpoint's records replace those from before it began. Records that were
+                // appended meanwhile stay.
                 kept.records = kept.records + records - std::mem::take(&mut self.before_checkpoint);
             }
             LogProgress::Replacement(snapshot, records) => {
@@ -89,17 +92,21 @@ impl LogHost for SimulatedLogHost {
 pub(crate) struct DurableLog {
     pub(crate) snapshot: Index,
     pub(crate) records: usize,
-    /// The number of these after the last mark.
+    /// How many of `records` follow the last mark, which proves that all batches before it were
+    /// complete.
     pub(crate) unmarked: usize,
-    /// The number of these in the last batch, which no later data proves to have been whole.
+    /// How many of `records` are in the last batch, unless a mark follows it. Damage to that batch
+    /// looks like a torn write.
     pub(crate) last: usize,
 }
 
-/// The contents of a disk.
+/// The result of recovering a disk.
 pub(crate) struct DiskContents<Z> {
     pub(crate) storage: Storage<Z>,
     pub(crate) recovered: Recovered<AnyRecord>,
+    /// Whether the disk had no log.
     pub(crate) fresh: bool,
+    /// Whether recovery has dropped an incomplete batch at the end of the log.
     pub(crate) torn: bool,
 }
 
@@ -107,8 +114,8 @@ pub(crate) struct DiskContents<Z> {
 pub const CLUSTER: u64 = 0x5170;
 
 impl<Z: synod_core::Frozen> Storage<Z> {
-    /// Opens the disk. `noted` is the position that the previous process had noted, unless its
-    /// machine lost power since.
+    /// Recovers the log and the snapshot from a disk. `noted` is the applied position that the
+    /// previous process had noted, or the default if a power failure has lost that note.
     pub(crate) fn open(
         protocol: &ProtocolType,
         disk: &SimDisk,
@@ -158,7 +165,7 @@ impl<Z: synod_core::Frozen> Storage<Z> {
         self.log.start(&mut self.host)
     }
 
-    /// Completes that step.
+    /// Completes the step for which `start_log` has returned `Step::Busy`.
     pub(crate) fn finish_log(&mut self) -> Result<(), LogError> {
         self.log.finish(&mut self.host)
     }
@@ -168,7 +175,8 @@ impl<Z: synod_core::Frozen> Storage<Z> {
         &mut self.host.events
     }
 
-    /// The machine has applied everything up to `at`, which depends on records up to `written`.
+    /// Notes that the state machine has applied everything up to `at`, which depends on the records
+    /// up to `written`.
     pub(crate) fn note_applied(&mut self, at: Index, written: Lsn) {
         self.host.applied.applied(at, written);
     }
@@ -200,7 +208,8 @@ impl<Z: synod_core::Frozen> Storage<Z> {
         !self.log.is_busy() && !self.log.is_idle()
     }
 
-    /// Writes a mark, which proves that the last batch is durable: for idle moments.
+    /// Writes a mark, which proves that the last batch is durable. Call it only while the log is
+    /// idle.
     pub(crate) fn mark(&mut self) -> Result<(), LogError> {
         self.log.mark(&mut self.host)
     }
@@ -235,7 +244,7 @@ impl<Z: synod_core::Frozen> Storage<Z> {
         true
     }
 
-    /// Completes the snapshot worker's job.
+    /// Runs the whole job for which `start_snapshot` has returned true.
     pub(crate) fn finish_snapshot(&mut self) -> Result<(), LogError> {
         self.snapshot_busy = false;
         let job = self.snapshot_jobs.pop_front().expect("a job was started");

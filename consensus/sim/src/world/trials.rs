@@ -1,8 +1,9 @@
 //! Trials of a cluster that has recovered, with all of its voters running.
 //!
-//! The liveness phase shows progress on a quiet, fast network. These show what users need beyond
-//! that: a leader outlasts a pause that is shorter than the election timeout, and a member catches
-//! up over a narrow link while clients keep writing.
+//! A *trial* is a scripted scenario with an expected outcome. The liveness phase shows only
+//! progress on a quiet, fast network. The trials here show that a leader outlasts a pause that is
+//! shorter than the election timeout, and that a member catches up over a link with little
+//! bandwidth while clients keep writing.
 
 use std::time::Duration;
 
@@ -18,11 +19,12 @@ use crate::trace::TraceKind;
 
 /// The number of election timeouts that a snapshot takes on a narrow link.
 pub(super) const SNAPSHOT_ELECTIONS: u32 = 6;
-/// The number of writes in each election timeout.
+/// The number of writes in each election timeout of `catch_up_under_load`.
 const WRITES: u32 = 4;
 
 impl<S: Subject> World<S> {
-    /// Runs the trials that suit this run.
+    /// Runs the trials that suit this run. They need a total order of final decisions, and all
+    /// voters must be in `core`, the replicas that the liveness phase has healed.
     pub(super) fn run_trials(&mut self, core: &[NodeId]) {
         let voters = self.voters();
         let is_whole = voters.iter().all(|id| core.contains(id) && self.is_open(*id));
@@ -42,7 +44,8 @@ impl<S: Subject> World<S> {
         {
             self.catch_up_under_load();
         }
-        // The state machine reserves no room for the ballast of a narrow link's snapshots.
+        // With limited bandwidth the simulator pads snapshots, and the state machine reserves no
+        // space for that padding.
         let has_volumes = self.plan.faults.has(FaultKind::NearlyFull)
             && !self.plan.faults.has(FaultKind::Bandwidth);
         // The space trials take ten times as long as the rest of a run, so only some runs have
@@ -95,6 +98,7 @@ impl<S: Subject> World<S> {
     fn catch_up_under_load(&mut self) {
         let mut voters = self.voters();
         let leader = self.leader();
+        // The leader sorts last, so it takes the writes, and a follower falls behind.
         voters.sort_by_key(|id| Some(*id) == leader);
         let [late, .., writer] = voters[..] else { return };
         self.take_down(late);
@@ -132,6 +136,7 @@ impl<S: Subject> World<S> {
         ));
     }
 
+    /// Writes at a member for the duration of one election timeout.
     fn write_for_an_election(&mut self, at: NodeId) {
         for _ in 0..WRITES {
             self.submit(at);

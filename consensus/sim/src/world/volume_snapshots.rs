@@ -1,8 +1,9 @@
 //! The last trial of a run with volume snapshots: each member's volume is copied at another moment,
 //! and all are put back.
 //!
-//! The writes after the newest copy are lost, so the ledger ends. All members must continue from
-//! the newest copy by themselves, and the loss must be reported.
+//! The writes after the newest copy are lost, so members are no longer compared with the ledger of
+//! decided commands. All members must continue from the newest copy by themselves. They must report
+//! the loss, unless the copies are too close in time to reveal it.
 
 use synod_core::{LineageHead, Managed, NodeId};
 use synod_node::Application;
@@ -74,7 +75,8 @@ impl<S: Subject> World<S> {
         self.expect_all_to_serve(voters, all_serve);
     }
 
-    /// Commits some writes, and waits until all members have told each other of them.
+    /// Commits some writes, and leaves time for the members' *claims*, in which they report their
+    /// log positions to each other. Returns whether the writes were committed.
     fn write_and_wait_for_claims(&mut self, writer: NodeId) -> bool {
         let has_written = self.write_past(writer, self.stands_behind(writer));
         self.run_for(self.plan.answer * 2);
@@ -89,8 +91,9 @@ impl<S: Subject> World<S> {
                 volume.noted = AppliedNote::default();
             }
         }
-        // A copy that is made file by file may have a later `peers` than log. Then even the newest
-        // log counts as an older copy, and no member is left that could repair the others.
+        // In a copy that is made file by file, the file `peers`, which records the other members'
+        // progress, may be newer than the log. Then even the newest log counts as an older copy,
+        // and no member is left that could repair the others.
         if self.rng.chance(0.4) {
             for (id, volume) in copies.iter_mut() {
                 if let Some(later) = self.node(*id).disk.contents("peers") {
@@ -100,7 +103,8 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Checks that all members commit new writes on top of the newest copy.
+    /// Checks that all members commit new writes on top of the newest copy, whose history ends at
+    /// `newest`, and that some member reports the loss.
     fn expect_newest_copy(&mut self, voters: &[NodeId], newest: &LineageHead) {
         let has_passed = |world: &mut Self, id: &NodeId| {
             let head = world.node(*id).running.as_mut().and_then(|running| running.member.head());
@@ -124,6 +128,8 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Reports a violation if a voter has stopped permanently, or else if the caller has found
+    /// `all_serve` to be false.
     fn expect_all_to_serve(&mut self, voters: &[NodeId], all_serve: bool) {
         for &id in voters {
             if let Some(why) = self.stopped(id) {
@@ -138,7 +144,7 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Whether a member's history has other commands than the one that ends at `head`.
+    /// Returns whether a member's history conflicts with the history that ends at `head`.
     fn contradicts(&mut self, id: NodeId, head: &LineageHead) -> bool {
         let Some(running) = &mut self.node(id).running else { return false };
         let machine = running.member.machine_mut();

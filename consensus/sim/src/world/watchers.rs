@@ -9,11 +9,12 @@ use super::{Event, World};
 use crate::family::Family;
 use crate::subject::{Subject, Watchers};
 
-/// Each cancellation gives a watcher a further timer, up to this many. They would multiply while a
-/// value is unreadable.
+/// The most timers that one watcher may have. Each cancelled watch adds a timer that then repeats,
+/// so timers would multiply while an unreadable value cancels every watch.
 const WATCHER_TIMERS: usize = 32;
 
-/// Every other watcher is slow: it polls only now and then.
+/// Returns whether a watcher polls only at its timer, and not after every flush. Every second
+/// watcher does, so that some watchers lag.
 fn is_slow(watcher: usize) -> bool {
     watcher % 2 == 1
 }
@@ -67,7 +68,9 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// A disconnected watcher connects to a replica; a connected one regularly requests progress.
+    /// Handles a watcher's timer, and sets it again. A disconnected watcher connects to a random
+    /// replica. A connected watcher sometimes requests a progress notification, and a slow one
+    /// polls.
     pub(super) fn watch(&mut self, watcher: usize) {
         let again = self.now + self.clients.think(self.plan.think * 4) + Duration::from_millis(20);
         self.events.push(again, Event::Watch { watcher });
@@ -85,6 +88,7 @@ impl<S: Subject> World<S> {
             }
             self.watchers[watcher] = None;
         }
+        // In a long run, which has an operator, most machines are retired.
         let id = if self.operator.is_some() {
             let voters = self.voters();
             voters[self.clients.rng.below(voters.len() as u64) as usize]

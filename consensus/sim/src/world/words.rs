@@ -5,7 +5,7 @@ use synod_core::NodeId;
 use crate::disk::{Call, Effect, Loss, Trap};
 use crate::faults::Packets;
 
-/// What a power failure takes.
+/// Describes the data that a power failure loses.
 pub(super) fn loss(loss: Loss) -> &'static str {
     match loss {
         Loss::Nothing => "no data",
@@ -17,6 +17,7 @@ pub(super) fn loss(loss: Loss) -> &'static str {
     }
 }
 
+/// Describes a power failure or an error that is planned for a future disk call.
 pub(super) fn trap(Trap { skip, only, effect }: Trap) -> String {
     let call = match only {
         Some(Call::Write) => "write",
@@ -38,6 +39,7 @@ pub(super) fn trap(Trap { skip, only, effect }: Trap) -> String {
     }
 }
 
+/// Describes a crash that is planned at a send, after `skip` matching packets.
 pub(super) fn last_packet(packets: Packets, skip: u64) -> String {
     let message =
         if packets == Packets::Rare { "rare message (such as a vote)" } else { "message" };
@@ -53,7 +55,7 @@ fn coming(event: &str, skip: u64) -> String {
     }
 }
 
-/// Directed links, with both directions as one.
+/// Describes directed links. Two opposite directions are named once, as "between n1 and n2".
 pub(super) fn links(links: &[(NodeId, NodeId)]) -> String {
     let mut named = Vec::new();
     for &(from, to) in links {
