@@ -12,7 +12,8 @@ use crate::protocol::{Chosen, Coordinator, PROTOCOLS, ServedProtocol};
 pub fn of(served: &ServedProtocol, flags: &Chosen) -> Contract {
     let mut offer = (served.offer)(flags);
     if served.row.coordinator != Coordinator::Leader && !matches!(offer.leases, Cell::No(_)) {
-        // Two members that cannot reach each other would both be coordinator.
+        // The coordinator expires leases. Without a leader, two members that cannot reach each
+        // other would both be coordinator.
         offer.leases =
             Cell::No("no single member keeps time, so a lease's expiry could overtake its renewal");
     }

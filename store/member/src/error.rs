@@ -29,7 +29,8 @@ pub enum DataDirError {
         /// The fault.
         what: String,
     },
-    /// The directory is not a data directory, or belongs to another protocol.
+    /// The directory's contents do not fit the flags or this release: for example, it is etcd's or
+    /// another protocol's, or mixes two members. The text says what to do.
     #[error("{0}")]
     Mismatch(String),
 }
@@ -82,13 +83,15 @@ pub enum MemberError {
     /// The node has stopped, and the data directory is as usable as before.
     #[error("{0}")]
     Stopped(Stop),
-    /// The cluster to join is unreachable, or does not know this member.
+    /// The member cannot take its place in the cluster: the cluster is unreachable or does not know
+    /// it, or the member has lost its data or differs from its peers.
     #[error("{0}")]
     Join(String),
-    /// A member cannot be created from a saved snapshot.
+    /// Creating or recovering a cluster has failed or was refused: a restore, `synod recover`,
+    /// `--force-new-cluster`, or an empty start beside an earlier backup.
     #[error("{0}")]
     Founding(String),
-    /// A snapshot could not be loaded, or a committed command is unknown.
+    /// A snapshot could not be loaded, or a committed command is unknown or needs a damaged value.
     #[error("{0}")]
     Halted(#[from] Halt),
     /// A certificate or key cannot be used.

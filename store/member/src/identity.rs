@@ -11,7 +11,7 @@ use crate::error::DataDirError;
 use crate::identity_file::Membership;
 use crate::layout::Paths;
 
-/// Command numbers reserved for one run of a member, so that later runs use others.
+/// A generous estimate of the command numbers that one run of a member (from start to exit) uses.
 const NUMBERS_PER_RUN: u64 = 1 << 40;
 
 /// The runs that an outdated or lost identity file may not have counted.
@@ -22,7 +22,8 @@ impl Membership {
     /// write anything: see [`Membership::save`].
     ///
     /// # Errors
-    /// One sentence with the fault and the path.
+    /// If the file cannot be read, is damaged or names another protocol, or the protocol does not
+    /// allow a new cluster of this size.
     pub(crate) fn find(settings: &Settings) -> Result<Membership, DataDirError> {
         let mut found = match Membership::read(&Paths::of(&settings.data_dir))? {
             Some(known) => known,
@@ -99,7 +100,9 @@ impl Membership {
         }
     }
 
-    /// Whether the ID of the cluster, or of an initial member, is the one for this token.
+    /// Whether the cluster was created with this `--initial-cluster-token`. The token is not
+    /// stored, so this derives the IDs of the cluster and of the initial members again, and looks
+    /// for a match.
     pub(crate) fn was_founded_with(&self, token: &str) -> bool {
         let members =
             self.founders.iter().map(|(_, name, urls)| (name.clone(), urls.clone())).collect();

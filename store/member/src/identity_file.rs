@@ -36,7 +36,8 @@ pub(crate) struct Membership {
     pub(crate) protocol: String,
     /// The initial members: id, name, peer URLs.
     pub(crate) founders: Vec<(NodeId, String, Vec<Address>)>,
-    /// The checksum of the snapshot that the cluster was created from; 0 for an empty cluster.
+    /// The checksum of the snapshot that this directory was restored from; 0 if it was not
+    /// restored, as for a member that joined later.
     pub(crate) began_with: u32,
     /// Whether the member was added to a running cluster, and so is not one of the initial members.
     pub(crate) joined: bool,
@@ -48,7 +49,8 @@ pub(crate) struct Membership {
     pub(crate) restored_records: Option<usize>,
     /// Where the member's files are.
     pub(crate) paths: Paths,
-    /// Earlier runs used lower command numbers only.
+    /// The first command number of the run that writes the file. Earlier runs used only lower
+    /// numbers, so that a new command is not mistaken for an old one.
     pub(crate) first_number: u64,
     /// Whether the directory had an identity already.
     pub(crate) was_known: bool,
@@ -86,7 +88,8 @@ impl Membership {
 
     /// This identity in a cluster that was created from a snapshot with this checksum. The
     /// cluster's id depends on it, so that members created from different snapshots refuse each
-    /// other.
+    /// other. Only bits 16 to 47 change, and `second_cluster/earlier_backup.rs` recognizes the
+    /// cluster by the rest.
     pub(crate) fn beginning_with(self, sum: u32) -> Membership {
         Membership { cluster: self.cluster ^ (u64::from(sum) << 16), began_with: sum, ..self }
     }

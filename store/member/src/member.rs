@@ -2,8 +2,8 @@
 //!
 //! Start: lock the data directory, open the log, listen, rebuild the replica, connect peers and
 //! clients, publish the member's name. Shutdown: transfer leadership, end streams, wait for
-//! requests in flight up to a limit, sync the log. A failure ends this member with one error, and
-//! no other member of the process.
+//! requests in flight up to a limit, sync the log. A failure stops only this member, even if the
+//! process runs several.
 
 use std::cell::Cell;
 use std::sync::Arc;
@@ -53,7 +53,7 @@ const TRACES_MAX: Duration = Duration::from_secs(2);
 /// The time for background work to release the data directory, before a member opens it again.
 const REOPEN_AFTER: Duration = Duration::from_secs(1);
 
-/// A running member.
+/// A running member. Dropping it and all its `Stopper`s starts a graceful shutdown.
 pub struct Member {
     stopper: Stopper,
     ready: Option<oneshot::Receiver<()>>,
@@ -102,7 +102,8 @@ impl Member {
         self.stopper.clone()
     }
 
-    /// Resolves when the member serves clients; available once.
+    /// Returns a receiver that resolves when the member serves clients; `None` from the second call
+    /// on.
     pub fn take_ready(&mut self) -> Option<oneshot::Receiver<()>> {
         self.ready.take()
     }
@@ -140,7 +141,8 @@ fn run(
         outcome
     };
     let mut outcome = attempt(None);
-    // Replaying its own log may bring the value back, so the member does not give up its state yet.
+    // A command has needed a value that cannot be read. Replaying the log may write that value
+    // again, so the member does not give up its state yet.
     if let Err(MemberError::Halted(Halt::Unreadable { .. })) = outcome {
         std::thread::sleep(REOPEN_AFTER);
         outcome = attempt(None);
@@ -184,12 +186,13 @@ type Ready = Arc<Mutex<Option<oneshot::Sender<()>>>>;
 /// for the clients.
 const SNAPSHOT_TURN_BYTES: u64 = 16 << 20;
 
-/// Returns the replica's limits. `place` is this member's position among the founders, from 0.
+/// Returns the replica's limits. `place` is the number of founders with a lower ID than this
+/// member.
 fn limits_of(settings: &Settings, place: usize) -> Limits {
     let default = CompactionPolicy::default();
     let compaction = CompactionPolicy {
-        // The flag counts commands, the policy batches: as many as hold this number of commands
-        // under full load.
+        // `--snapshot-count` counts commands, but the policy counts batches. The conversion assumes
+        // full batches.
         deliveries_min: settings
             .snapshots
             .commands
@@ -455,7 +458,7 @@ fn check_options_against_log(
         .map_err(|wrong| MemberError::Options(format!("{}: {wrong}", settings.data_dir.display())))
 }
 
-/// Translates the flags into the engine's settings. The caller adds the run.
+/// Translates the flags into the engine's settings. The caller must still set their field `run`.
 fn engine_settings(
     settings: &Settings,
     membership: &Membership,
@@ -594,7 +597,8 @@ fn serve_clients(
     ports: ClientPorts,
 ) -> JoinSet<()> {
     let ClientPorts { clients, http, metrics } = ports;
-    // Requests are timed in whole milliseconds. With a threshold below that, every request is slow.
+    // Requests are timed in whole milliseconds, and logged from `slow_unary_ms` on. The flag means
+    // "longer than", hence the added 1. With a threshold below 1 ms, every request is slow.
     let slow_unary_ms = match u32::try_from(settings.observing.slow_unary.as_millis()) {
         Ok(0) => 0,
         whole => whole.unwrap_or(u32::MAX).saturating_add(1),
@@ -639,7 +643,8 @@ fn serve_clients(
                         return;
                     }
                 }
-                // Logins end with a restart, also those that the log has just brought back.
+                // A restart invalidates login tokens, including those that the replay of the log
+                // has just recreated.
                 node.store().write().tokens_mut().clear();
                 synod_front::listener::serve_listener(front, listener, node.stopping()).await;
             });

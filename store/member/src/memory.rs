@@ -28,8 +28,8 @@ fn limit_in(root: &Path, groups: &str) -> Option<u64> {
     groups.lines().filter_map(of_line).min()
 }
 
-/// Returns free pages to the system. The program's allocator does so by itself only while it is in
-/// use.
+/// Returns free pages to the system. The allocator does that by itself only during allocations, so
+/// an idle member would keep them.
 pub(crate) fn give_back() {
     mimalloc::collect(true);
 }

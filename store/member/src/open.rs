@@ -28,7 +28,8 @@ pub(crate) struct OpenedStorage {
     pub(crate) files: Arc<Files>,
 }
 
-/// Opens the data directory. `decoding` begins with the snapshot before the log's records are read.
+/// Opens the data directory, and saves the identity file. The snapshot goes to `decoding` early, so
+/// that it is decoded while the log's records are read.
 ///
 /// # Errors
 /// If the directory cannot be used, or its log is damaged or missing and no peer can repair it.
@@ -79,6 +80,7 @@ pub(crate) fn open(
         .map_err(|error| explain(settings, error))?;
     let found = &directory.found;
 
+    // The files of values that the snapshot refers to must not be deleted.
     if let Some(snapshot) = &found.snapshot {
         match linked::announce(snapshot, &files) {
             // The replica finds the damage too, and gets a peer's snapshot or stops.

@@ -18,7 +18,7 @@ const CONNECTION_PAUSE: Duration = Duration::from_micros(120);
 /// The longest time that watch events gather, so that many connections get them in one write each.
 const GATHERING_MAX: Duration = Duration::from_millis(4);
 
-/// The time from a wake-up of so many watch streams, on so many connections, until the next one.
+/// The pause until the next wake-up, after one that woke this many streams and connections.
 pub(crate) fn pause_after(streams: usize, connections: usize) -> Duration {
     let pause = |count, min, each| if count < min { Duration::ZERO } else { each * count as u32 };
     let writing = pause(connections, CONNECTIONS_MIN, CONNECTION_PAUSE).min(GATHERING_MAX);

@@ -47,15 +47,15 @@ pub struct Holding {
     pub cluster: u64,
     /// The replication protocol.
     pub protocol: &'static str,
-    /// The number of voters, as last known to the member.
+    /// The number of voters, as last known to the member. After a salvage it includes learners.
     pub voters: usize,
-    /// Whether a new cluster can be created from a state of this protocol; false for protocols
-    /// without a total order.
+    /// Whether a new cluster can be created from this state; false for protocols without a total
+    /// order.
     pub founds_clusters: bool,
     /// The state with all entries known to be committed.
     pub decided: State,
-    /// The state with the whole log; equal to `decided` if the protocol does not support a cluster
-    /// of one.
+    /// The state with the whole log, including entries that may not be committed. For an intact
+    /// directory it equals `decided` if the protocol does not support a cluster of one.
     pub everything: State,
     /// The first damage that was found; the states are then a salvage.
     pub damage: Option<String>,
@@ -106,10 +106,11 @@ pub fn examine(data_dir: &Path) -> Result<Holding, MemberError> {
 }
 
 /// As [`examine`], for a member that may have run with `--wal-dir`. Checks every value, and
-/// salvages damaged files.
+/// salvages damaged files, if the protocol has a total order.
 ///
 /// # Errors
-/// If the directory has no member or is in use, or for a failure that is not damage.
+/// If the directory has no member or is in use, its log is missing and `wal_dir` is not given, or
+/// for a failure that cannot be salvaged.
 pub fn examine_or_salvage(data_dir: &Path, wal_dir: Option<&Path>) -> Result<Holding, MemberError> {
     read(data_dir, wal_dir, OnDamage::Salvage)
 }
@@ -155,7 +156,7 @@ fn examine_files(
         return Err(MemberError::LostLog(settings.data_dir.display().to_string()));
     }
     let disk: Arc<dyn Disk> = Arc::new(paths.disk(RealDisk::read_only(&paths.state)?, log_dir)?);
-    // Nothing is sealed, so the directory stays as it is.
+    // Without a limit, replayed values stay in memory, so nothing is written to the directory.
     let files =
         Files::open(disk.clone(), Options { unsealed_bytes_max: u64::MAX, ..Options::default() });
     let founders = membership.founding_members();
@@ -255,6 +256,7 @@ impl StoppedMember<'_> {
             .map_err(failed)?;
         let is_log_complete = log.consistent == log.records.len() && !log.is_end_lost;
         if self.protocol.properties.is_repairable || is_log_complete {
+            // `u64::MAX` accepts the file's index even if the records that it rests on are lost.
             log.applied = log.applied.max(AppliedFile::read(directory, u64::MAX));
         }
         let mut found = recovered(
@@ -322,7 +324,7 @@ impl StoppedMember<'_> {
             self.files.clone(),
             Decoding::default(),
         );
-        // Snapshots would not be saved.
+        // The replica must not take snapshots, because `IsolatedWorld` never saves them.
         let never = CompactionPolicy { deliveries_min: u64::MAX, ..CompactionPolicy::default() };
         Replica::open(
             self.protocol,
@@ -347,7 +349,8 @@ pub(crate) async fn check_forced(
     if !settings.force_new_cluster {
         return Ok(());
     }
-    // As in etcd, where scripts set the flag at the first start too.
+    // An empty directory is accepted, as in etcd, because scripts set the flag at the first start
+    // too.
     if !membership.was_known {
         tracing::warn!(
             data_dir = %settings.data_dir.display(),
@@ -413,6 +416,7 @@ fn replay(replica: &mut Replica<SharedMachine>, until: Opening) -> Result<(), Ha
     let mut nowhere = IsolatedWorld { written: Lsn::ZERO };
     for _ in 0..TURNS_MAX {
         replica.flush(now, &mut nowhere)?;
+        // A deadline of zero means that the replica has more work right now.
         let has_more = replica.deadline() == Some(Time::ZERO);
         let has_reached_goal = until == Opening::Alone || replica.opening() == until;
         if !has_more && has_reached_goal {

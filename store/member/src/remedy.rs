@@ -14,7 +14,8 @@ pub(crate) fn with_advice(settings: &Settings, cause: MemberError) -> MemberErro
     }
     let mut wal_dir = settings.wal_dir.clone();
     if let MemberError::LostLog(_) = cause {
-        // Any directory without a log will do, and the log's own may be gone.
+        // `synod recover` continues without a log only if --wal-dir is given. Any existing
+        // directory without a log will do, and the log's own directory may be gone.
         wal_dir = Some(Paths::of(&settings.data_dir).state);
     } else if cause.damage().is_none() {
         return cause;

@@ -33,7 +33,7 @@ use crate::layout::{self, LayoutLock, Paths, Staging, log_move};
 pub(crate) const FIRST: Index = Index(1);
 /// The length of the SHA-256 at the end of a file of version 0.1.
 const HASH_BYTES: u64 = 32;
-/// The state ends with the CRC-32C of the rest.
+/// The length of the CRC-32C at the end of the state in a file of version 0.1.
 const SUM_BYTES: usize = 4;
 
 /// Why a file is not a usable snapshot.
@@ -73,7 +73,8 @@ enum State {
 }
 
 impl Image {
-    /// Reads the whole file once to verify its hash.
+    /// Opens a snapshot in either format. With `Hash::Checked`, it reads the whole file once to
+    /// verify the hash.
     ///
     /// # Errors
     /// If it cannot be read, is damaged, or is not a snapshot.
@@ -196,11 +197,12 @@ fn measure(file: &File, padded: u64) -> io::Result<(Option<u64>, [u8; HASH_BYTES
 /// that have seen newer ones than the snapshot must notice.
 ///
 /// # Errors
-/// If the directory belongs to a member already, the protocol does not support it, or the disk
-/// fails. A start refuses what an interrupted restore has left.
+/// If the directory is not empty, the flags or the protocol do not allow a restore, the snapshot is
+/// damaged, or the disk fails. A start refuses what an interrupted restore has left.
 pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), MemberError> {
     check(settings)?;
-    // The disk of the data directory has room for the store; that of temporary files may not.
+    // Temporary files go to the data directory's disk, which must have room for the store anyway.
+    // The system's temporary directory may be too small.
     let scratch =
         settings.data_dir.ancestors().find(|path| path.is_dir()).unwrap_or(Path::new("."));
     let (store, _) =
@@ -208,7 +210,7 @@ pub fn restore(settings: &Settings, image: &Image, bump: u64) -> Result<(), Memb
     found(settings, store, bump)
 }
 
-/// Creates the data directory from a store of another origin.
+/// As `restore`, for a store that is already loaded.
 ///
 /// # Errors
 /// As [`restore`].
@@ -220,7 +222,8 @@ pub fn found(settings: &Settings, store: Store, bump: u64) -> Result<(), MemberE
 /// Checks whether a cluster can be created from a state, as far as flags and disk show.
 ///
 /// # Errors
-/// The reason why not.
+/// If the flags are invalid or ask to join a cluster, a directory is not empty, or the protocol
+/// cannot start from a snapshot.
 pub fn check(settings: &Settings) -> Result<(), MemberError> {
     let refuse = |why: String| Err(MemberError::Founding(why));
     if settings.founding.state == ClusterState::Existing {
@@ -236,8 +239,8 @@ pub fn check(settings: &Settings) -> Result<(), MemberError> {
             settings.data_dir.display()
         ));
     }
-    // The remains of an interrupted restore count as data, beside which invalid flags are not an
-    // error yet.
+    // `Settings` has tolerated invalid `--initial-...` flags if it took the remains of an
+    // interrupted restore for data. A restore needs these flags.
     if let Some(trouble) = &settings.founding.trouble {
         return refuse(trouble.to_string());
     }
@@ -273,7 +276,7 @@ pub(crate) fn can_begin(settings: &Settings) -> Result<(), MemberError> {
 }
 
 /// Creates `member/` from this state, with its revision increased by `bump`, and with the log in
-/// its default place.
+/// its default place. The caller must have checked `can_begin`, or this panics.
 pub(crate) fn lay_out(
     settings: &Settings,
     lock: &LayoutLock,

@@ -37,15 +37,18 @@ pub struct RestoreOptions {
     pub(crate) location: Location,
     pub(crate) key: Option<Key>,
     pub(crate) target: Target,
+    /// A part of the name of the cluster's directory at the URL; empty matches all clusters.
     pub(crate) cluster: String,
     pub(crate) branch: Option<String>,
+    /// The amount to add to the restored revision.
     pub(crate) bump: u64,
-    /// A hash of the flags that all members must share; never zero.
+    /// A hash of the `SELECTORS`, which all members must share. It is never zero, so that mixing it
+    /// into a cluster ID always distinguishes a restore from a start without one.
     pub(crate) digest: u64,
 }
 
 /// Reads the `--backup-...` flags; `None` without `--backup-url`. A member with data starts despite
-/// invalid flags, and reports a failing backup.
+/// invalid flags, and reports a failing backup: it gets the error as `Ok(Some(Err(_)))`.
 pub(super) fn read(
     values: &Values,
     data_dir: &Path,
@@ -63,7 +66,7 @@ fn read_backup(
     protocol: &ServedProtocol,
     flags: &Chosen,
 ) -> Result<Option<BackupOptions>, ConfigError> {
-    // The key alone may be that of a backup to restore.
+    // --backup-key-file needs no --backup-url if it is the key for --restore-url.
     let key_file = values.get("restore-url").is_empty().then_some("backup-key-file");
     let dependents = ["backup-interval", "backup-retention"].into_iter().chain(key_file);
     let Some(location) = location(values, "backup-url", dependents)? else { return Ok(None) };
@@ -173,7 +176,7 @@ fn key(values: &Values, flag: &str) -> Result<Option<Key>, ConfigError> {
     values.path(flag).map(|path| parsed(values, flag, |_| Key::read(&path))).transpose()
 }
 
-/// Parses a duration that may begin with days.
+/// Parses a duration in Go's syntax, which may also begin with days, as in `1d12h`.
 ///
 /// # Errors
 /// What was expected.
@@ -181,6 +184,7 @@ pub fn age(text: &str) -> Result<Duration, String> {
     let text: String = text.split_whitespace().collect();
     let parse = |text: &str| values::duration("", text).ok();
     let duration = match text.split_once('d') {
+        // Go's syntax has no days, so they are parsed as hours and multiplied.
         Some((days, rest)) if days.parse::<f64>().is_ok() => parse(&format!("{days}h"))
             .zip(parse(&format!("0s{rest}")))
             .map(|(days, rest)| days * 24 + rest),
@@ -200,7 +204,7 @@ pub fn time(text: &str) -> Result<Timestamp, String> {
         .minus(age(ago).map_err(|_| "expected an age such as 90s ago, 1h30m ago or 2d ago")?))
 }
 
-/// Why a protocol has no single, final history to upload.
+/// Why a protocol has no single, final history to upload; `None` if it can be backed up.
 fn backup_obstacle(protocol: &ServedProtocol, flags: &Chosen) -> Option<&'static str> {
     if protocol.row.coordinator == synod_core::Coordinator::Anyone {
         return Some("its members do not agree on one final order of writes");

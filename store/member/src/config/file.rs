@@ -1,8 +1,8 @@
 //! `--config-file`: etcd's YAML file, read as leniently as etcd reads it.
 //!
-//! A file replaces all flags and variables. Its keys are flag names, or stand in [`keys`]. An empty
-//! value leaves the default, the last of repeated keys counts, and unknown keys are ignored with a
-//! warning, unless they may restrict access.
+//! A file replaces all flags and variables. Its keys are flag names, or are listed in [`keys`]. An
+//! empty value leaves the default, the last of repeated keys counts, and unknown keys are ignored
+//! with a warning, unless they may restrict access.
 
 use std::io::Read;
 
@@ -36,7 +36,7 @@ pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     parse(&text).map_err(|error| wrong(error.to_string()))
 }
 
-/// YAML may be UTF-16 with a byte order mark, which is what PowerShell writes.
+/// Decodes UTF-8, or UTF-16 with a byte order mark, which YAML allows and PowerShell writes.
 fn decode(bytes: Vec<u8>) -> Option<String> {
     let unit = match bytes[..] {
         [0xff, 0xfe, ..] => u16::from_le_bytes,
@@ -76,11 +76,13 @@ fn parse(text: &str) -> Result<Values, ConfigError> {
         Some(Value::Object(keys)) => set_all(&mut values, "", keys)?,
         Some(_) => return Err(ConfigError::new("it is not a list of `flag: value`")),
     }
-    // Unlike the command line, the file may leave this to its default.
+    // The command line must set this flag whenever it sets --listen-client-urls. The file need not,
+    // so the default is marked as set.
     if !values.is_set("advertise-client-urls") {
         let default = values.get("advertise-client-urls").to_owned();
         values.set("advertise-client-urls", &default)?;
     }
+    // A list that was left over from the sample file must not compete with discovery.
     let discovers = values.is_set("discovery-srv") || values.is_set("discovery-endpoints");
     if discovers && values.get("initial-cluster") == DEFAULT_CLUSTER {
         values.set("initial-cluster", "")?;
@@ -131,7 +133,7 @@ fn set_all(
     Ok(())
 }
 
-/// Whether a value asks for nothing.
+/// Whether a value is null, false, zero or empty.
 fn is_unset(value: &Value) -> bool {
     match value {
         Value::Null | Value::Bool(false) => true,
@@ -193,7 +195,8 @@ fn text(value: &Value) -> Option<String> {
     }
 }
 
-/// A number without a fraction as an integer: templates write 8589934592 as 8.589934592e+09.
+/// Formats a number, as an integer if it has no fraction: templates write 8589934592 as
+/// 8.589934592e+09.
 fn whole(number: &Number) -> String {
     match number.as_f64() {
         Some(float) if number.is_f64() && float.fract() == 0.0 => format!("{float:.0}"),

@@ -22,7 +22,8 @@ pub struct Founding {
     pub cluster: InitialCluster,
     /// Whether the cluster is new.
     pub state: ClusterState,
-    /// The member that knows whether the cluster exists already.
+    /// `--initial-cluster-founder`: the name of the member that a member without data asks whether
+    /// the cluster exists already.
     pub founder: Option<String>,
     /// This member's URLs for its peers; empty if not given.
     pub advertised: Vec<Address>,
@@ -84,7 +85,8 @@ impl Founding {
         })
     }
 
-    /// A cluster of this member alone, the default.
+    /// A placeholder that lists only this member, without URLs. The fields that do not depend on a
+    /// valid `--initial-cluster` have their real values.
     fn alone(values: &Values, name: &str) -> Founding {
         let members = BTreeMap::from([(name.to_owned(), Vec::new())]);
         // Used even if the other flags are invalid: peers that cannot reach this member learn these

@@ -14,7 +14,8 @@ const GATES: &[(&str, &str)] = &[
     ("TxnModeWriteWithSharedBuffer", "experimental-txn-mode-write-with-shared-buffer"),
 ];
 
-/// Gates for the inner workings of etcd.
+/// Gates for internals of etcd that Synod does not have. They are accepted, with a warning if they
+/// are turned on.
 const INNER: &[&str] = &["AllAlpha", "AllBeta", "FastLeaseKeepAlive", "PriorityRequest"];
 
 /// The flags that the value sets, each with its own value.

@@ -94,6 +94,7 @@ fn check_restrictions_kept(
     let restricts = |name: &str, value: &str| {
         !matches!(value, "" | "*") && synod_front::values::boolean(name, value) != Ok(false)
     };
+    // An empty --auth-token is a restriction too: it turns logins by password off.
     let drops_empty_token =
         values.get("auth-token").is_empty() && !from_file.get("auth-token").is_empty();
     let dropped = RESTRICTING.iter().find(|name| {
@@ -126,6 +127,7 @@ const RESTRICTING: [&str; 11] = [
     "trusted-ca-file",
 ];
 
+/// The error for an argument that is not a flag.
 fn stray(word: &str) -> ConfigError {
     match word {
         "gateway" | "grpc-proxy" => {
@@ -161,7 +163,7 @@ fn read_environment(
             Some(ValueSource::CommandLine) if !prefers_environment => {
                 format!("is shadowed by the command-line flag --{target}")
             }
-            // Two variables conflict only if they are different names of one flag.
+            // Two variables conflict only if they name one flag, as an `experimental-` twin does.
             Some(ValueSource::Environment) => format!("sets --{target} a second time"),
             Some(ValueSource::CommandLine) | None => {
                 values

@@ -11,7 +11,7 @@ use super::values::Values;
 pub struct Ports {
     /// The URLs to listen on for clients.
     pub clients: Vec<Address>,
-    /// Where it serves HTTP; then `clients` has gRPC alone.
+    /// Separate URLs to listen on for HTTP. If there are any, `clients` serves only gRPC.
     pub http: Vec<Address>,
     /// The URLs to listen on for peers.
     pub peers: Vec<Address>,

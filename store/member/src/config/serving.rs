@@ -30,11 +30,11 @@ pub struct Serving {
 pub struct Observability {
     /// The level of detail of `/metrics`.
     pub metrics: Detail,
-    /// Slower applies than this are logged.
+    /// Applying that takes longer than this is logged.
     pub slow_apply: Duration,
     /// Unary requests that take longer are logged.
     pub slow_unary: Duration,
-    /// Where spans of calls go; `None`: there are none.
+    /// The collector for traces of calls; `None` if tracing is off.
     pub tracing: Option<TraceOptions>,
 }
 
@@ -99,7 +99,7 @@ fn tracing(values: &Values) -> Result<Option<TraceOptions>, ConfigError> {
         return Ok(None);
     }
     let collector = values.get(ADDRESS);
-    // As an address without a scheme.
+    // The collector is given without a scheme, which the parser of addresses needs.
     if collector.contains("://") || Address::parse(ADDRESS, &format!("http://{collector}")).is_err()
     {
         return Err(ConfigError::new(format!("--{ADDRESS}={collector}: expected HOST:PORT")));

@@ -77,8 +77,8 @@ pub struct Timing {
     pub heartbeat: Duration,
     /// The election timeout.
     pub election_timeout: Duration,
-    /// Whether the operator has set it; otherwise the failure detector may suspect the leader
-    /// sooner.
+    /// Whether the operator has set `--election-timeout`. If not, the failure detector may suspect
+    /// the leader sooner.
     pub is_election_timeout_set: bool,
 }
 
@@ -95,7 +95,7 @@ pub struct SnapshotSpacing {
 const ELECTION_MS_MAX: i64 = 50_000;
 
 impl Settings {
-    /// Validates the values. `suffix` is that of the default data directory, `NAME.suffix`.
+    /// Validates the values. Without `--data-dir`, the data directory is `NAME.suffix`.
     ///
     /// # Errors
     /// One sentence for the first error.

@@ -1,4 +1,4 @@
-//! The flags for TLS: certificates, trusted authorities, allowed names, versions and cipher suites.
+//! The flags for TLS: certificates, trusted CAs, allowed names, versions and cipher suites.
 
 use std::net::IpAddr;
 use std::path::{Path, PathBuf};
@@ -37,7 +37,8 @@ impl Tls {
     }
 }
 
-/// Either both files of a pair, or neither.
+/// The paths in a certificate's flag and in its key's flag; `None` if neither is set. One without
+/// the other is an error.
 fn pair(
     values: &Values,
     certificate: &str,
@@ -74,7 +75,7 @@ struct Names {
     /// The flags that list allowed names.
     allowed: &'static [&'static str],
     automatic: &'static str,
-    /// Below the data directory, as in etcd.
+    /// Not a flag: the directory for generated certificates, below the data directory as in etcd.
     directory: &'static str,
 }
 
@@ -108,7 +109,7 @@ impl Names {
     }
 
     /// Refuses a flag that restricts access and would have no effect. `demand` is the flag that
-    /// demands certificates.
+    /// is set and makes the port demand certificates, if there is one.
     fn check_enforced(
         &self,
         values: &Values,
@@ -185,7 +186,7 @@ fn port(
     let files = ServerFiles {
         certificate: file,
         key,
-        // As in etcd, a list of authorities alone asks for certificates, too.
+        // As in etcd, a file of trusted CAs alone makes the port demand certificates, too.
         asks_clients: asks || authorities.is_some(),
         revoked: values.path(flags.revoked),
         rules: Rules { authorities, allowed, choices: choices(values)?, speaks: &[] },
@@ -284,7 +285,8 @@ fn peers(values: &Values, data_dir: &Path, addresses: &[Address]) -> Result<Peer
     })
 }
 
-/// The address to dial from: `--local-address`, or the first one that is advertised.
+/// The address to dial peers from: `--local-address`, or with `--set-member-localaddr` the first
+/// advertised IP address that is neither loopback nor unspecified. `None` lets the system choose.
 fn local(values: &Values) -> Result<Option<IpAddr>, ConfigError> {
     let given = values.get("local-address");
     if !given.is_empty() {
@@ -315,7 +317,8 @@ fn check_schemes(
     }
 }
 
-/// What an operator should know about these flags.
+/// Warnings about TLS flags that are valid, but protect less than the operator may expect, or are
+/// partly ignored.
 pub(super) fn remarks(values: &Values, clients: &[Address], peers: &[Address]) -> Vec<String> {
     let mut remarks = Vec::new();
     for (flags, listen, addresses) in

@@ -49,7 +49,7 @@ const REFUSED: &[Flag] = &[
         "experimental-initial-election-tick-advance",
         "it is called --initial-election-tick-advance",
     ),
-    // To ignore it would found a cluster of one.
+    // If this flag were ignored, each member would create a cluster of one.
     only("discovery", &[""], DISCOVERY),
     only("discovery-proxy", &[""], DISCOVERY),
     only("experimental-enable-v2v3", &[""], "the v2 API is not supported"),

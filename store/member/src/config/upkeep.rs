@@ -25,7 +25,7 @@ pub struct Upkeep {
     pub quota_bytes: Option<u64>,
     /// The size of the cache of long values.
     pub cache_bytes: usize,
-    /// The rate of the scrub; zero for none.
+    /// The rate of the scrub, which reads the member's files to find damage; zero turns it off.
     pub scrub_bytes_per_second: u64,
     /// The pause between two passes of the scrub.
     pub scrub_interval: Duration,

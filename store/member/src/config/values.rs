@@ -45,7 +45,7 @@ impl Values {
         values::integer(name, self.get(name), min, max)
     }
 
-    /// The value of a flag that takes a span of time.
+    /// The value of a flag that takes a duration.
     pub(super) fn duration(&self, name: &str) -> Result<Duration, ConfigError> {
         values::duration(name, self.get(name))
     }
@@ -120,7 +120,8 @@ impl Values {
         (name, self.set.get(name).map(|(_, from)| *from))
     }
 
-    /// Sets a flag, as far as Synod supports the value.
+    /// Sets a flag. A flag that Synod does not implement is not stored: its value is accepted,
+    /// refused, or causes a warning.
     pub(super) fn put(
         &mut self,
         flag: &'static Flag,
@@ -170,7 +171,7 @@ pub(super) fn one_of(flag: &str, value: &str, allowed: &str) -> ConfigError {
     ConfigError::new(format!("--{flag}={value}: expected {allowed}"))
 }
 
-/// Refuses a value that would not be true of Synod.
+/// Refuses a `value` that is not among the accepted `values`, with `lacks` as the reason.
 fn check_only(flag: &Flag, value: &str, values: &[&str], lacks: &str) -> Result<(), ConfigError> {
     let same = |allowed: &&str| match flag.kind {
         Kind::Switch => values::boolean(flag.name, value) == values::boolean(flag.name, allowed),

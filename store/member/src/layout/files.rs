@@ -45,7 +45,8 @@ pub(super) fn is_same(one: &Path, other: &Path) -> bool {
     matches!((one.canonicalize(), other.canonicalize()), (Ok(one), Ok(other)) if one == other)
 }
 
-/// The names in a directory that start with one of the prefixes, in order.
+/// The names in a directory that start with one of the prefixes, sorted. A missing directory counts
+/// as empty.
 pub(super) fn names(dir: &Path, prefixes: &[&str]) -> Result<Vec<String>, DataDirError> {
     let entries = match fs::read_dir(dir) {
         Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(Vec::new()),

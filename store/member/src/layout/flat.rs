@@ -16,12 +16,13 @@ use super::paths::{MEMBER, Paths, UPGRADING};
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
 
-/// The files of the state, by prefix.
+/// The name prefixes of snapshots, and of snapshots that are being received.
 const STATE: [&str; 2] = ["snapshot-", "incoming-"];
 /// Other files, with their new names.
 const OTHERS: [(&str, &str); 3] =
     [("applied", "applied"), ("etcd-member", "etcd"), ("lock", "lock")];
 
+/// Whether the data directory has the flat layout, in which `member` is a regular file.
 pub(super) fn is_flat(data_dir: &Path) -> bool {
     fs::symlink_metadata(data_dir.join(MEMBER)).is_ok_and(|found| found.is_file())
 }
@@ -53,6 +54,7 @@ fn prepare(data_dir: &Path) -> Result<Vec<(PathBuf, PathBuf)>, DataDirError> {
             staged.state.display()
         )));
     }
+    // Saving writes the current format, which older releases refuse.
     if let Some(membership) = Membership::read(&old)? {
         membership.save()?;
     }

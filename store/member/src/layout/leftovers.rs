@@ -30,7 +30,7 @@ pub(crate) fn exist(settings: &Settings) -> Result<bool, DataDirError> {
     Ok(!state.is_empty() || !log_move::segments(&log_dir(settings))?.is_empty())
 }
 
-/// The IDs in the first intact header of the log.
+/// The cluster and member IDs in the first intact header of the log's segments.
 pub(crate) fn owner(settings: &Settings) -> Option<Identity> {
     let dir = log_dir(settings);
     let files = log_move::segments(&dir).ok()?.into_iter().map(|name| dir.join(name));

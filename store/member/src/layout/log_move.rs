@@ -11,14 +11,14 @@ use std::path::Path;
 use super::files::{create_dir, failed, is_same, names, rename, sync_parent};
 use crate::error::DataDirError;
 
-/// The complete segments in a directory.
+/// The names of the log's segments in a directory, without temporary files.
 pub(crate) fn segments(dir: &Path) -> Result<Vec<String>, DataDirError> {
     let mut names = names(dir, &["log-"])?;
     names.retain(|name| !name.ends_with(".tmp"));
     Ok(names)
 }
 
-/// Moves all segments. The member's state must be locked.
+/// Moves all segments. The caller must hold the lock of the `member/` directory.
 ///
 /// # Errors
 /// If `to` holds another log, or the disk fails.

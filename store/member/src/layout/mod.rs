@@ -159,7 +159,8 @@ pub(crate) fn mixed(state: &Path) -> DataDirError {
     ))
 }
 
-/// Whether a data directory has nothing in it but the remains of an interrupted restore.
+/// Whether a data directory has nothing in it but the remains of an interrupted restore. A missing
+/// or unreadable directory counts as vacant too.
 pub(crate) fn is_vacant(data_dir: &Path) -> bool {
     fs::read_dir(data_dir)
         .into_iter()

@@ -13,6 +13,7 @@ use crate::error::DataDirError;
 pub(super) const MEMBER: &str = "member";
 pub(super) const IDENTITY: &str = "identity";
 const LOG: &str = "wal";
+/// A file with the name of a directory that etcd needs, so that etcd refuses to start here.
 const ETCD_BARRIER: &str = "snap";
 const ETCD_BARRIER_TEXT: &str =
     "This is a data directory of Synod. This file keeps etcd from starting on it.\n";
@@ -33,7 +34,7 @@ pub(super) fn is_member_directory(dir: &Path) -> bool {
 pub(crate) struct Paths {
     /// The identity file.
     pub(crate) identity: PathBuf,
-    /// The directory of snapshots, `applied` and `lock`.
+    /// The `member/` directory, with the snapshots, the files of values, `applied` and `lock`.
     pub(crate) state: PathBuf,
     /// The directory of the log, unless `--wal-dir` names another.
     pub(crate) log: PathBuf,
@@ -70,7 +71,7 @@ impl Paths {
         }
     }
 
-    /// The disk of the locked state, with the log in `log_dir`.
+    /// Takes `locked`, the open `state` directory, and makes it keep the log in `log_dir`.
     pub(crate) fn disk(&self, locked: RealDisk, log_dir: &Path) -> Result<RealDisk, LogError> {
         if is_same(&self.state, log_dir) { Ok(locked) } else { locked.with_log_in(log_dir) }
     }

@@ -66,6 +66,7 @@ pub(crate) fn start(
         &machine.store.read(),
         bytes_max as usize,
     ));
+    // The other members of the old cluster may still upload to the same directory.
     if settings.force_new_cluster {
         backup.leave_directory();
     }
@@ -105,7 +106,7 @@ impl Source for MemberSource {
     }
 
     async fn commit(&self, op: Op) -> Result<(), Error> {
-        // The reserve of a full volume is for the writes that free it.
+        // A full volume's reserve is kept for the writes that free space.
         if self.0.is_disk_full() {
             return Err(Error::Other("the leader's disk is full".to_owned()));
         }

@@ -16,8 +16,9 @@ use crate::identity_file::Membership;
 /// How long another member may take to answer a joining one, until the next is asked.
 pub(crate) const ANSWER_MAX: Duration = Duration::from_secs(1);
 
-/// The page, and the file in `member/`, with the state of a backup that the cluster starts from.
+/// The page that names the state of a backup that the cluster starts from (`--restore-url`).
 pub(crate) const RESTORE_PAGE: &str = "/synod/restore";
+/// The file in `member/` that keeps the text of that page across restarts.
 pub(crate) const RESTORE_FILE: &str = "restored-from";
 
 /// Why [`fetch`] fails for a server that does not have the page.
@@ -35,8 +36,10 @@ pub(crate) struct ListedMember {
     pub(crate) id: NodeId,
     pub(crate) name: String,
     pub(crate) urls: Vec<Address>,
+    /// Whether the member has run and published its name and URLs.
     pub(crate) started: bool,
-    /// Whether a process has connected or applied under this ID.
+    /// Whether a process has connected under this ID, or was admitted with it to replace a member.
+    /// It may then have voted, even if it has not `started`.
     pub(crate) is_claimed: bool,
 }
 
@@ -46,14 +49,16 @@ pub(crate) struct Page {
     pub(crate) protocol: String,
     pub(crate) founders: Vec<ListedMember>,
     pub(crate) members: Vec<ListedMember>,
-    /// Whether that member is the leader; `None` if its release cannot admit members.
+    /// Whether the answering member is the leader; `None` if its release cannot admit members.
     pub(crate) leads: Option<bool>,
-    /// Whether it has not applied its own log yet, and so may know more than it says.
+    /// Whether the answering member is still catching up after a restart, so that `members` may be
+    /// outdated.
     pub(crate) is_replaying: bool,
-    /// Whether that member's data directory was created from a snapshot. Older releases do not say.
-    pub(crate) is_restored: bool,
-    /// The identity of that member's history. `None` before the first leader, and from older
+    /// Whether the answering member's data directory was created from a snapshot; false from older
     /// releases.
+    pub(crate) is_restored: bool,
+    /// The ID of the answering member's history, which distinguishes clusters with the same cluster
+    /// ID. `None` before the first leader, and from older releases.
     pub(crate) history: Option<u64>,
 }
 

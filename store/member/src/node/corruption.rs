@@ -30,13 +30,13 @@ const HASH_MAX: Duration = Duration::from_secs(60);
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Hash {
     hash: u32,
-    /// Hashes are comparable only if this is equal, too.
+    /// The compacted revision. Hashes are comparable only if both this and `revision` are equal.
     compacted: i64,
     revision: i64,
 }
 
-/// This member's hash up to a revision; zero means the current one. `None` if it is not there, or
-/// compacted.
+/// This member's hash up to a revision; zero means the current one. `None` if that revision is in
+/// the future or compacted, or hashing fails.
 async fn own(node: &Handle, revision: i64) -> Option<Hash> {
     let view = node.store().write().freeze_view();
     let found = run_long(move || view.hash_kv(revision)).await.ok()?.ok()?;
@@ -47,8 +47,8 @@ async fn own(node: &Handle, revision: i64) -> Option<Hash> {
     })
 }
 
-/// The page with this member's hash, for the other members. It says whose it is: other clusters may
-/// have taken over an address.
+/// The page with this member's hash, for the other members. It names the cluster and the member,
+/// because another cluster may have taken over a member's address.
 pub(crate) async fn page(node: Handle, revision: i64) -> String {
     let Some(hash) = own(&node, revision).await else { return "{}".to_owned() };
     let page = json!({
@@ -64,7 +64,7 @@ fn whose(cluster: u64, member: NodeId) -> String {
     format!("{cluster:x}/{:x}", member.0)
 }
 
-/// The hash on a page, if it is that of the expected member.
+/// The hash on a page; `None` if the page has none, or is not from the `expected` member.
 fn parse(body: &str, expected: &str) -> Option<Hash> {
     let read: Value = serde_json::from_str(body).ok()?;
     if read["whose"] != expected {
@@ -93,8 +93,9 @@ fn outliers(hashes: &BTreeMap<NodeId, Hash>) -> Vec<NodeId> {
     hashes.iter().filter(|(_, hash)| Some(hash.hash) != prevailing).map(|(id, _)| *id).collect()
 }
 
-/// Compares the members' histories up to a revision. Members that do not answer, or are not there
-/// yet, are left out.
+/// Compares the members' histories up to a revision (0: the current one), and returns the members
+/// that differ. Members that do not answer, have not reached that revision, or have compacted to
+/// another revision are left out.
 async fn compare(node: &Handle, security: &PeerSecurity, revision: i64) -> Vec<NodeId> {
     let Some(mine) = own(node, revision).await else { return Vec::new() };
     let me = node.identity().member;

@@ -48,7 +48,8 @@ impl Decoding {
         *self.0.lock() = decoder.map(|decoder| (at, NextState::InProgress(decoder)));
     }
 
-    /// The state of this snapshot, if it is the one that was decoded.
+    /// The state of this snapshot, after waiting for its decoder. `None` if another snapshot was
+    /// decoded, or decoding has failed; the caller then decodes it itself.
     pub(crate) fn take(&self, snapshot: &SnapshotRef) -> Option<State> {
         let (_, next) = self.0.lock().take_if(|(at, _)| *at == snapshot.at)?;
         let state = match next {

@@ -1,5 +1,5 @@
-//! `--initial-cluster-founder`: tells a new cluster from one that has grown, where both get the
-//! same flags.
+//! `--initial-cluster-founder`: distinguishes a new cluster from one that has grown, where both get
+//! the same flags.
 //!
 //! A StatefulSet gives every pod the list of all pods. After `replicas` is raised, the new pods can
 //! be a majority of that list, and would create a second, empty cluster. So a member without data
@@ -17,7 +17,7 @@ use crate::identity_file::Membership;
 
 /// The pause between two attempts to reach the founder.
 const RETRY: Duration = Duration::from_millis(250);
-/// The interval of the log line while it does not answer.
+/// The interval of the log line while the founder does not answer.
 const REPORT: Duration = Duration::from_secs(10);
 
 /// Whether this member without data must join a cluster, because its flags do not describe that

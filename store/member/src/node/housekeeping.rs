@@ -1,6 +1,7 @@
 //! Background tasks of a member: the quota, its alarm, and automatic compaction.
 //!
-//! All propose commands as clients do, and retry after failures.
+//! All propose commands as clients do, and retry after failures. The quota and compaction are left
+//! to the *coordinator*: the leader, or the member that stands in for one in a leaderless protocol.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -17,7 +18,7 @@ use crate::config::AutoCompaction;
 /// The pause before a retry.
 const RETRY: Duration = Duration::from_millis(500);
 
-/// Keeps the cluster's quota at this member's setting while it is the coordinator.
+/// Sets the cluster's quota to `bytes` (0: no limit) whenever this member becomes the coordinator.
 pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
     let me = node.identity().member;
     let mut coordinator = node.coordinator();
@@ -43,8 +44,9 @@ pub(crate) async fn keep_quota(node: Handle, bytes: u64) {
     }
 }
 
-/// Disarms this member's NOSPACE alarm whenever a write has raised it that would not have filled
-/// the store.
+/// Disarms this member's NOSPACE alarm whenever a write has raised it needlessly. The quota is
+/// checked before a write runs, so the alarm is also raised by a write that would have failed
+/// anyway, or by a transaction's branch that would not have run.
 pub(crate) async fn disarm_needless_alarms(node: Handle) {
     loop {
         node.0.needless_alarm.notified().await;
@@ -131,7 +133,8 @@ impl Window {
         self.samples.push_back((now, revision));
     }
 
-    /// The newest revision older than the retention period; `None` until the window covers it.
+    /// Drops the samples that are older than the retention period, and returns the newest of their
+    /// revisions; `None` if there are none.
     fn oldest_kept(&mut self, now: Instant) -> Option<i64> {
         let mut oldest = None;
         while let Some((at, revision)) = self.samples.front().copied() {

@@ -61,7 +61,8 @@ pub(crate) fn stream<F: Frozen>(state: F, answer: Answer<Image>) {
     });
 }
 
-/// Starts the thread, which ends when the client has everything or disconnects.
+/// Starts the thread that sends a snapshot, and exits when the client has everything or
+/// disconnects. `plan` returns the snapshot's length in bytes, and the function that writes it.
 fn send(answer: Answer<Image>, plan: impl FnOnce() -> io::Result<(u64, Make)> + Send + 'static) {
     let work = move || {
         priority::lower(IDLE);

@@ -76,8 +76,10 @@ pub(crate) async fn find(
     }
 }
 
-/// The only member of `--initial-cluster` has nobody to ask, but its cluster may have grown, as
-/// with kubeadm.
+/// Listens briefly on the peer port, if this member is about to create a cluster of one.
+///
+/// The only member of `--initial-cluster` has nobody to ask whether it has lost its data. But its
+/// cluster may have grown, as with kubeadm, and the other members then dial it.
 ///
 /// # Errors
 /// If the directory is empty, and members of that cluster dial this one.
@@ -105,6 +107,7 @@ pub(crate) async fn listen_if_only_founder(
         security: security.clone(),
     };
     let name = name_digest(&founding.cluster.token, &settings.name);
+    // The founders need no digest of their own, because the cluster ID depends on their URLs.
     let lone =
         LoneFounder { id: founder.member, cluster: founder.cluster, founders_digest: 0, name };
     let reports = ArrivalPort::listen(identity, listeners, lone).await;
@@ -114,6 +117,7 @@ pub(crate) async fn listen_if_only_founder(
     Err(MemberError::Join(format!("{}. {AFTER_ADDITION}", lost(settings, founder.member))))
 }
 
+/// Whether this member may start as a founder: no peer reports that it has run before.
 fn may_found(reports: &[PeerReport]) -> bool {
     Arrival::choose(Past::MustCreate, reports) != Arrival::Refuse
 }
@@ -129,7 +133,8 @@ fn lost(settings: &Settings, id: NodeId) -> MemberError {
     ))
 }
 
-/// Asks all other members at once whether this initial member has run before.
+/// Asks all other members at once whether this initial member has run before. Fails if it has, if
+/// it was removed, or if it would create a second cluster.
 async fn forbid_amnesia(
     settings: &Settings,
     membership: &Membership,
@@ -186,8 +191,8 @@ fn check_other_cluster(
     {
         return Err(lost(settings, member.id));
     }
-    // A cluster that was not restored, and awaits this member as a founder, only has other flags:
-    // both sides log that.
+    // A cluster that was not restored and has not added this member is no sign of lost data. It is
+    // unrelated, or was started with other flags.
     if !page.is_restored && report != PeerReport::AwaitsAdded {
         return Ok(());
     }

@@ -21,7 +21,7 @@ use super::decoding::Decoding;
 pub(crate) struct SharedMachine {
     pub(crate) store: SharedStore,
     pub(crate) decoding: Decoding,
-    /// Set with `--backup-url`.
+    /// Records the applied commands for the continuous backup; set only if there is one.
     pub(crate) journal: OnceLock<Arc<synod_backup::Journal>>,
 }
 

@@ -1,4 +1,4 @@
-//! The store on the engine: the handle for the services, and what surrounds it.
+//! Connects the store to the engine, and both to the *services*, which handle clients' calls.
 //!
 //! [`Handle`] passes the services' requests to the engine. `service` is the store's part of the
 //! event loop, `machine` the store as its state machine, and `shared` what both sides use;
@@ -88,7 +88,7 @@ impl Handle {
             MemberReply::Lives { remaining, granted } => Ok(Some(LeaseTime { remaining, granted })),
             MemberReply::NoLease => Ok(None),
             MemberReply::NotLeader => Err(Failure::NotLeader),
-            // Responses to other requests.
+            // These replies belong to membership changes, and are not expected here.
             MemberReply::Changed | MemberReply::Declined(_) => Ok(None),
         }
     }

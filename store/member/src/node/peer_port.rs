@@ -54,7 +54,7 @@ impl Handle {
         Some(self.0.store.read().lineage()?.head()?.identity)
     }
 
-    /// Raises the alert for a second cluster that was found outside the node.
+    /// Counts a second cluster that the engine did not find itself. An alert watches this metric.
     pub(crate) fn count_history_conflict(&self) {
         self.engine().counters().history_conflicts.fetch_add(1, Relaxed);
     }

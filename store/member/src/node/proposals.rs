@@ -1,5 +1,5 @@
-//! The way of a write into the engine: at once while there is room, and otherwise through fair
-//! admission.
+//! Passes writes to the engine. While too much is in flight, they wait in a queue (*admission*),
+//! which gives each client a fair share and refuses the excess.
 
 use std::sync::atomic::AtomicU64;
 use std::sync::atomic::Ordering::Relaxed;
@@ -50,9 +50,11 @@ impl Proposals {
         waiter: Waiter,
     ) {
         let mut admission = self.admission.lock();
-        // A member without a quorum refuses at once, so that the client tries another.
+        // The engine of a member without a quorum refuses a write at once, so that the client tries
+        // another member. Such a write must not wait in the queue first.
         let is_admitted = admission.has_room() || engine.status().is_isolated;
-        // Refused payloads would fill the blocks that accepted ones keep in memory.
+        // A queued write may yet be refused, so it gets its own allocation. In a shared block, its
+        // bytes would stay in memory as long as the accepted payloads beside it.
         let payload = if is_admitted { payloads::encode(op) } else { op.to_bytes() };
         if payload.len() > PAYLOAD_BYTES_MAX {
             waiter.complete(Err(Failure::TooLarge));

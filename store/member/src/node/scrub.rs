@@ -19,10 +19,13 @@ pub(crate) async fn run(node: Handle, log: Scrubber, bytes_per_second: u64, inte
     engine.scrub(log, bytes_per_second, interval, move |pace| scrub_values(&node, pace)).await;
 }
 
+/// Checks each file of values once, in the order of their numbers. `pace(0)` only asks whether to
+/// continue.
 fn scrub_values(node: &Handle, pace: Pace<'_>) {
     let mut last = 0;
     while pace(0) {
-        // A copy for each file, because a copy keeps all its files from being deleted.
+        // `values` is cloned again for each file, because a clone keeps all its files from being
+        // deleted.
         let values = node.store().read().values().clone();
         let Some((number, checked)) = values.scrub(last, pace) else { break };
         if let Err(error) = checked {

@@ -93,8 +93,9 @@ impl Service for StoreService {
         Some(Box::new(PeerSnapshot::new(at, bytes, files, self.decoding.clone())))
     }
 
-    /// Wakes the watch streams with events. After many of them, commands are processed first, so
-    /// that their events reach each stream in one message.
+    /// Passes on the results of a turn of the event loop: to the backup's journal, the signer,
+    /// waiting tasks, and watch streams with events. After a wake-up of many streams the next one
+    /// is delayed (see `pacing.rs`). Returns the time of that wake-up, if streams wait for it.
     fn after_turn(&mut self, now: Time) -> Option<Time> {
         let mut store = self.shared.store.write();
         if let Some(backup) = self.shared.backup.get() {

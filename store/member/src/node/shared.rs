@@ -25,16 +25,17 @@ pub(crate) struct Shared {
     /// The initial members, used until they have published their names and URLs.
     pub(crate) founders: Vec<MemberInfo>,
     pub(crate) stopping: watch::Sender<bool>,
-    /// The last compaction whose memory has been freed.
+    /// The revision of the last compaction whose memory has been freed. This is unrelated to the
+    /// scrub that looks for damage in files.
     pub(crate) scrubbed: watch::Sender<i64>,
     /// Wakes the task that disarms a needless NOSPACE alarm of this member.
     pub(crate) needless_alarm: Notify,
-    /// Damaged values of which no member has supplied a copy.
+    /// The number of damaged values of which no member has supplied a copy.
     pub(crate) values_lost: AtomicU64,
     pub(crate) wakers: Arc<WatchWakers>,
-    /// Set once, for a protocol with keys.
+    /// Signs this member's answers to a proxy; set only under a protocol with keys.
     pub(crate) signer: OnceLock<Arc<WitnessSigner>>,
-    /// Set once, with `--backup-url`.
+    /// The continuous backup, if there is one.
     pub(crate) backup: OnceLock<Arc<synod_backup::Backup>>,
 }
 

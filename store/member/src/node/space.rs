@@ -1,4 +1,5 @@
-//! Keeps memory and disk small: seals long values, and gives back what compactions have freed.
+//! Keeps memory and disk small: moves long values from memory to files (*sealing*), and releases
+//! the space that compactions have freed.
 
 use std::sync::Arc;
 use std::thread::JoinHandle;
@@ -48,7 +49,8 @@ impl Drop for Sealer {
 /// Reclaims the space of compacted values, deletes the files that no snapshot needs any more, and
 /// returns free memory.
 pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decoding) {
-    // Until a damaged snapshot is replaced, nobody knows which files it names.
+    // Nothing is deleted before the node is open: until a damaged snapshot is replaced, it is
+    // unknown which files that snapshot refers to.
     if !node.opened().await {
         return;
     }

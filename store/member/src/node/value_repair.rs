@@ -19,8 +19,8 @@ const EVERY: Duration = Duration::from_millis(200);
 /// Messages about damaged values that wait; further ones are dropped, and asked for again.
 pub(crate) const MESSAGES_MAX: usize = 16;
 
-/// Runs until the member stops. Without an inbox peers are not asked: their revisions may differ,
-/// or they may lie.
+/// Runs until the member stops. `inbox` has the peers' messages. It is `None` under a protocol
+/// without repair from peers, and they are then not asked for copies.
 pub(crate) async fn run(node: Handle, mut inbox: Option<mpsc::Receiver<(NodeId, Bytes)>>) {
     let engine = node.engine();
     let values_lost = &node.0.values_lost;

@@ -3,7 +3,8 @@
 //!
 //! A member runs any [`synod_core::Protocol`]. [`Served`] adds what a
 //! server needs to run a protocol: its name, its own flags, the possible cluster sizes, and the
-//! guarantees that it lacks. Nothing else in this crate names a protocol.
+//! guarantees that it lacks. The rest of this crate works with any protocol, except for `chain.rs`,
+//! which serves a page for proof of work.
 
 mod backup;
 mod causal;
@@ -91,7 +92,7 @@ pub struct Row {
     pub sizes: Sizes,
     /// How many of `members` may fail permanently while the others keep serving.
     pub losses_max: fn(members: usize) -> usize,
-    /// Which member is the coordinator.
+    /// Which member is the coordinator, which expires leases, sets the quota and compacts.
     pub coordinator: Coordinator,
     /// The settings that `synod contract` lists separately; empty if there is only one.
     pub variants: &'static [Variant],

@@ -13,6 +13,8 @@ impl Served for MultiPaxos {
     fn options(from: &OptionSources<'_>) -> Result<Options, ConfigError> {
         let mut options = Options::timed(from.heartbeat, from.election_timeout);
         options.lease_reads = from.flags.switch(LEASE_READS.name)?;
+        // After a failover, no-ops fill the old leader's slots. That proves a pending write lost,
+        // whose outcome would otherwise stay unknown.
         options.seals = true;
         options.check().map_err(|wrong| ConfigError::new(wrong.to_string()))?;
         Ok(options)

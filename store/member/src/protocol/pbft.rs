@@ -1,8 +1,8 @@
 //! Serves PBFT.
 //!
 //! A member needs its own secret key and the public keys of all members, as `synod keygen` writes
-//! them. Both files are read once at the start; a file that is missing, readable by others,
-//! malformed, or of another cluster is refused by name.
+//! them. Both files are read once at the start. A file that is missing, malformed or of another
+//! cluster is refused, as is a secret key that other users can read.
 
 use std::collections::BTreeMap;
 use std::path::PathBuf;
@@ -77,8 +77,8 @@ impl Served for Pbft {
         let options = Options {
             view_timeout: from.election_timeout * 2,
             heartbeat: from.heartbeat * 2,
-            // The flag counts commands, the protocol proposals: as many as hold this number of
-            // commands under full load.
+            // `--snapshot-count` counts commands, but the protocol counts batches. The conversion
+            // assumes full batches, of 1024 commands.
             snapshot_every: from.snapshot_commands.div_ceil(1024),
             snapshot_bytes: from.snapshot_bytes.unwrap_or(Options::default().snapshot_bytes),
             keys,

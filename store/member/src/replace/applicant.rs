@@ -20,8 +20,8 @@ use crate::layout::Paths;
 use crate::listeners::listen_peers;
 use crate::node::cluster_page::{ListedMember, Page, RESTORE_PAGE};
 
-/// Running members dial a lost one at least every second, so after this time they have made
-/// themselves known.
+/// How long a process without data listens before it decides. Running members dial a lost one at
+/// least every second, so by then they have made themselves known.
 pub(super) const LISTEN_FIRST: Duration = Duration::from_millis(1500);
 /// The interval of the log line while the process waits.
 pub(super) const REPORT: Duration = Duration::from_secs(5);
@@ -134,9 +134,9 @@ pub(super) async fn survey(
     survey
 }
 
-/// Opens the peer port of a process without data. The port reports which cluster the process would
-/// create, and shows the leader who holds the address. Once `restores` is set, it also reports
-/// which state of a backup is being restored.
+/// Opens the peer port of a process without data. The port reports `creates`, the cluster that the
+/// process would create, if it may. It also reports the ID `me`, by which the leader verifies who
+/// holds the address. Once `restores` is set, it reports which state of a backup is being restored.
 pub(super) fn open_port(
     settings: &Settings,
     security: &Arc<PeerSecurity>,
@@ -157,6 +157,7 @@ pub(super) fn open_port(
         settings.founding.cluster.members.values().flatten().map(|url| url.host.clone()).collect();
     let identity = Identity {
         me,
+        // The process belongs to no cluster yet.
         cluster: 0,
         protocol: settings.protocol.row.name,
         addresses: Vec::new(),
@@ -166,7 +167,7 @@ pub(super) fn open_port(
 }
 
 impl Process<'_> {
-    /// The member at this process's address.
+    /// The member that the page lists with this process's peer URLs.
     fn holder<'p>(&self, page: &'p Page) -> Option<&'p ListedMember> {
         page.members.iter().find(|member| member.urls == self.urls)
     }

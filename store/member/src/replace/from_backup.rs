@@ -1,7 +1,7 @@
 //! `--restore-url`: a new cluster starts from a continuous backup.
 //!
-//! The bucket may still be written, so only the member with the first name decides which state the
-//! flags mean. The others read that *choice* from a peer port, and all download it at the same
+//! The bucket may still be written, so only the member whose name sorts first decides which state
+//! the flags mean. The others read that *choice* from a peer port, and all download it at the same
 //! time. Nothing is written to the bucket. The cluster ID depends on the restored state, so members
 //! that differ nevertheless refuse each other.
 
@@ -33,6 +33,7 @@ use crate::restore;
 /// The state that all members restore.
 #[derive(Clone)]
 struct Choice {
+    /// The name of the cluster's directory at the URL.
     cluster: String,
     point: RestorePoint,
 }
@@ -244,7 +245,8 @@ async fn with_bucket<T: Send + 'static>(
         work(&bucket, &progress).await
     };
     let failed = |error: Error| {
-        // The advice names the flags of `synod backup restore`.
+        // The error names flags of `synod backup restore`. The member's flags begin with
+        // `--restore-`.
         let rename =
             |text: String, flag| text.replace(&format!(" --{flag}"), &format!(" --restore-{flag}"));
         let text = ["revision", "branch", "key-file"].into_iter().fold(error.to_string(), rename);

@@ -1,8 +1,9 @@
 //! A member's answers to processes that want to join or to scale the cluster.
 //!
 //! The peer port has checked their certificate. Here the cluster token is checked, and an applicant
-//! is called back at the address that it claims: if it answers there, the old member does not, even
-//! if that is only cut off or paused.
+//! is called back at the address that it claims. If the applicant answers there, the old member no
+//! longer holds that address. So a member that is only cut off or paused is not replaced by a
+//! process elsewhere.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
@@ -27,7 +28,8 @@ pub(crate) struct JoinHandler {
     /// another.
     token: Option<String>,
     security: Arc<PeerSecurity>,
-    /// What `--restore-url` has restored.
+    /// The name of the state that `--restore-url` has restored, for peers that must restore the
+    /// same state.
     pub(crate) restored_from: Option<String>,
 }
 
@@ -48,8 +50,8 @@ impl JoinHandler {
         }
     }
 
-    /// Whether that member has ever talked to this one. It may have voted then, even if it never
-    /// published its name.
+    /// Whether the member `id` has ever talked to this one: in this run, or in an earlier run that
+    /// has stored its feature level. It may have voted then, even if it never published its name.
     pub(crate) fn has_met(&self, node: &Handle, id: NodeId) -> bool {
         let links = node.engine().peer_numbers();
         self.membership.levels.contains_key(&id)
@@ -92,6 +94,7 @@ impl JoinHandler {
         }
         let stopping = |_| RequestError::Other("the leader is stopping".to_owned());
         match (node.engine().request(request.clone()).await.map_err(stopping)?, request) {
+            // `NotReady` means that all checks have passed except for the call back.
             (MemberReply::Declined(Decline::NotReady), MemberRequest::Join(applicant)) => {
                 self.call_back(&applicant).await.map_err(RequestError::Other)?;
                 let verified = MemberRequest::Join(Applicant { is_verified: true, ..applicant });

@@ -52,7 +52,8 @@ pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
 }
 
 /// Repairs the identity file, or with `--auto-replace` waits for a new identity and returns it.
-/// `loss` says why the data cannot be used although it may have an identity.
+/// `None` means that the start continues as usual, from the data directory or the flags. `loss`
+/// says why the data cannot be used although it may have an identity.
 ///
 /// # Errors
 /// If the flags do not suit the protocol, the cluster refuses this process, or the disk fails.
@@ -138,8 +139,9 @@ fn is_unusable(found: &Result<Option<Membership>, DataDirError>) -> bool {
     matches!(found, Ok(None) | Err(DataDirError::Damaged { .. }))
 }
 
-/// Whether the identity can be read, if need be after rebuilding it: the log has the IDs, and the
-/// other members or the flags have the rest.
+/// Rebuilds the identity file if both it and its copy are missing or damaged: the log has the IDs,
+/// and the other members or the flags have the rest. Returns false if that is necessary but
+/// impossible.
 async fn recover_identity(
     settings: &Settings,
     security: &PeerSecurity,

@@ -36,7 +36,7 @@ pub(super) enum RequestError {
 /// What answers at a peer URL.
 pub(super) enum Answer {
     Member(Page),
-    /// A process without data, and the cluster that it would create.
+    /// A process without data, and the cluster that it would create; `None` if it may only join.
     Waiting {
         id: NodeId,
         creates: Option<u64>,
@@ -68,8 +68,8 @@ pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
 pub(super) struct Survey(pub(super) Vec<(Address, Answer)>);
 
 impl Survey {
-    /// Asks the members with these peer URLs, and then those that they name: the leader may have
-    /// joined later.
+    /// Asks the members with these peer URLs. If none is the leader, it also asks the members that
+    /// they name: the leader may have joined later.
     pub(super) async fn take(listed: &[Vec<Address>], security: &PeerSecurity) -> Survey {
         // Of a member's URLs, the first that answers counts.
         let ask_member = async |urls: &Vec<Address>| {

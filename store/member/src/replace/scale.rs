@@ -23,7 +23,8 @@ pub enum Scaled {
     Unconfirmed(String),
 }
 
-/// Scales a cluster to these members. `progress` gets a line whenever the members to remove change.
+/// Scales a cluster to the `wanted` members. `also_asked` has further peer URLs at which to look
+/// for the leader. `progress` gets a line whenever the members to remove change.
 ///
 /// # Errors
 /// One sentence: why the cluster refuses, or what was left to do after `timeout`.

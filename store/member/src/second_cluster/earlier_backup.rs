@@ -6,8 +6,8 @@
 //! begins with the cluster ID, which follows from the founders' peer URLs and the token.
 //!
 //! A cluster must be able to start during an outage of its bucket. So a founder waits only briefly
-//! for the listing. If the listing arrives later and shows an earlier backup, the member raises the
-//! alert instead.
+//! for the listing. If the listing arrives later and shows an earlier backup, the member keeps
+//! running, logs an error, and raises the alert on `synod_history_conflicts_total`.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -30,7 +30,7 @@ use crate::node::{Handle, cluster_page};
 const LISTING_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The pause after a listing has failed.
 const LISTING_RETRY: Duration = Duration::from_secs(10);
-/// How often the other founders are asked whether the backup is that of their running cluster.
+/// How many times the other founders are asked whether they already run this cluster.
 const ASK_ROUNDS: u32 = 5;
 /// The pause before the other founders are asked again, and before a read barrier is requested
 /// again.

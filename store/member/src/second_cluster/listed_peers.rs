@@ -6,8 +6,9 @@
 //!
 //! Such a member cannot refuse to start, because a correct recovery begins the same way: one member
 //! continues alone with its old flags, and the others are added later. The difference is whether
-//! the others serve too. So the member asks them, and raises the alert if they do. It never stops,
-//! because nothing shows which of the clusters is wanted.
+//! the others serve too. So the member asks them, and if they do, raises the alert on
+//! `synod_history_conflicts_total`. It never stops, because nothing shows which of the clusters is
+//! wanted.
 
 use std::sync::Arc;
 use std::time::{Duration, Instant};
