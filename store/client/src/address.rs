@@ -20,8 +20,8 @@ pub enum ServerAddress {
 static PATHS: Mutex<Vec<&'static Path>> = Mutex::new(Vec::new());
 
 impl ServerAddress {
-    /// The Unix socket at `path`. Each distinct path is stored once for the life of the process, so
-    /// that an address is as cheap to copy as that of a TCP port.
+    /// The Unix socket at `path`. Each distinct path is leaked once, so that `ServerAddress` can be
+    /// `Copy`.
     #[must_use]
     pub fn unix(path: &Path) -> ServerAddress {
         let mut paths = PATHS.lock().unwrap_or_else(PoisonError::into_inner);

@@ -19,8 +19,8 @@ use crate::response::{PREFIX, Response};
 use crate::transport::{self, Transport};
 use crate::{CallError, ServerAddress, is_token_refusal, login};
 
-/// The receive window of the connection and of each stream: enough for a snapshot to fill a link
-/// between regions.
+/// The receive window of the connection and of each stream, in bytes: enough for a snapshot to fill
+/// a link between regions.
 const WINDOW: u32 = 16 << 20;
 /// The memory for small DATA frames that were read but not yet processed. A watch that catches up
 /// gets more of them at once than `h2` allows by default.
@@ -35,7 +35,7 @@ const UNSENT_BYTES_MAX: usize = 256 << 20;
 /// socket at once, which cancels a call on the server.
 pub struct Client {
     address: ServerAddress,
-    /// `None` once it has ended.
+    /// Drives the socket while it is polled; `None` once the connection is closed.
     connection: Option<Box<Connection<BufWriter<Transport>>>>,
     requests: SendRequest<Bytes>,
     pings: PingPong,
@@ -111,7 +111,7 @@ impl Client {
         &self.metadata
     }
 
-    /// Sets the metadata of all further requests; names in lower case.
+    /// Replaces the metadata (HTTP headers) of all further requests. Names must be in lower case.
     pub fn set_metadata(&mut self, metadata: Vec<(String, String)>) {
         self.metadata = metadata;
     }
@@ -129,10 +129,11 @@ impl Client {
         self.message_bytes_max = bytes;
     }
 
-    /// A unary call.
+    /// Sends one request, and returns the first response message. There is no timeout: the caller
+    /// must set one.
     ///
     /// # Errors
-    /// The reason why it failed.
+    /// If the server refuses the call, the connection fails, or the response cannot be decoded.
     pub async fn call<M: Message + Default>(
         &mut self,
         method: Method,
@@ -147,10 +148,10 @@ impl Client {
         decode(first.unwrap_or_default())
     }
 
-    /// A streaming call, until it ends or `on` breaks.
+    /// Sends one request, and passes each response to `on`, until the stream ends or `on` breaks.
     ///
     /// # Errors
-    /// The status of a failed call.
+    /// If the server refuses the call, the connection fails, or a response cannot be decoded.
     pub async fn stream<M: Message + Default>(
         &mut self,
         method: Method,
@@ -164,7 +165,8 @@ impl Client {
     /// As [`Client::stream`]; the requests in `more` are sent as they come.
     ///
     /// # Errors
-    /// The status of a failed call.
+    /// If the server refuses the call or stops reading requests, the connection fails, or a
+    /// response cannot be decoded.
     pub async fn converse<R: Message, M: Message + Default>(
         &mut self,
         method: Method,
@@ -258,7 +260,8 @@ impl Client {
                 if let Some(failure) = failure {
                     return Poll::Ready(Err(failure));
                 }
-                // After GOAWAY, an open-ended stream would keep the server from stopping.
+                // A server that shuts down sends GOAWAY, which makes `poll_ready` fail. End the
+                // call then: an open-ended stream would keep the server from stopping.
                 if !is_only_request {
                     let _ = self.requests.poll_ready(context)?;
                 }
@@ -272,7 +275,8 @@ impl Client {
         };
         running.await.inspect_err(|error| match error {
             CallError::Refused(message) if !is_token_refusal(message) => {}
-            // If the server was restarted, it does not know the token any more.
+            // The token was refused, or the connection was lost. In the second case the server may
+            // have restarted and forgotten the token.
             _ => login::forget_tokens(),
         })
     }
@@ -292,7 +296,8 @@ impl Client {
         let head = head
             .body(())
             .map_err(|error| CallError::Lost(anyhow!("invalid metadata or token: {error}")))?;
-        // A clone has no earlier stream to wait for, such as that of a cancelled call.
+        // A handle must wait until its previous stream is open, even if that call was cancelled. A
+        // clone has no previous stream.
         let (response, upload) = self.requests.clone().send_request(head, false)?;
         Ok((Response::new(response, self.message_bytes_max), upload))
     }
@@ -306,8 +311,8 @@ impl Client {
     }
 }
 
-/// Whether a streaming call takes one request only. Servers may wait for its end before they
-/// answer.
+/// Whether a streaming call takes one request only. The client must then close its sending side,
+/// because a server may wait for that before it answers.
 fn has_one_request(method: Method) -> bool {
     method.shape() == Shape::ServerStream
 }

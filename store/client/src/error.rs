@@ -7,7 +7,9 @@ use anyhow::anyhow;
 /// Why a call failed.
 #[derive(Debug, thiserror::Error)]
 pub enum CallError {
-    /// The server's error message, followed by ` (gRPC code N)` if it sent a status.
+    /// The server ended the call with an error. The text is its message, followed by
+    /// ` (gRPC code N)`, or else describes a stream reset, an HTTP error or a missing status. A
+    /// write may still have been executed, for example after "request timed out".
     #[error("{0}")]
     Refused(String),
     /// The connection was lost, or the response is invalid; a write may have been executed.

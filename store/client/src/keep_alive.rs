@@ -13,14 +13,15 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::CallError;
 
-/// Servers close a connection that pings more often, so gRPC's clients keep this interval.
+/// The shortest interval between pings, as in gRPC's own clients. Servers close a connection that
+/// pings too often.
 const PING_INTERVAL: Duration = Duration::from_secs(10);
 
 /// The idle time before a probe, and the timeout of a probe.
 static KEEP_ALIVE: OnceLock<(Duration, Duration)> = OnceLock::new();
 
-/// Probes all further connections after `idle` without traffic, and closes them `timeout` later.
-/// Only the first call has an effect.
+/// Probes all further connections after `idle` without traffic, and closes those that do not answer
+/// within `timeout`. Only the first call has an effect.
 pub fn set_keep_alive(idle: Duration, timeout: Duration) {
     let _ = KEEP_ALIVE.set((idle, timeout));
 }
@@ -29,7 +30,7 @@ pub fn set_keep_alive(idle: Duration, timeout: Duration) {
 pub(crate) fn configure(socket: &TcpStream) {
     const PROBES: u32 = 3;
     let Some((idle, timeout)) = KEEP_ALIVE.get() else { return };
-    // TCP counts seconds.
+    // TCP's keepalive options are whole seconds, and must not be 0.
     let whole = |duration: Duration| duration.max(Duration::from_secs(1));
     let probes =
         TcpKeepalive::new().with_time(whole(*idle)).with_interval(whole(*timeout / PROBES));
@@ -49,7 +50,7 @@ pub(crate) struct Pinger {
 }
 
 impl Pinger {
-    /// `None` unless [`set_keep_alive`] has asked for probes.
+    /// Returns `None` if [`set_keep_alive`] was not called, or was given an idle time of zero.
     pub(crate) fn new() -> Option<Pinger> {
         let (idle, timeout) = *KEEP_ALIVE.get()?;
         if idle.is_zero() {
@@ -60,7 +61,8 @@ impl Pinger {
         Some(Pinger { idle, timeout, timer: Box::pin(sleep(idle)), is_waiting: false })
     }
 
-    /// Queues a PING if one is due. Fails if the server has sent nothing since the last one.
+    /// Queues a PING if one is due. Fails if the server has sent nothing within `timeout` of a
+    /// PING. `has_received` says whether response data has arrived since the last call.
     pub(crate) fn poll(
         &mut self,
         context: &mut Context<'_>,

@@ -14,7 +14,8 @@ use crate::{CallError, Client, ServerAddress, transport};
 const TOKEN_AGE_MAX: Duration = Duration::from_secs(60);
 
 struct User {
-    /// The endpoints at which this user logs in; `None`: at all others.
+    /// The endpoints at which this user logs in. `None` marks the default user, for all endpoints
+    /// without a user of their own.
     at: Option<Vec<ServerAddress>>,
     name: String,
     password: String,
@@ -76,7 +77,8 @@ pub fn register_token(token: String) {
     });
 }
 
-/// Forgets the tokens after a server has refused one.
+/// Drops the cached tokens, so that the next connection logs in again. Call it when a token was
+/// refused, or a server may have restarted. A token from `register_token` is kept.
 pub fn forget_tokens() {
     for user in users().iter_mut() {
         if !user.is_token_given {
@@ -109,7 +111,8 @@ pub async fn token(endpoint: impl Into<ServerAddress>) -> anyhow::Result<Option<
     }
 }
 
-/// The token for a new connection, if it needs one.
+/// Returns the token for a new connection, and logs in on `client` unless a usable token is cached.
+/// Returns `None` if there is no user, or the server has authentication disabled.
 pub(crate) async fn log_in(client: &mut Client) -> Result<Option<String>, CallError> {
     let request = match credentials(client.address()) {
         None => return Ok(None),
@@ -130,7 +133,7 @@ pub(crate) async fn log_in(client: &mut Client) -> Result<Option<String>, CallEr
 }
 
 enum Credentials {
-    /// A token that is still fresh.
+    /// A cached token that is still fresh, or a token from `register_token`.
     Token(String),
     Password(pb::AuthenticateRequest),
 }

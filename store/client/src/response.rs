@@ -23,7 +23,8 @@ pub(crate) struct Response {
     body: Option<(HeaderMap, RecvStream)>,
     buffer: BytesMut,
     message_bytes_max: usize,
-    /// Set whenever data arrives.
+    /// Set whenever headers or data arrive. The client clears it, and takes it as proof that the
+    /// server is alive.
     pub(crate) has_received: bool,
 }
 
@@ -93,6 +94,7 @@ impl Response {
         headers.get("synod-session")?.to_str().ok()
     }
 
+    /// Removes the first message from the buffer; `None` if it has not arrived completely.
     fn take_message(&mut self) -> Result<Option<Bytes>, CallError> {
         let Some(&[compression, ref length @ ..]) = self.buffer.first_chunk::<PREFIX>() else {
             return Ok(None);

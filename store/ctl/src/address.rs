@@ -15,8 +15,9 @@ use super::style::Style;
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub struct Endpoint {
     location: Location,
+    /// The endpoint as the user typed it, for messages.
     given: String,
-    /// Whether the scheme says that it has TLS; `None` if the TLS flags decide.
+    /// Whether the scheme requires TLS or rules it out; `None` if the TLS flags decide.
     pub(super) tls: Option<bool>,
 }
 
@@ -154,8 +155,8 @@ pub fn address_and_host(
     Ok((endpoint.first_address()?, is_tls.then(|| endpoint.host().to_owned())))
 }
 
-/// The address of an endpoint. If the endpoint has TLS, all further connections to that address use
-/// it.
+/// Resolves an endpoint to its first address. If the endpoint has TLS, also registers that address,
+/// so that all further connections of this process to it use TLS.
 pub fn address(word: &str, security: &Security) -> Result<ServerAddress> {
     let (address, certified_host) = address_and_host(word, security)?;
     if let Some(host) = certified_host {

@@ -184,8 +184,8 @@ async fn verify_one(bucket: &Bucket) -> Result<Report> {
     Ok(Report { cluster: bucket.cluster.clone(), age, catalog, branches, hash, other_key })
 }
 
-/// The age of the newest restorable state. The bucket's clock counts too, in case the leader's was
-/// ahead.
+/// The age of the newest restorable state. Uses the bucket's modification time if that is earlier,
+/// so that a leader whose clock was ahead cannot make the backup look fresh.
 fn age_of(catalog: &Catalog) -> Option<Duration> {
     let time = catalog.ranges().last()?.to.time;
     let earlier = catalog.modified.map_or(time, |modified| modified.min(time));
@@ -202,6 +202,8 @@ struct Report {
     cluster: String,
     age: Option<Duration>,
     catalog: Catalog,
+    /// The diverging histories, if copies of the cluster have written to one directory; otherwise
+    /// empty.
     branches: Vec<Branch>,
     /// The HashKV after a rehearsed restore.
     hash: Option<u32>,
@@ -210,6 +212,7 @@ struct Report {
     other_key: u64,
 }
 
+/// Prints the reports, the most recent backup last.
 fn show(format: Format, mut reports: Vec<Report>) {
     reports.sort_by_cached_key(|report| report.catalog.ranges().last().map(|range| range.to.time));
     print::say(&match format {
@@ -219,7 +222,9 @@ fn show(format: Format, mut reports: Vec<Report>) {
 }
 
 impl Report {
-    /// Whether a restore was rehearsed, and the catalog has neither problems nor stranded objects.
+    /// Whether a restore was rehearsed, and the catalog has neither problems nor stranded changes.
+    /// Those cannot be restored, because they follow a lost object or their base snapshot is
+    /// incomplete.
     fn is_sound(&self) -> bool {
         self.hash.is_some()
             && self.catalog.problems().is_empty()

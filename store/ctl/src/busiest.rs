@@ -7,7 +7,8 @@ use crate::print;
 /// Clients that `synod top` shows.
 const TOP_CLIENTS_MAX: usize = 10;
 
-/// The columns, ranked as those of the members.
+/// The title and rank of each column. A narrow terminal drops the highest rank first, and never
+/// drops rank 0.
 pub(super) const COLUMNS: [(&str, u8); 7] = [
     ("user", 0),
     ("address", 0),
@@ -24,13 +25,15 @@ pub(super) const MEMBER: usize = 2;
 /// A client's cells.
 pub(super) type Cells = [String; COLUMNS.len()];
 
-/// The busiest first, from each member's name and response.
+/// Builds the table's rows, the busiest client first. `members` yields each member's name and its
+/// report of client load.
 pub(super) fn rows<'a>(
     members: impl Iterator<Item = (&'a str, &'a ClientsResponse)>,
 ) -> Vec<Cells> {
     let mut rows = Vec::new();
     for (member, response) in members {
         let rate = |count: i64| count as f64 * 1000.0 / response.milliseconds.max(1) as f64;
+        // Rates below 10 per second get one decimal, unless they are zero.
         let number = |count: i64| {
             format!("{:.*}", usize::from(count > 0 && rate(count) < 10.0), rate(count))
         };
@@ -42,7 +45,7 @@ pub(super) fn rows<'a>(
             });
             let [received, sent] =
                 [received_bytes, sent_bytes].map(|bytes| print::size(rate(*bytes) as i64));
-            // The members' own order.
+            // Rank the clients as the members do: one call weighs as much as 1 KiB of traffic.
             let weight = 1024.0 * rate(*calls) + rate(*received_bytes) + rate(*sent_bytes);
             rows.push((
                 weight,

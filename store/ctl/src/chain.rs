@@ -43,10 +43,11 @@ pub(super) async fn run(connection: &Connection, asked: &Chain) -> Result<ExitCo
     let key = asked.key.as_deref().map(OsStrExt::as_bytes);
     let mut client = connection.connect().await?;
     client.set_message_limit(RESPONSE_BYTES_MAX);
+    // A height above the tip requests the newest page.
     let mut chain = fetch(connection, &mut client, u64::MAX).await?;
     let mut rows: Vec<Row> = Vec::new();
     let mut scanned = 0;
-    // The difficulty and the time of a block depend on so many blocks before it.
+    // The number of earlier blocks that are needed to verify a block's difficulty and time.
     let context = chain.options.retarget_blocks.max(MEDIAN_OF as u64);
     while let Some(oldest) = chain.blocks.last() {
         let found =
@@ -97,7 +98,8 @@ async fn fetch(connection: &Connection, client: &mut Client, height: u64) -> Res
     ChainPage::from_json(&body).with_context(|| format!("{endpoint} sent a malformed chain"))
 }
 
-/// Checks blocks, newest first, that end at the height `tip`.
+/// Verifies heights, Merkle roots and headers. `blocks` is ordered newest first, and its first
+/// block must have the height `tip`.
 fn verify(blocks: &[Block], tip: u64, options: &Options) -> Result<()> {
     let Some(oldest) = blocks.last() else { return Ok(()) };
     for (depth, block) in (0..).zip(blocks) {
@@ -108,7 +110,8 @@ fn verify(blocks: &[Block], tip: u64, options: &Options) -> Result<()> {
             "block {height}: its commands do not match its Merkle root"
         );
     }
-    // `check_chain` trusts its first header.
+    // `check_chain` trusts its first header, so check that it meets at least the minimum
+    // difficulty.
     oldest
         .header
         .check_work(target_of(options.limit_bits)?)
@@ -117,6 +120,7 @@ fn verify(blocks: &[Block], tip: u64, options: &Options) -> Result<()> {
     check_chain(&headers, oldest.height, options).map_err(anyhow::Error::msg)
 }
 
+/// Prints the rows. `lowest` is the height of the oldest block that was verified.
 fn show(format: Format, chain: &ChainPage, lowest: u64, rows: &[Row]) {
     let ChainPage { height, work, options: Options { confirmations, .. }, blocks } = chain;
     if format == Format::Json {
@@ -143,6 +147,7 @@ fn show(format: Format, chain: &ChainPage, lowest: u64, rows: &[Row]) {
 struct Row {
     height: u64,
     header: Header,
+    /// The number of blocks from this one to the tip, including both.
     confirmations: u64,
     miner: u64,
     writes: Vec<String>,
@@ -172,6 +177,7 @@ impl Row {
         })
     }
 
+    /// The expected number of hashes needed to mine this block.
     fn work(&self) -> f64 {
         target_of(self.header.bits).map_or(0.0, |target| work_of(target).to_f64())
     }
@@ -247,7 +253,8 @@ impl Writes<'_> {
     }
 }
 
-/// Control characters are escaped, so that a key cannot change the terminal.
+/// Converts bytes to text. Control characters are escaped, so that a key cannot control the
+/// terminal.
 fn printable(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).escape_debug().to_string()
 }

@@ -1,5 +1,4 @@
-//! A change to the cluster, and what is printed once it is made; and lists of the names that were
-//! changed.
+//! Helpers for commands that send one request and print a confirmation or a list of names.
 
 use anyhow::Result;
 use prost::Message;
@@ -9,7 +8,8 @@ use super::connection::{Client, Connection};
 use super::print;
 use super::style::{Format, Style};
 
-/// Makes a change, and prints `done`, or for programs the response.
+/// Sends a request that changes the cluster, and prints the confirmation that `done` builds. With
+/// `-w json`, `fields` or `protobuf`, prints the response instead.
 pub(super) async fn change<M: Message + Default>(
     connection: &Connection,
     client: &mut Client,
@@ -30,7 +30,8 @@ pub(super) async fn change<M: Message + Default>(
     }
 }
 
-/// Prints names, each on a line, or for programs the response.
+/// Sends a read, and prints each name that `names` extracts on its own line. With `-w json`,
+/// `fields` or `protobuf`, prints the response instead.
 pub(super) async fn list<M: Message + Default>(
     connection: &Connection,
     client: &mut Client,

@@ -1,4 +1,8 @@
-//! Following the source until the copy is up to date, and the change-over.
+//! The steps of `migrate --from`: copy the running cluster (the source), follow its writes, and
+//! change over.
+//!
+//! The change-over stops the source's writes with an alarm, applies the last events to the copy,
+//! writes the destination, and checks that both sides have the same hash.
 //!
 //! Several processes can follow one source, one for each member of the new cluster. The alarm that
 //! stops writes makes all of them change over at the same revision, so the data directories that
@@ -42,7 +46,7 @@ struct Migration<'a> {
     connection: &'a Connection,
     source: Source<'a>,
     destination: Arc<Destination>,
-    /// Whether the change-over was requested here.
+    /// Whether the user has requested the change-over from this process, with `--now` or Enter.
     is_requested: watch::Receiver<bool>,
     /// Since when the source refuses writes, as far as this process knows.
     stopped_at: Option<Instant>,
@@ -59,7 +63,8 @@ struct Replica {
     /// The users and roles in the snapshot. A watch does not report their changes.
     auth: Auth,
     events: UnboundedReceiver<Vec<Event>>,
-    /// Whether writes were stopped before its snapshot was taken.
+    /// Whether the source's writes were stopped before the snapshot was taken, so that there is
+    /// nothing to follow.
     is_final: bool,
 }
 
@@ -181,6 +186,7 @@ impl Migration<'_> {
         let mut polls = interval(POLL_EVERY);
         polls.set_missed_tick_behavior(MissedTickBehavior::Delay);
         let mut poll_count = 0u32;
+        // `i64::MAX` keeps the copy from counting as current at the first poll.
         let mut source_revision = i64::MAX;
         let mut has_prompted = false;
         loop {
@@ -268,7 +274,8 @@ impl Migration<'_> {
         Ok(())
     }
 
-    /// Writes the destination, while both sides compute their hashes.
+    /// Writes the destination while both sides compute their hashes, and commits it if the hashes
+    /// are equal and the source is still stopped. Different hashes give an `Outdated` error.
     async fn write_and_verify(&mut self, follower: Follower) -> Result<()> {
         let mut store = follower.finish();
         let last = store.revision();

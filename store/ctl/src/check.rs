@@ -22,11 +22,11 @@ const DEFAULT_PREFIX: &str = "/etcdctl-check/";
 const PERF_TIME: Duration = Duration::from_secs(60);
 /// Bytes of each value.
 const VALUE_BYTES: usize = 1024;
-/// The slowest write may take this long.
+/// The highest latency of a single write with which `perf` passes.
 const SLOWEST_GOOD: Duration = Duration::from_millis(500);
 /// The largest standard deviation of the latency that passes, in seconds.
 const DEVIATION_GOOD: f64 = 0.1;
-/// This part of the wanted throughput must be reached.
+/// The fraction of the target throughput that `perf` must reach to pass.
 const THROUGHPUT_GOOD: f64 = 0.9;
 
 /// `synod check perf` and `synod check datascale`
@@ -88,7 +88,7 @@ impl Size {
         }
     }
 
-    /// The keys of `datascale`.
+    /// The number of keys that `datascale` writes.
     fn keys(self) -> u64 {
         match self {
             Size::S => 10_000,
@@ -207,6 +207,7 @@ impl Until {
     }
 }
 
+/// Writes one key, and returns the latency.
 async fn put(client: &mut Client, key: String) -> Result<Duration> {
     let request = pb::PutRequest {
         key: key.into(),

@@ -327,7 +327,8 @@ fn changed(id: u64, theirs: &str, header: &Option<pb::ResponseHeader>, ours: &st
     }
 }
 
-/// The value of --initial-cluster for a new member.
+/// The value of `--initial-cluster` for the added member with the id `new`. The cluster does not
+/// know that member's name yet, so `name` supplies it.
 fn initial_cluster(members: &[pb::Member], new: u64, name: &str) -> String {
     let each = members.iter().flat_map(|member| {
         let name = if member.id == new { name } else { &member.name };

@@ -16,7 +16,7 @@ fn join(words: impl IntoIterator<Item = String>) -> String {
     words.into_iter().map(|word| quote(&word)).collect::<Vec<_>>().join(" ")
 }
 
-/// The command that starts a member with these flags.
+/// The command that starts a member with these flags, without their secrets.
 pub(super) fn serve(flags: &[String]) -> String {
     format!("synod serve {}", join(synod_front::values::without_secrets(flags.iter().cloned())))
 }

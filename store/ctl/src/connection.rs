@@ -23,7 +23,7 @@ pub(super) const PAUSE: Duration = Duration::from_millis(100);
 /// A client that knows which endpoints can take over from its member.
 pub(crate) struct Client {
     pub(crate) inner: synod_client::Client,
-    /// In the order of the next attempt; the current endpoint is the last.
+    /// The endpoints in the order in which to try them next. The connected endpoint is the last.
     pub(crate) endpoints: Vec<Endpoint>,
 }
 
@@ -45,10 +45,13 @@ impl DerefMut for Client {
 /// never empty.
 pub(super) struct Connection {
     pub(super) endpoints: Vec<Endpoint>,
+    /// The output format. `Json` also stands for `-w fields` and `-w protobuf`.
     pub(super) format: Format,
+    /// The timeout of a request (`--command-timeout`).
     pub(super) timeout: Duration,
     /// Whether a request that is refused for lack of a quorum is repeated until the timeout.
     pub(super) waits_for_quorum: bool,
+    /// The timeout for connecting to one endpoint; `None` gives each an equal share of `timeout`.
     dial_timeout: Option<Duration>,
     pub(super) limits: Limits,
     /// The TLS settings, if any endpoint needs them.
@@ -60,6 +63,8 @@ pub(super) struct Connection {
 }
 
 impl Connection {
+    /// Validates the flags, and registers the user for the whole process, which may prompt for a
+    /// password. Does not connect yet.
     pub(super) fn new(target: &Target) -> Result<Connection> {
         if !(0.001..=86_400.0).contains(&target.command_timeout) {
             let why = format!(
@@ -137,7 +142,9 @@ impl Connection {
         }
     }
 
-    /// Tries each endpoint once; `reasons` gets the error of each that fails.
+    /// Tries each endpoint once, and returns the first client that connects, or `None`. `reasons`
+    /// gets the error of each endpoint that fails. A failed login is returned as an error at once,
+    /// unless the member only lacks a quorum.
     pub(super) async fn try_each(
         &self,
         endpoints: &[Endpoint],

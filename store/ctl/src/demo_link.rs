@@ -48,7 +48,7 @@ pub struct DemoMember {
     pub is_cut: bool,
     /// The number of running members that it reaches, including itself.
     pub reaches: usize,
-    /// Whether these are too few for the protocol to make progress.
+    /// Whether it reaches too few members for the protocol to make progress.
     pub lacks_quorum: bool,
 }
 
@@ -105,7 +105,7 @@ impl DemoLink {
     /// Sends a message.
     ///
     /// # Errors
-    /// If the other end has left.
+    /// If the other end has disconnected.
     pub async fn send(&mut self, message: &impl Serialize) -> Result<()> {
         let mut line = serde_json::to_vec(message)?;
         line.push(b'\n');
@@ -115,7 +115,7 @@ impl DemoLink {
     /// Waits for a message.
     ///
     /// # Errors
-    /// If the other end has left, or belongs to a release with other messages.
+    /// If the other end has disconnected, or belongs to a release with other messages.
     pub async fn receive<T: DeserializeOwned>(&mut self) -> Result<T> {
         let mut line = String::new();
         (&mut self.0).take(MESSAGE_BYTES_MAX).read_line(&mut line).await?;
@@ -125,7 +125,7 @@ impl DemoLink {
     }
 }
 
-/// The port of an endpoint at which a demo could listen.
+/// The port of an endpoint on 127.0.0.1 or localhost, where a demo could listen; otherwise `None`.
 pub(crate) fn loopback_port(endpoint: &str) -> Option<u16> {
     let endpoint = Endpoint::parse(endpoint).ok()?;
     let is_loopback = matches!(endpoint.host(), "127.0.0.1" | "localhost");

@@ -78,14 +78,15 @@ impl Destination {
         }))
     }
 
-    /// Compares the members of the new cluster with the source's.
+    /// Fails or warns if the new cluster's member list could split the source into several
+    /// clusters.
     pub(super) fn check_members(&self, source: &[pb::Member]) -> Result<()> {
         let Some(settings) = &self.member else { return Ok(()) };
         split::check_members(source, &settings.founding.cluster, self.fewer_members)
     }
 
-    /// A temporary file on the destination's disk. A service's user may own its data directory, but
-    /// not the parent.
+    /// Creates a temporary file on the destination's disk. It is inside the data directory if that
+    /// exists, because a service's user may have no write access to the parent.
     pub(super) fn scratch(&self) -> Result<File> {
         scratch_in(match &self.member {
             Some(settings) => settings.data_dir.ancestors().find(|path| path.exists()),
@@ -101,6 +102,7 @@ impl Destination {
         let created = created.as_mut().context("the migration was interrupted")?;
         if let Some(file) = &self.file {
             let staged = staging_path(file);
+            // The 0 is the term. A restored cluster begins a new log, so any term will do.
             let saved = Image::of(store.freeze(), 0).save(&staged);
             saved.with_context(|| format!("cannot write {}", file.display()))?;
             created.push(staged);
@@ -108,6 +110,7 @@ impl Destination {
         let Some(settings) = &self.member else { return Ok(()) };
         let directories = std::iter::once(&settings.data_dir).chain(&settings.wal_dir);
         let before: Vec<_> = directories.map(|directory| (directory, entries(directory))).collect();
+        // The 0 leaves the revision unchanged, so that clients can continue where they were.
         let founded = restore::found(settings, store, 0);
         // Record new entries after a failure too. Entries that existed before are not ours to
         // remove.
@@ -137,7 +140,8 @@ impl Destination {
         remove(self.created().as_mut().map(std::mem::take));
     }
 
-    /// As [`Destination::clear`], also for a `fill` that runs on another thread or is about to.
+    /// As [`Destination::clear`], but final: it waits for a `fill` on another thread, and makes any
+    /// later `fill` fail.
     pub(super) fn abandon(&self) {
         remove(self.created().take());
     }
@@ -174,7 +178,7 @@ fn scratch_in(directory: Option<&Path>) -> Result<File> {
     unlinked.with_context(|| format!("cannot write in the directory {}", directory.display()))
 }
 
-/// The entries of a directory; `None` if it does not exist.
+/// The entries of a directory; `None` if it does not exist or cannot be read.
 fn entries(directory: &Path) -> Option<Vec<PathBuf>> {
     Some(fs::read_dir(directory).ok()?.flatten().map(|entry| entry.path()).collect())
 }

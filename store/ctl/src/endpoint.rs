@@ -1,4 +1,5 @@
-//! The `endpoint` command: how each endpoint stands, in etcdctl's words and columns.
+//! The `endpoint` command: the status, health or hash of each endpoint, in etcdctl's words and
+//! columns.
 
 use std::process::ExitCode;
 use std::time::Instant;
@@ -41,10 +42,11 @@ pub(super) async fn run(connection: &Connection, command: &EndpointCommand) -> R
 struct Health {
     endpoint: String,
     took: String,
-    /// Why it is unhealthy.
+    /// Why the endpoint is unhealthy; `None` if it is healthy.
     error: Option<String>,
 }
 
+/// Runs `endpoint health`: checks all endpoints concurrently, and fails if any is unhealthy.
 async fn health(connection: &Connection, selection: &EndpointSelection) -> Result<ExitCode> {
     let check = async |endpoint: Endpoint| {
         let begun = Instant::now();
@@ -111,12 +113,13 @@ async fn health(connection: &Connection, selection: &EndpointSelection) -> Resul
     Ok(if is_healthy { ExitCode::SUCCESS } else { ExitCode::FAILURE })
 }
 
-/// A linearizable read needs a quorum, as a write does; an alarm makes a member unhealthy, too.
+/// Checks that an endpoint could commit a write, without writing: it must serve a linearizable
+/// read, which needs a quorum too, and must have no alarm.
 async fn commits(connection: &Connection, endpoint: &Endpoint) -> Result<()> {
     let mut client = connection.connect_at(endpoint).await?;
     let read = pb::RangeRequest { key: "health".into(), ..pb::RangeRequest::default() };
     match connection.ask::<pb::RangeResponse>(&mut client, Method::Range, &read).await {
-        // The member has decided that with the others, too.
+        // As in etcdctl, the member counts as healthy if the user may just not read this key.
         Err(error) if format!("{error:#}").contains("permission denied") => {}
         outcome => drop(outcome?),
     }

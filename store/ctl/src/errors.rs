@@ -33,7 +33,8 @@ pub(super) fn refusal(error: &anyhow::Error) -> Option<&str> {
     error.downcast_ref::<Refusal>().map(|refusal| refusal.message.as_str())
 }
 
-/// Explains the error of an endpoint that lacks one of Synod's own services.
+/// Explains the error of an endpoint that lacks one of Synod's own services; other errors pass
+/// unchanged. `lack` completes "the endpoint ...", for example with "has no quotas".
 pub(super) fn unless_supported(error: anyhow::Error, lack: &str) -> anyhow::Error {
     match refusal(&error) {
         Some(message) if message.contains("unknown service") => {
@@ -79,8 +80,8 @@ fn is_transient(message: &str, code: &str) -> bool {
         "context deadline exceeded",
         "context canceled",
     ];
-    // The codes are Canceled, DeadlineExceeded and Unavailable. Without a code, the stream was
-    // reset or a proxy answered.
+    // The codes are Canceled, DeadlineExceeded and Unavailable. There is no code after a stream
+    // reset, an HTTP error, or a response without a status.
     matches!(code, "1)" | "4)" | "14)" | "")
         || REASONS.iter().any(|reason| message.contains(reason))
 }
@@ -110,12 +111,13 @@ fn advice_for<'a>(message: &str, undecided: &'a str) -> &'a str {
     }
 }
 
-/// The cluster cannot be reached, or does not respond. Under the name etcdctl the error has
-/// etcdctl's text, which scripts look for, and the cause is logged before it.
+/// Builds the error for a cluster that cannot be reached, or does not respond.
 pub(super) fn timed_out(cause: String) -> anyhow::Error {
     in_style(Unserved { cause, was_refused: false })
 }
 
+/// Under the name etcdctl, logs the cause and returns etcdctl's timeout text, which scripts look
+/// for. Otherwise returns the error unchanged.
 fn in_style(error: Unserved) -> anyhow::Error {
     if !Style::get().is_etcdctl {
         return error.into();

@@ -13,6 +13,8 @@ use super::style::Style;
 /// The members of an object; the values are JSON already.
 type Members = Vec<(String, String)>;
 
+/// Builds a JSON object in the given order. The values must be JSON already, and the names must
+/// need no escaping.
 pub(super) fn object<N: AsRef<str>>(members: impl IntoIterator<Item = (N, String)>) -> String {
     let members = members.into_iter().map(|(name, value)| format!("\"{}\":{value}", name.as_ref()));
     format!("{{{}}}", members.collect::<Vec<_>>().join(","))
@@ -39,7 +41,8 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
     // Only the member commands honour --hex.
     let hex = Style::get().hex
         && matches!(method, MemberAdd | MemberList | MemberPromote | MemberRemove | MemberUpdate);
-    // These fields are always printed, under the second name.
+    // Takes pairs of a protobuf name and etcdctl's name for it. These fields are printed even if
+    // they have their default value.
     let renamed = |names: &[(&str, &str)]| -> Members {
         let field = |name: &str| {
             message.get_field_by_name(name).map_or("null".to_owned(), |field| value(&field, hex))
@@ -88,7 +91,8 @@ pub(super) fn response(method: Method, response: &impl Message) -> Result<String
     Ok(object(all))
 }
 
-/// The fields that do not have their default value.
+/// Encodes the fields that do not have their default value. With `hex`, member and cluster ids
+/// become hexadecimal strings.
 fn members(message: &DynamicMessage, hex: bool) -> Members {
     let descriptor = message.descriptor();
     let declared = descriptor.descriptor_proto().field.iter();
@@ -114,6 +118,7 @@ fn value(field: &Value, hex: bool) -> String {
         Value::String(text) => string(text),
         Value::Bytes(bytes) => format!("\"{}\"", STANDARD.encode(bytes)),
         Value::List(items) => array(items.iter().map(|item| value(item, hex))),
+        // Go represents a protobuf `oneof` as a nested object.
         Value::Message(inner) if inner.descriptor().name() == "ResponseOp" => {
             object([("Response", object(members(inner, hex)))])
         }

@@ -13,8 +13,8 @@ use tokio::time::{Instant, sleep, timeout_at};
 use super::connection::{Client, Connection, PAUSE};
 use super::errors::{explain, no_quorum, timed_out};
 
-/// An attempt starts only with this much time left: one that times out leaves the outcome of a
-/// write unknown.
+/// The time that must be left for a retry to start, or half of the command timeout if that is less.
+/// A retry that times out would turn a certain refusal into an unknown outcome.
 const ATTEMPT_TIME_MIN: Duration = Duration::from_millis(250);
 
 /// The attempts of one request, which share the command timeout.
@@ -29,8 +29,8 @@ impl<'a> Failover<'a> {
         Failover { connection, deadline: Instant::now() + connection.timeout, refusals: 0 }
     }
 
-    /// Prepares the next attempt after the client's member has refused one. Fails if no time is
-    /// left.
+    /// Moves `client` to the next reachable endpoint after its member has refused an attempt. Fails
+    /// if no time is left, or if the connection is set not to wait for a quorum.
     pub(crate) async fn next(&mut self, client: &mut Client) -> Result<()> {
         if !self.connection.waits_for_quorum {
             return Err(no_quorum(&client.address().to_string(), Duration::ZERO));
@@ -116,7 +116,7 @@ impl Connection {
         }
     }
 
-    /// All members with known client URLs.
+    /// Lists all members. A member that has never started has no client URLs.
     pub(super) async fn members(&self) -> Result<Vec<pb::Member>> {
         let mut client = self.connect().await?;
         // The member's local view, so that a cluster without a majority can be inspected.

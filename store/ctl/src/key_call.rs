@@ -1,5 +1,5 @@
-//! The way of a `put`, `get`, `del` or `txn` to its member, with the flags `--member` and
-//! `--session`.
+//! Sends a `put`, `get`, `del` or `txn` to the member that `--member` selects, as the client that
+//! `--session` names.
 
 use anyhow::Result;
 use clap::Args;
@@ -20,7 +20,8 @@ pub struct Caller {
     session: SessionChoice,
 }
 
-/// The kind of a call.
+/// The kind of a call. It decides whether the member must first catch up with the session, and how
+/// a failure is explained.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum CallKind {
     LinearizableRead,
@@ -81,6 +82,8 @@ impl Caller {
         if let Some(attempt) = attempt {
             error = route.explain(error, attempt);
         }
+        // The advice is for a session file that has outlived its cluster. A demo's sessions are
+        // deleted together with its data.
         if let Some(session) = &session
             && route.demo_sessions().is_none()
         {

@@ -43,7 +43,8 @@ impl Keys {
         self.key.clone().unwrap_or_default().to_string_lossy().into_owned()
     }
 
-    /// The key and range end as in the API.
+    /// Returns the key and range end for etcd's API, where an empty end means one key, and a zero
+    /// byte means no upper bound.
     pub(super) fn range(&self) -> Result<(Bytes, Bytes)> {
         let key = self.key.clone().unwrap_or_default().into_encoded_bytes();
         if key.is_empty() && !self.prefix && !self.from_key {
@@ -69,7 +70,8 @@ impl Keys {
     }
 }
 
-/// The first key after all keys with `prefix`; a zero byte if there is none.
+/// The range end that covers all keys with `prefix`. If the prefix is empty or all 0xff, that is a
+/// zero byte, which means no upper bound.
 pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
     let mut end = prefix.to_vec();
     while let Some(last) = end.pop() {
@@ -104,7 +106,8 @@ pub struct Put {
 }
 
 impl Put {
-    /// The request; `otherwise` provides the value if none was given.
+    /// Builds the request. `otherwise` provides the value if none was given or, under the name
+    /// `synod`, if it is `-`.
     pub(super) fn request(
         &self,
         otherwise: impl FnOnce() -> Result<Vec<u8>>,
@@ -329,7 +332,8 @@ pub(super) async fn get(target: &Target, caller: &Caller, get: &Get) -> Result<E
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads a range with the method RangeStream.
+/// Reads a range with `RangeStream`, and merges the parts into one response. The command timeout
+/// limits only the retries, not the transfer.
 async fn in_parts(
     connection: &Connection,
     client: &mut Client,

@@ -59,6 +59,7 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
     let mut client = connection.connect().await?;
     match lease {
         Lease::Grant { ttl } => {
+            // With the id 0, the server chooses an id.
             let request = pb::LeaseGrantRequest { ttl: *ttl, id: 0 };
             let done = |answer: &pb::LeaseGrantResponse| {
                 format!("lease {} granted with TTL({}s)", lease_id(answer.id), answer.ttl)
@@ -81,6 +82,7 @@ pub(super) async fn run(connection: &Connection, lease: &Lease) -> Result<ExitCo
                 .ask(&mut client, Method::LeaseTimeToLive, &request)
                 .await
                 .map_err(bad_connection)?;
+            // A negative TTL means that the lease does not exist.
             if connection.format == Format::Json {
                 print::json(Method::LeaseTimeToLive, &answer)?;
             } else if answer.ttl < 0 && Style::get().is_etcdctl {
@@ -153,6 +155,7 @@ async fn keep_alive(connection: &Connection, id: i64, once: bool) -> Result<()> 
     let request = pb::LeaseKeepAliveRequest { id };
     let first: pb::LeaseKeepAliveResponse =
         session.call(Method::LeaseKeepAlive, &request).await.map_err(bad_connection)?;
+    // A TTL of 0 means that the lease does not exist.
     if first.ttl > 0 {
         print_ttl(&first)?;
         if once {

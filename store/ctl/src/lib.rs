@@ -1,7 +1,11 @@
 //! The commands that talk to a cluster of Synod or any other server with the etcd v3 API.
 //!
-//! A single write is never retried: without a response it is reported as possibly executed.
-//! Long-running commands use `session::Session`, which does retry.
+//! A command for a single write retries only after a refusal for lack of a quorum, when the write
+//! was certainly not executed. Without a response, it reports the write as possibly executed.
+//! Long-running commands use `session::Session`, which retries in that case too.
+//!
+//! "Under the name etcdctl" means that the program was started as `etcdctl` or `etcdutl`. It then
+//! reproduces their output and exit statuses.
 
 mod address;
 mod backup;
@@ -151,8 +155,8 @@ pub enum Command {
     Top(top::Top),
 }
 
-// The operations inside a transaction are parsed like the commands, but must not accept these
-// flags.
+// A command's arguments, plus flags such as `--member`. They are separate types because the
+// operations inside a transaction are parsed like the commands, but must not accept these flags.
 #[derive(Args)]
 #[doc(hidden)]
 pub struct WithFlags<C: Args, F: Args> {
@@ -172,7 +176,9 @@ pub fn run_check(target: &Target, check: &check::Check) -> ExitCode {
     finish(target, async || check::run(&Connection::new(target)?, check).await)
 }
 
+/// Runs `work` on a new runtime, prints its error if it fails, and returns the exit status.
 fn finish(target: &Target, work: impl AsyncFnOnce() -> Result<ExitCode>) -> ExitCode {
+    // This has no effect under the name etcdctl, which has set the style already.
     Style { format: target.write_out, hex: target.hex, is_etcdctl: false }.set();
     let runtime = match tokio::runtime::Builder::new_current_thread().enable_all().build() {
         Ok(runtime) => runtime,
@@ -188,7 +194,7 @@ fn finish(target: &Target, work: impl AsyncFnOnce() -> Result<ExitCode>) -> Exit
 }
 
 async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
-    // These talk to no cluster, or to another one.
+    // These commands do not use `--endpoints`.
     match command {
         Command::Version => return Ok(version(env!("CARGO_PKG_VERSION"))),
         Command::Snapshot(command) if command.is_offline() => {
@@ -198,7 +204,7 @@ async fn carry_out(target: &Target, command: &Command) -> Result<ExitCode> {
         Command::Migrate(migrate) => return migrate::run(target, migrate).await,
         _ => {}
     }
-    // These ask one member.
+    // These commands take `--member`, and so choose their own connection.
     match command {
         Command::Put(put) => return kv::put(target, &put.flags, &put.command).await,
         Command::Get(get) => return kv::get(target, &get.flags, &get.command).await,

@@ -5,24 +5,25 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
+/// The start of etcdctl's error for a message that is too large.
 const TOO_LARGE: &str = "rpc error: code = ResourceExhausted desc = ";
 
-/// Of the requests to one target. No flag of `synod` sets them.
+/// The settings for all requests to one cluster. Under the name `synod` they keep their defaults.
 #[derive(Clone, Copy, Debug, Default)]
 pub(crate) struct Limits {
-    /// --debug
+    /// Whether connection attempts are printed (`--debug`).
     pub(super) is_debugging: bool,
     /// How long refused connections are tried again: scripts run etcdctl right after starting a
     /// member.
     pub(super) listener_wait: Duration,
-    /// --max-request-bytes; 0: any
+    /// The largest request in bytes (`--max-request-bytes`); 0 means no limit.
     pub(super) request_bytes_max: usize,
-    /// --max-recv-bytes; 0: any
+    /// The largest response in bytes (`--max-recv-bytes`); 0 means no limit.
     pub(super) answer_bytes_max: usize,
 }
 
 impl Limits {
-    /// With --debug, prints what happens on the way.
+    /// Prints a message to standard error, if `--debug` is set.
     pub(super) fn debug(self, what: impl FnOnce() -> String) {
         if self.is_debugging {
             eprintln!("{}", what());

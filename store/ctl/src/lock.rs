@@ -9,8 +9,8 @@
 //! resource should therefore refuse a fencing token lower than one that it has seen. The token is
 //! the create revision of the key, and is printed.
 //!
-//! A command that runs under a lock never outlives it: the lock is released after the command has
-//! ended, and a command whose lock is lost gets a signal to end.
+//! If a command runs under the lock, the lock is released after the command has exited. If the
+//! lease is lost first, the command gets SIGTERM, and runs without the lock until it exits.
 
 use std::ffi::OsString;
 use std::ops::ControlFlow;
@@ -110,7 +110,8 @@ impl Place {
     async fn take(connection: &Connection, name: &str, value: &str, ttl: i64) -> Result<Place> {
         let mut session = Session::open(connection).await?;
         session.patience = Some(connection.timeout);
-        // A repeated grant leaves an unused lease, which expires. The transaction is idempotent.
+        // The session may repeat both requests, which is safe: a repeated grant leaves an unused
+        // lease, which expires, and the transaction is idempotent.
         let grant = pb::LeaseGrantRequest { ttl, id: 0 };
         let granted: pb::LeaseGrantResponse = session.call(Method::LeaseGrant, &grant).await?;
         let prefix = format!("{name}/");
@@ -219,7 +220,8 @@ impl Place {
         }
     }
 
-    /// Waits until the key is the oldest, and reads it.
+    /// Waits until this participant's key is the oldest in the queue, and so owns the lock. Returns
+    /// a read of that key.
     async fn wait(&self, connection: &Connection) -> Result<pb::RangeResponse> {
         let mut session = Session::lazy(connection);
         let newest_before = pb::RangeRequest {
@@ -302,7 +304,7 @@ fn code(ended: ExitStatus) -> Result<ExitCode> {
 /// Forwards a signal to the command.
 fn pass(child: &Child, signal: Signal) {
     if let Some(process) = child.id().and_then(|id| Pid::from_raw(id as i32)) {
-        // It may have ended just now.
+        // The command may have exited just now.
         let _ = kill_process(process, signal);
     }
 }

@@ -23,7 +23,7 @@ pub struct Login {
     password: Option<String>,
 }
 
-/// Without the password.
+/// Prints no fields, because either may contain the password.
 impl std::fmt::Debug for Login {
     fn fmt(&self, out: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         out.write_str("Login")
@@ -52,7 +52,8 @@ impl Login {
     }
 }
 
-/// Name and password; `prefix` is that of the flags: `dest-` for --dest-user.
+/// Returns the name and password that the two flags give, or `None` without a user. Prompts if the
+/// password is missing. `prefix` begins the flags' names in errors: `dest-` for `--dest-user`.
 pub(super) fn identity(
     user: Option<&str>,
     password: Option<&str>,
@@ -64,7 +65,7 @@ pub(super) fn identity(
         (None, Some(_)) => {
             return Err(Usage(format!("--{prefix}password needs --{prefix}user")).into());
         }
-        // With a password of its own, a name may contain a colon.
+        // If the password has its own flag, a colon is part of the name.
         (Some(user), Some(password)) if !(password.is_empty() && user.contains(':')) => {
             (user, password.to_owned())
         }
@@ -76,7 +77,8 @@ pub(super) fn identity(
     Ok(Some((name.to_owned(), password)))
 }
 
-/// Reads one line from standard input; a terminal does not show it.
+/// Reads a password as one line from standard input. On a terminal, prints `prompt` and turns the
+/// echo off meanwhile.
 pub(super) fn ask(prompt: &str) -> Result<String> {
     let input = io::stdin();
     let shown = if input.is_terminal() { Some(tcgetattr(&input)?) } else { None };

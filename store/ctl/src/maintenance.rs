@@ -65,7 +65,7 @@ pub struct MoveLeader {
 }
 
 pub(super) async fn move_leader(connection: &Connection, to: &MoveLeader) -> Result<ExitCode> {
-    // Only the leader can hand over.
+    // Only the leader can transfer leadership, so look for it among the endpoints.
     for endpoint in &connection.endpoints {
         let Ok(mut client) = connection.connect_at(endpoint).await else {
             continue;
@@ -136,7 +136,7 @@ pub fn version(program_version: &str) -> ExitCode {
     ExitCode::SUCCESS
 }
 
-/// The version of the API, without the last number.
+/// The major and minor version of etcd's API, without the patch number.
 pub(super) fn api_version() -> &'static str {
     ETCD_VERSION.rsplit_once('.').map_or(ETCD_VERSION, |(api, _)| api)
 }

@@ -16,6 +16,7 @@ pub fn read(arguments: &[String]) -> Result<Invocation, ConfigError> {
     config::parse(arguments, std::env::vars_os().filter_map(text))
 }
 
+/// Converts an environment variable to text; `None` if its name or value is not UTF-8.
 fn text((name, value): (OsString, OsString)) -> Option<(String, String)> {
     Some((name.into_string().ok()?, value.into_string().ok()?))
 }

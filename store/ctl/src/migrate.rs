@@ -2,8 +2,8 @@
 //!
 //! A running etcd is copied with a snapshot and followed with a watch, until the copy is up to
 //! date. The change-over then makes the source refuse writes with the alarm that etcd has for
-//! damaged clusters, waits for the last write, compares HashKV of both sides, and founds the new
-//! cluster. Disarming the alarm is the way back.
+//! damaged clusters, waits for the last write, compares HashKV of both sides, and creates the new
+//! cluster's files. To roll back, disarm the alarm.
 //!
 //! `source` talks to the running cluster, `change_over` follows it and does the last steps,
 //! `destination` is where the contents go, `split` checks the members of the new cluster, and

@@ -1,6 +1,7 @@
 //! The `make-mirror` command: copies keys to another cluster, and their changes as they come.
 //!
-//! Revisions, versions and leases are the destination's own; `migrate` keeps them.
+//! Only keys and values are copied. The destination assigns its own revisions and versions, and its
+//! keys have no leases. To preserve those, use `migrate`.
 
 use std::cell::Cell;
 use std::collections::HashSet;
@@ -30,8 +31,8 @@ use super::{kv, login, print};
 
 /// Keys per page of the first copy.
 const PAGE_KEYS: i64 = 1000;
-/// A transaction of several changes stays below this, and so below the default of
-/// --max-request-bytes.
+/// The most bytes of keys and values in a transaction of several changes. It is below the default
+/// of `--max-request-bytes`.
 const TXN_BYTES: usize = 1 << 20;
 /// The watch pauses while so many bytes of changes wait for the destination.
 const BACKLOG_BYTES: usize = 64 << 20;
@@ -125,9 +126,10 @@ pub(super) async fn run(
     let mut destination =
         Destination { mirror, session: Session::open(&other).await?, changes: &changes };
     let mut source = Session::open(connection).await?;
-    // A page may be large.
+    // The requests have no time limit, because a page of keys may be large.
     source.timeout = None;
 
+    // The API does not allow an empty key; a zero byte is the smallest one.
     let key = if mirror.prefix.is_empty() {
         Bytes::from_static(b"\0")
     } else {
@@ -243,7 +245,8 @@ async fn copy(
 }
 
 impl Destination<'_> {
-    /// Applies changes; those of one revision stay together, as far as --max-txn-ops allows.
+    /// Applies watch events. The changes of one revision form one transaction, unless they exceed
+    /// `--max-txn-ops` or `TXN_BYTES`, or change a key twice.
     async fn apply(&mut self, events: Vec<Event>) -> Result<()> {
         let mut events =
             events.into_iter().filter_map(|event| Some((event.r#type(), event.kv?))).peekable();

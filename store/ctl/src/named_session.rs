@@ -23,7 +23,8 @@ use crate::usage::Usage;
 /// for a name.
 const NAME_CHARACTERS_MAX: usize = 32;
 
-/// Follows the token in the file of a session whose last call went through a proxy.
+/// Follows the token in a session's file while the session is ahead of its token, because a call
+/// went through `synod proxy`.
 const PROXY_MARK: &str = " after a proxy";
 
 /// The flag `--session`.
@@ -114,6 +115,8 @@ fn is_name(given: &str) -> Result<bool> {
     Err(Usage(why).into())
 }
 
+/// Whether to send the token, which makes the member catch up with it before the call. A token with
+/// a vector clock comes from causal broadcast, which has no single log.
 fn must_wait(waiting: Waiting, token: &Token) -> bool {
     match waiting {
         Waiting::Always => true,
@@ -122,6 +125,7 @@ fn must_wait(waiting: Waiting, token: &Token) -> bool {
     }
 }
 
+/// Sets a header for the client's requests, replacing any earlier value.
 fn add_metadata(client: &mut Client, name: &str, value: &str) {
     let mut metadata = client.metadata().to_vec();
     metadata.retain(|(other, _)| other != name);
@@ -146,6 +150,7 @@ async fn cluster_directory(route: &Route, client: &mut Client) -> Result<PathBuf
 }
 
 impl NamedSession {
+    /// Opens or creates a session's file. Blocks while another command holds its lock.
     fn open(directory: PathBuf, name: &str) -> Result<NamedSession> {
         let path = directory.join(name);
         let read = || -> std::io::Result<(File, Vec<u8>)> {
@@ -172,8 +177,8 @@ impl NamedSession {
         })
     }
 
-    /// Says how to leave a session that a member cannot catch up with, as when its cluster was
-    /// created again.
+    /// If the member could not catch up with the session, adds the advice to delete the session's
+    /// file. No member may ever catch up if the cluster was restored or recreated.
     pub(crate) fn add_advice(&self, error: anyhow::Error) -> anyhow::Error {
         if !error.to_string().contains("did not catch up with the session") {
             return error;
@@ -220,8 +225,8 @@ fn parse(text: &[u8]) -> Result<Option<Token>> {
     Ok(tokens.pop())
 }
 
-/// A token that covers both. An eventual read may return an older position than the session has
-/// already seen.
+/// Merges two tokens into one that covers both positions. `received` alone is not enough: an
+/// eventual read may return an older position than the session has already seen.
 fn join(known: Token, mut received: Token) -> Token {
     match (&known.place, &mut received.place) {
         (Place::Index(old), Place::Index(new)) => *new = (*new).max(*old),

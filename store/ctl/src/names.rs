@@ -53,7 +53,7 @@ enum EtcdctlCommand {
 /// Builds the parser for `etcdctl`. As in etcdctl, an empty environment variable counts as unset,
 /// and the variable of a boolean flag may be 1 or 0.
 pub(super) fn etcdctl_command() -> clap::Command {
-    // A negative number means "none", as 0 does.
+    // etcdctl accepts a negative `--limit` or `--rev`, which means the same as 0.
     let any_number = |arg: clap::Arg| arg.value_parser(clap::value_parser!(i64));
     let get = |get: clap::Command| get.mut_arg("limit", any_number).mut_arg("rev", any_number);
     Etcdctl::command().mut_subcommand("get", get).mut_args(|arg| {
@@ -252,6 +252,7 @@ fn parse<P: FromArgMatches>(root: &clap::Command, words: Vec<OsString>) -> (P, A
 fn usage_status(error: &clap::Error) -> u8 {
     let context = |kind| error.get(kind).map(ToString::to_string).unwrap_or_default();
     let argument = context(ContextKind::InvalidArg);
+    // etcdctl parses the value of `--lease` in the command, not in its flag parser.
     let is_flag = argument.starts_with('-') && !argument.starts_with("--lease");
     match error.kind() {
         ErrorKind::InvalidSubcommand => etcdctl_status::ERROR,

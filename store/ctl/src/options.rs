@@ -12,7 +12,8 @@ use super::print;
 use super::target::{Target, seconds};
 use crate::srv;
 
-/// etcdctl's default of --command-timeout, for which it waits until an endpoint listens.
+/// How long refused connections are retried if `--command-timeout` is not given. It is etcdctl's
+/// default for that flag.
 const LISTENER_WAIT: Duration = Duration::from_secs(5);
 
 /// The flags.
@@ -76,10 +77,11 @@ pub(super) struct Options {
 }
 
 impl Options {
-    /// Applies them to this process and its target.
+    /// Applies the flags to this process and to `target`. `has_timeout` says whether the user has
+    /// set `--command-timeout`.
     ///
     /// # Errors
-    /// If the SRV records cannot be had.
+    /// If the SRV lookup fails, or finds no acceptable endpoint.
     pub(super) fn apply(self, target: &mut Target, has_timeout: bool) -> Result<()> {
         let span = |seconds: f64| Duration::from_secs_f64(seconds.clamp(0.0, 86_400.0));
         synod_client::set_keep_alive(span(self.keepalive_time), span(self.keepalive_timeout));
@@ -110,7 +112,7 @@ impl Options {
     }
 }
 
-/// Prints the value of every flag, as a variable; not those that are secret.
+/// Prints each global flag as `ETCDCTL_NAME=value`, for `--debug`. Secrets are shown as `***`.
 pub(super) fn print_values(command: &Command, matches: &ArgMatches) {
     for flag in command.get_arguments() {
         let Some(name) = flag.get_long() else { continue };

@@ -25,11 +25,11 @@ pub(super) struct PollResult {
     pub(super) status: pb::StatusResponse,
     pub(super) software: Option<Software>,
     pub(super) members: Vec<pb::Member>,
-    /// The latency of a linearizable read; `None` without a response.
+    /// The latency of a linearizable read; `None` if the read failed or timed out.
     pub(super) read: Option<Duration>,
     /// The metrics by name; samples with different labels are added up.
     pub(super) figures: BTreeMap<String, f64>,
-    /// Empty for etcd, and for a user other than root.
+    /// The load by client. Empty for etcd, and for a user other than root.
     pub(super) clients: ClientsResponse,
 }
 
@@ -101,7 +101,7 @@ async fn page(connection: &Connection, client: &Client) -> Result<String> {
     Ok(String::from_utf8_lossy(&page).into_owned())
 }
 
-/// The figures of the member that a client is connected to.
+/// Fetches the metrics of the member that `client` is connected to, by name.
 pub(super) async fn figures_of(
     connection: &Connection,
     client: &Client,

@@ -86,7 +86,7 @@ pub(super) async fn run(connection: &Connection, asked: &Prefixes) -> Result<Exi
     Ok(ExitCode::SUCCESS)
 }
 
-/// The largest prefixes, then the busiest.
+/// Formats the report: the largest prefixes, the busiest prefixes, and any quotas.
 fn text(answer: &UsageResponse, format: Format) -> String {
     let total = answer.total.clone().unwrap_or_default();
     let size = |row: &PrefixUsage| row.live_bytes.saturating_add(row.history_bytes);
@@ -123,6 +123,8 @@ fn text(answer: &UsageResponse, format: Format) -> String {
     parts.join("\n\n")
 }
 
+/// Formats one row for each prefix, and one for the total. `cells` supplies the columns after the
+/// name.
 fn table(
     format: Format,
     head: &[&str],

@@ -15,7 +15,7 @@ use synod_api::mvccpb::KeyValue;
 use super::response;
 use super::style::{Format, Style};
 
-/// An ANSI colour.
+/// A colour or text attribute. The value is its number in an ANSI escape sequence.
 #[derive(Clone, Copy)]
 pub(super) enum Colour {
     Bold = 1,
@@ -95,7 +95,7 @@ fn harmless(bytes: &[u8]) -> String {
     text
 }
 
-/// Prints a response for a program, in the format that was asked for.
+/// Prints a response as JSON, or as fields or protobuf if `-w` selects those.
 pub(super) fn json(method: Method, answer: &impl Message) -> Result<()> {
     write(&response::written(method, answer)?);
     Ok(())
@@ -143,7 +143,7 @@ pub(super) fn value(value: &[u8]) {
     }
 }
 
-/// Prints a value or other client data.
+/// Prints a value or other client data as a line. On a terminal, control characters are escaped.
 pub fn plain(bytes: &[u8]) {
     if io::stdout().is_terminal() {
         line(harmless(bytes).as_bytes());
@@ -190,7 +190,8 @@ pub(super) fn prefix(prefix: &[u8]) -> String {
     if Style::get().hex {
         return response::hexadecimal(prefix);
     }
-    // Without quotes, these could pass for another level, an escape, or the total.
+    // In the table of `synod usage`, an unquoted prefix could be invisible, or be mistaken for
+    // indentation, an escape sequence, or the row `(total)`.
     let needs_quotes = bare.is_empty() || bare.contains([' ', '\\', '(']);
     if needs_quotes { quoted } else { bare.to_owned() }
 }
@@ -244,7 +245,7 @@ pub(super) fn size(bytes: i64) -> String {
     let units = [("GB", 1e9), ("MB", 1e6), ("kB", 1e3)];
     let bytes = bytes as f64;
     match units.into_iter().find(|(_, size)| bytes >= *size) {
-        // As etcd's tools round it.
+        // As in etcd's tools, a number that rounds to 10 or more has no decimal.
         Some((unit, size)) if bytes >= 9.95 * size => format!("{:.0} {unit}", bytes / size),
         Some((unit, size)) => format!("{:.1} {unit}", bytes / size),
         None => format!("{bytes:.0} B"),

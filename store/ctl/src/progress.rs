@@ -8,8 +8,8 @@ use indicatif::{ProgressBar, ProgressFinish, ProgressStyle};
 
 const LINE_EVERY: Duration = Duration::from_secs(2);
 
-/// Returns a function that takes the stage, the work done, and its total or 0. Dropping it clears
-/// the bar.
+/// Returns a function that reports progress. It takes the name of the stage, the work done, and the
+/// total work, or 0 if that is unknown. Dropping the function clears the bar.
 pub(super) fn reporter() -> impl Fn(&'static str, u64, u64) {
     let style =
         ProgressStyle::with_template("{msg:32} {wide_bar} {elapsed}").expect("a valid template");

@@ -54,6 +54,7 @@ pub(super) async fn run(connection: &Connection, command: &Quota) -> Result<Exit
     let key = |prefix: &OsString| Bytes::copy_from_slice(prefix.as_bytes());
     let answer = match command {
         Quota::Set { prefix, bytes, keys } => {
+            // A limit of 0 means no limit.
             let request = pb::QuotaSetRequest {
                 prefix: key(prefix),
                 max_bytes: bytes.unwrap_or(0),
@@ -91,6 +92,7 @@ pub(super) async fn run(connection: &Connection, command: &Quota) -> Result<Exit
     Ok(ExitCode::SUCCESS)
 }
 
+/// Warns about each quota that covers keys that Kubernetes must be able to write.
 fn warn_if_unsafe(quotas: &[pb::Quota]) {
     for quota in quotas {
         let limits = QuotaLimits { bytes: quota.max_bytes as u64, keys: quota.max_keys as u64 };
@@ -100,7 +102,7 @@ fn warn_if_unsafe(quotas: &[pb::Quota]) {
     }
 }
 
-/// Quotas with their usage.
+/// Formats quotas and their usage as a table. `USED` is the higher of the shares of bytes and keys.
 pub(super) fn table(format: Format, quotas: &[pb::Quota]) -> String {
     let row = |quota: &pb::Quota| {
         let limit = |max: i64, text: String| if max > 0 { text } else { "-".to_owned() };
@@ -108,6 +110,7 @@ pub(super) fn table(format: Format, quotas: &[pb::Quota]) -> String {
             |used: i64, max: i64| if max > 0 { 100.0 * used as f64 / max as f64 } else { 0.0 };
         let used =
             share(quota.used_bytes, quota.max_bytes).max(share(quota.used_keys, quota.max_keys));
+        // A quota is full below 100% if not even the smallest put fits.
         let is_full = used >= 100.0
             || share(quota.used_bytes.saturating_add(PUT_OVERHEAD_BYTES as i64), quota.max_bytes)
                 >= 100.0;

@@ -20,8 +20,8 @@ pub(super) fn words(line: &str) -> Result<Vec<OsString>> {
     Ok(words)
 }
 
-/// The word at the start of `text`, and what follows it. Without quotes, it ends before the first
-/// `is_end`.
+/// Returns the unquoted word at the start of `text`, and the text after it. A word without quotes
+/// ends before the first character for which `is_end` is true.
 pub(super) fn word(text: &str, is_end: fn(char) -> bool) -> Result<(Vec<u8>, &str)> {
     const UNCLOSED: &str = "a quote is not closed";
     if let Some(inner) = text.strip_prefix('\'') {
@@ -59,9 +59,11 @@ fn unescape<'a>(text: &'a str, word: &mut Vec<u8>) -> Option<&'a str> {
         '0'..='7' => number(text, 3, 8)?,
         'u' => number(rest, 4, 16)?,
         'U' => number(rest, 8, 16)?,
-        // These are the control characters 7 to 13, in order.
+        // `\a` to `\r` in this list are the control characters 7 to 13. Any other character stands
+        // for itself.
         _ => ("abtnvfr".find(first).map_or(first.into(), |at| 7 + at as u32), rest),
     };
+    // As in Go, hexadecimal and octal escapes give one byte, and the others a character in UTF-8.
     match first {
         'x' | '0'..='7' => word.push(code.try_into().ok()?),
         _ => word.extend(char::from_u32(code)?.encode_utf8(&mut [0; 4]).as_bytes()),

@@ -69,8 +69,8 @@ pub(super) fn written_of_each(
     Ok(text.into_bytes())
 }
 
-/// Encodes a response as a line of JSON. Responses that are not reshaped are serialized directly,
-/// which keeps the order of their fields.
+/// Encodes a response as a line of JSON. Responses about leases, transactions and watches go
+/// through `value`. The others are serialized directly, which keeps the order of their fields.
 fn text(method: Method, answer: &impl Message) -> Result<String> {
     let is_reshaped = matches!(
         method,
@@ -102,7 +102,8 @@ pub(super) fn value(method: Method, answer: &impl Message) -> Result<Value> {
     Ok(value)
 }
 
-/// Adds to the responses about leases the fields that etcdctl prints in place of the protocol's.
+/// Adds etcdctl's field names to a response about leases, beside the protocol's names, so that a
+/// script can use either.
 fn reshape(method: Method, value: &mut Value) {
     let Value::Object(fields) = value else { return };
     if !matches!(
@@ -161,6 +162,7 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
         let is_unset = field.supports_presence() && !message.has_field(&field);
         match (field.name(), &*value) {
             ("header", Field::Message(header)) => write_header(lines, header),
+            // etcdctl does not print these fields.
             (
                 "error" | "watch_id" | "fragment" | "created" | "canceled" | "compact_revision"
                 | "cancel_reason",
@@ -187,6 +189,7 @@ fn write_fields(lines: &mut String, prefix: &str, message: &DynamicMessage) {
                             }
                         }
                         plain => {
+                            // Each item gets a line under the singular name: `keys` becomes `Key`.
                             write_field(lines, prefix, name.trim_end_matches('s'), plain, None)
                         }
                     }

@@ -45,7 +45,7 @@ pub(crate) enum Attempt {
 pub(crate) struct Route {
     pub(crate) connection: Connection,
     demo: Option<Overview>,
-    /// The demo's member that the command asks, if a fault keeps that member from working.
+    /// The demo's member that the command asks, if that member is cut off or has no quorum.
     impaired: Option<DemoMember>,
     has_default_timeout: bool,
 }
@@ -130,7 +130,9 @@ impl Route {
         self.use_member(member)
     }
 
-    /// Chooses a working member, unless the user's endpoints select certain members.
+    /// Switches to a working member if the first endpoint's member is stopped or cut off. This
+    /// happens only if the endpoints are the default or list all members: a shorter list is a
+    /// deliberate choice.
     fn avoid_faults(&mut self, target: &Target, demo: &Overview) -> Result<()> {
         let Some(first) = member_at(demo, &target.endpoints[0]) else { return Ok(()) };
         let is_listed = |member: &DemoMember| {
@@ -166,7 +168,8 @@ impl Route {
         Ok(())
     }
 
-    /// Records whether a fault affects the chosen member, for [`Route::explain`].
+    /// Records whether a fault affects the chosen member, for [`Route::explain`], and turns retries
+    /// off if that member has no quorum.
     fn note_impairment(&mut self, member: &DemoMember) {
         if member.is_cut || member.lacks_quorum {
             self.impaired = Some(member.clone());
@@ -176,7 +179,8 @@ impl Route {
         self.connection.waits_for_quorum = !member.lacks_quorum;
     }
 
-    /// Shortens the default timeout for a read that cannot succeed until the demo is healed.
+    /// Shortens the default timeout of a read at a member that is cut off or has no quorum. If that
+    /// read has to wait for other members, it would wait until the demo is healed.
     pub(crate) fn limit_hopeless_read(&mut self) {
         if self.impaired.is_some() && self.has_default_timeout {
             self.connection.timeout = HOPELESS_READ_MAX;

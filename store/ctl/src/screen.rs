@@ -55,7 +55,7 @@ const GRAPH_LINES: u16 = 16;
 #[derive(Clone, Default)]
 pub(super) struct ScreenContent {
     pub(super) rows: Vec<Cells>,
-    /// For each row, the calls a second at each poll, the last one at the end.
+    /// For each row, the calls per second at each poll, oldest first.
     pub(super) calls: Vec<Vec<u64>>,
     pub(super) clients: Vec<busiest::Cells>,
     pub(super) errors: String,
@@ -77,7 +77,7 @@ pub(super) fn draw(frame: &mut Frame<'_>, content: &ScreenContent, first: usize)
     let [above, below] =
         Layout::vertical([Constraint::Length(lines), Constraint::Fill(1)]).areas(area);
     frame.render_widget(table(content, first..first + shown, area.width), above);
-    // The graphs keep half of the rest.
+    // The clients take at most half of the remaining lines, so that there is room for the graphs.
     let count = content.clients.len().min(usize::from((below.height / 2).saturating_sub(FRAME)));
     let lines = if count == 0 { 0 } else { count as u16 + FRAME };
     let [middle, below] =
@@ -197,7 +197,8 @@ fn graphs(frame: &mut Frame<'_>, content: &ScreenContent, area: Rect) {
             calls.iter().max().copied().unwrap_or_default()
         );
         let block = Block::bordered().title(cut(&title, place.width.saturating_sub(2)));
-        // All have one scale, so that they can be compared.
+        // Show as many recent polls as fit. All graphs have the same scale, so that they can be
+        // compared.
         let latest = &calls[calls.len().saturating_sub(inside)..];
         frame.render_widget(Sparkline::default().data(latest).max(most.max(1)).block(block), place);
     }

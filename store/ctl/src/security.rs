@@ -39,7 +39,7 @@ pub struct Security {
 }
 
 impl Security {
-    /// From texts, of which empty ones ask for nothing.
+    /// Builds the settings from file paths. An empty path counts as not given.
     pub fn new(cacert: &str, cert: &str, key: &str, insecure_skip_tls_verify: bool) -> Security {
         let path = |text: &str| Some(text).filter(|text| !text.is_empty()).map(PathBuf::from);
         Security {
@@ -60,7 +60,8 @@ impl Security {
             || self.is_forced
     }
 
-    /// The flags that give these settings in any working directory.
+    /// Returns these settings as flags for a printed command. The paths are absolute, so that the
+    /// command works in any directory.
     pub(super) fn flags(&self) -> impl Iterator<Item = String> {
         let files = [("cacert", &self.cacert), ("cert", &self.cert), ("key", &self.key)];
         let files = files.into_iter().filter_map(|(flag, path)| {
@@ -77,7 +78,8 @@ impl Security {
         Ok(Arc::new(self.files(&["h2"])?.open()?))
     }
 
-    /// The settings for a client of these protocols.
+    /// Returns the TLS settings without reading the files. `speaks` lists the ALPN protocols; an
+    /// empty list allows any.
     pub(super) fn files(&self, speaks: &'static [&'static str]) -> Result<ClientFiles> {
         let identity = match (&self.cert, &self.key) {
             (Some(cert), Some(key)) => Some((cert.clone(), key.clone())),

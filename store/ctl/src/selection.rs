@@ -38,8 +38,9 @@ impl EndpointSelection {
     }
 }
 
-/// Asks one endpoint after the other. Reports those that do not respond, and continues; also
-/// returns the last error.
+/// Sends a `Status` or `HashKV` request to one endpoint after the other. Prints the error of an
+/// endpoint that fails, and continues. Returns the responses with their endpoints, and the last
+/// error.
 pub(super) async fn ask_each<M: Message + Default>(
     connection: &Connection,
     endpoints: &[Endpoint],

@@ -25,7 +25,7 @@ use super::style::Style;
 /// The pause after the first failure; it doubles with each further one.
 const FIRST_PAUSE: Duration = Duration::from_millis(50);
 const LONGEST_PAUSE: Duration = Duration::from_secs(1);
-/// After so many refused tokens in a row, logging in again will not help.
+/// How often in a row a call logs in again after a refused token, before it gives up.
 const LOGINS: u32 = 5;
 /// etcdctl's defaults of --keepalive-time and --keepalive-timeout.
 const KEEP_ALIVE: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(6));
@@ -38,7 +38,7 @@ pub(super) struct Session<'a> {
     client: Option<Client>,
     /// How long a call is retried after its first failure; `None` means forever.
     pub(super) patience: Option<Duration>,
-    /// The time limit of one attempt of [`Session::call`].
+    /// The time limit of one attempt of [`Session::call`]; `None` means no limit.
     pub(super) timeout: Option<Duration>,
     /// When the last attempt of [`Session::call`] was sent.
     pub(super) sent: Instant,
@@ -68,7 +68,8 @@ impl<'a> Session<'a> {
         Ok(session)
     }
 
-    /// A further session to a cluster that has responded before; it connects with its first call.
+    /// Creates a session that connects with its first call. Use it for a cluster that has responded
+    /// before: unlike `open`, it does not report a wrong address at once.
     pub(super) fn lazy(connection: &'a Connection) -> Session<'a> {
         synod_client::set_keep_alive(KEEP_ALIVE.0, KEEP_ALIVE.1);
         let endpoints = connection.endpoints.clone();
@@ -143,8 +144,8 @@ impl<'a> Session<'a> {
         }
     }
 
-    /// A watch that resumes after its last event. Returns when `on` breaks, or has seen the server
-    /// cancel the watch.
+    /// Runs a watch, and passes each response to `on`. After a failure, the watch resumes after its
+    /// last event. Returns when `on` breaks, or after `on` was given the server's cancellation.
     pub(super) async fn watch(
         &mut self,
         create: pb::WatchCreateRequest,
@@ -167,8 +168,8 @@ impl<'a> Session<'a> {
             };
             let attempt = async {
                 let mut client = self.client().await?;
-                // A member that is cut off from the leader then ends the stream, and another one
-                // takes over.
+                // With this header, a member that has lost its leader closes the stream, so that
+                // the watch can move to another member.
                 if self.endpoints.len() > 1 {
                     client.set_metadata(vec![("hasleader".to_owned(), "true".to_owned())]);
                 }
@@ -212,12 +213,14 @@ impl<'a> Session<'a> {
         if let Some(client) = self.client.take() {
             return Ok(client);
         }
-        // Before connecting, so that a cancelled attempt also leads to the next endpoint.
+        // Rotate before connecting, so that a cancelled attempt also leads to the next endpoint.
         self.endpoints.rotate_left(1);
         self.connection.connect_to(&self.endpoints, Vec::new()).await
     }
 
-    /// Prepares the next attempt after an error, or returns the error if there is to be none.
+    /// Decides whether to retry after an error. Returns `Ok` for a retry: at once after a refused
+    /// token, and otherwise after a pause. Returns the error if it is permanent, or the logins or
+    /// `patience` are used up.
     async fn recover(&self, error: anyhow::Error, failures: &mut Failures) -> Result<()> {
         match error.downcast_ref::<Refusal>() {
             Some(refusal) if is_token_refusal(&refusal.message) => {
@@ -233,11 +236,12 @@ impl<'a> Session<'a> {
         if self.patience.is_some_and(|patience| since.elapsed() >= patience) {
             return Err(error);
         }
-        // A failover is not worth a message; an outage is. Under the name etcdctl it has been
-        // logged.
+        // Stay silent during a quick failover, and report an outage once, at the sixth failure.
+        // Under the name etcdctl, timeouts and unreachable endpoints have been logged already.
         if failures.count == 5 && !Style::get().is_etcdctl {
             eprintln!("synod: {error:#}; retrying");
         }
+        // The limit on the exponent only prevents an overflow.
         let pause: Duration = FIRST_PAUSE * (1 << failures.count.min(8));
         tokio::time::sleep(pause.min(LONGEST_PAUSE)).await;
         failures.count = failures.count.saturating_add(1);

@@ -90,7 +90,7 @@ async fn save(connection: &Connection, file: &Path) -> Result<ExitCode> {
     let mut part = file.as_os_str().to_owned();
     part.push(".part");
     let part = PathBuf::from(part);
-    // A file that an interrupted run has left would keep its mode.
+    // Remove the file of an interrupted run. Reusing it would keep its permissions.
     let _ = std::fs::remove_file(&part);
     let out = File::options().write(true).create_new(true).mode(0o600).open(&part);
     let mut out = out.with_context(|| format!("cannot write {}", part.display()))?;
@@ -155,6 +155,8 @@ fn status(format: Format, file: &Path) -> Result<ExitCode> {
     // no hash.
     let is_copied = std::fs::metadata(file).is_ok_and(|found| found.len() % SECTOR_BYTES == 0);
     let image = Image::open(file, if is_copied { Hash::Skipped } else { Hash::Checked })?;
+    // A file in etcd's format gets etcdutl's own hash. Any other snapshot is loaded, and gets the
+    // HashKV of its newest revision.
     let status = match image.db() {
         Some(db) => etcd::status(db).map_err(|error| error.within(file))?,
         None => {
@@ -248,8 +250,8 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
 /// Creates the data directory of one member of a new cluster from a snapshot file.
 fn restore(file: &Path, flags: &[String]) -> Result<ExitCode> {
     let (RestoreFlags { bump, hash }, flags) = restore_flags(flags)?;
-    // As etcdutl does, ignore the ETCD_ variables: a start script runs this with those of the
-    // member.
+    // As etcdutl does, ignore the ETCD_ variables: a start script may run this command in the
+    // environment that is meant for the member.
     let values = match config::parse(&flags, std::iter::empty())? {
         Invocation::Run(values) => values,
         Invocation::Help | Invocation::Version => {

@@ -13,7 +13,8 @@ pub(crate) struct Software {
 }
 
 impl Software {
-    /// `None` if the member does not say: it is etcd, or an older release of Synod.
+    /// Asks the member that `client` is connected to. Returns `None` if the call fails, or the
+    /// member is etcd or an older release of Synod.
     pub(crate) async fn of(client: &mut Client) -> Option<Software> {
         let request = StatusRequestExtension { wants_software: true };
         let StatusExtension { protocol, release, .. } =

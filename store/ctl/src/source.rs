@@ -31,12 +31,12 @@ const REPORT_EVERY: Duration = Duration::from_secs(2);
 const OUTAGE_MAX: Duration = Duration::from_secs(60);
 /// Connections over which `migrate` reads the leases of the source.
 const LEASE_READERS_MAX: usize = 16;
-/// Another connection is opened for so many leases.
+/// The number of leases that one connection reads before a further connection is worth opening.
 const LEASES_PER_READER: usize = 64;
-/// The first key, and as the end of a range, all keys.
+/// The smallest key. As the end of a range it means no upper bound, so `ALL..ALL` covers all keys.
 const ALL: &[u8] = b"\0";
 
-/// The reason why a copy cannot be brought up to date. A new copy can.
+/// An error that makes the current copy useless, but that a new copy can overcome.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(super) struct Outdated(pub(super) String);
@@ -68,21 +68,23 @@ fn drops_compacted_deletions(version: &str) -> bool {
 pub(super) enum AuthComparison {
     Equal,
     Changed,
-    /// etcd 3.4 does not report a changed password.
+    /// The source has no `AuthStatus` (etcd 3.4), so a change such as a new password cannot be
+    /// detected.
     Unknown,
 }
 
 /// Configures a session for a migration.
 ///
-/// Requests have no time limit, because a snapshot or a hash takes as long as the store is large,
-/// and delays other requests. The session's pings detect a member that hangs.
+/// Requests have no time limit, because the time for a snapshot or a hash grows with the store, and
+/// they delay other requests. The session's pings detect a member that hangs.
 fn patient<'a>(connection: &Connection, mut session: Session<'a>) -> Session<'a> {
     session.timeout = None;
     session.patience = Some(OUTAGE_MAX.max(connection.timeout));
     session
 }
 
-/// Sends all events from a revision on. Returns only when that is impossible.
+/// Watches all keys of the source from `start_revision` on, and sends the events to `events`.
+/// Returns only on failure, with `Outdated` if a needed revision was compacted.
 pub(super) async fn watch(
     connection: &Connection,
     start_revision: i64,
@@ -123,10 +125,11 @@ impl<'a> Source<'a> {
         Ok(Source { connection, session: patient(connection, Session::open(connection).await?) })
     }
 
-    /// Copies everything through a temporary file; returns the store, and its users and roles.
+    /// Downloads a snapshot into the temporary `file`, and loads it. Returns the copy, and its
+    /// users and roles.
     pub(super) async fn copy(&mut self, mut file: File) -> Result<(Follower, Auth)> {
-        // A snapshot is local to a member. After a linearizable read, this one has all acknowledged
-        // changes.
+        // A snapshot holds one member's local data. After a linearizable read at that member, the
+        // data includes all acknowledged writes.
         self.last_revision().await?;
         let mut bytes = 0u64;
         let mut reported = Instant::now();
@@ -167,7 +170,8 @@ impl<'a> Source<'a> {
         let status =
             self.session.call::<pb::StatusResponse>(Method::Status, &pb::StatusRequest {}).await;
         let status = status.map_err(name_the_role)?;
-        // The text format of protobuf varies its spaces.
+        // Alarms are in protobuf's text format, whose spacing varies, so compare only the first
+        // word.
         let mark = format!("memberID:{MARK}");
         let is_ours = |error: &String| error.split_whitespace().next() == Some(&mark);
         if status.errors.iter().any(|error| error.contains("CORRUPT") && !is_ours(error)) {
@@ -183,7 +187,8 @@ impl<'a> Source<'a> {
         })
     }
 
-    /// Makes the cluster refuse all writes, or accept them again.
+    /// With `Activate`, raises the CORRUPT alarm, which makes the source refuse all writes. With
+    /// `Deactivate`, clears that alarm again.
     pub(super) async fn stop_writes(&mut self, action: AlarmAction) -> Result<()> {
         let request = pb::AlarmRequest {
             action: action.into(),
@@ -235,7 +240,8 @@ impl<'a> Source<'a> {
         self.session.call(Method::HashKv, &pb::HashKvRequest { revision: 0 }).await
     }
 
-    /// Removes the leases that the source no longer has; returns the ids of those that it has.
+    /// Removes from the copy the leases that the source no longer has. Returns the ids of the
+    /// source's leases.
     pub(super) async fn prune_leases(&mut self, follower: &mut Follower) -> Result<BTreeSet<i64>> {
         let list: pb::LeaseLeasesResponse =
             self.session.call(Method::LeaseLeases, &pb::LeaseLeasesRequest {}).await?;

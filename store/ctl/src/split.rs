@@ -39,8 +39,11 @@ pub(super) fn check_flags(values: &Values) -> Result<()> {
     .into())
 }
 
-/// Refuses a smaller cluster that takes over members of the source; warns of other lists that leave
-/// some out.
+/// Compares the new member list with the source's voters, which are matched by name or peer URL.
+///
+/// A shorter list that keeps some voters is refused: the others would form a second cluster. Any
+/// other list that is shorter, or keeps only some voters, gets a warning. `--fewer-members` turns
+/// both off.
 pub(super) fn check_members(
     source: &[pb::Member],
     new: &InitialCluster,

@@ -5,14 +5,15 @@ use hickory_resolver::TokioResolver;
 use hickory_resolver::proto::rr::RData;
 use synod_front::values::Address;
 
-/// The services for clients, that with TLS first, and the schemes of their URLs.
+/// The SRV service names for clients, each with the scheme of its URLs.
 const CLIENT_SERVICES: [(&str, &str); 2] = [("etcd-client-ssl", "https"), ("etcd-client", "http")];
 
 /// The result of one lookup of both services.
 pub struct Records {
-    /// Sorted, because servers return records in any order. Never empty.
+    /// The records' URLs. They are sorted, because DNS servers return records in any order. Never
+    /// empty.
     pub urls: Vec<Address>,
-    /// Why there may be more records.
+    /// The error of one of the two lookups, if it failed. `urls` may then be incomplete.
     pub failure: Option<String>,
 }
 
@@ -25,17 +26,18 @@ pub(crate) async fn endpoints(domain: &str, suffix: &str) -> Result<Vec<String>>
 /// A resolver with the system's configuration.
 ///
 /// # Errors
-/// If that cannot be read.
+/// If `/etc/resolv.conf` cannot be read.
 pub fn system_resolver() -> Result<TokioResolver> {
     let resolver = TokioResolver::builder_tokio().and_then(|builder| builder.build());
     resolver.context("cannot read the DNS configuration (/etc/resolv.conf)")
 }
 
-/// Looks up the records of a domain; `suffix` is appended to the services' names. Without a final
-/// dot, the search list applies to the domain.
+/// Looks up `_SERVICE-SUFFIX._tcp.DOMAIN` for both `services`, each given with its URL scheme. An
+/// empty `suffix` is left out. Unless the domain ends with a dot, the resolver's search list
+/// applies.
 ///
 /// # Errors
-/// If no record is found.
+/// If no record is found, or a record does not give a valid URL.
 pub async fn look_up(
     resolver: &TokioResolver,
     domain: &str,

@@ -111,8 +111,8 @@ async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
     if !has_backup {
         return None;
     }
-    // Only members on standby have answered. Ask their leader, or every member if one knows no
-    // leader.
+    // Only members that do not upload (standby) have answered. Ask their leader, or every member if
+    // one of them knows no leader (id 0).
     let may_upload = |id| answers.iter().any(|(_, answer)| [0, id].contains(&answer.leader));
     let members = connection.members().await.unwrap_or_default();
     for url in
@@ -175,7 +175,7 @@ pub(super) async fn of_endpoints(connection: &Connection, asked: &StatusArgs) ->
     Ok(code)
 }
 
-/// The member that answered.
+/// The id of the member that answered.
 fn member(answer: &pb::StatusResponse) -> u64 {
     answer.header.as_ref().map_or(0, |header| header.member_id)
 }
@@ -189,7 +189,8 @@ fn raft_columns(answer: &pb::StatusResponse) -> [String; 5] {
     [leads.to_string(), answer.is_learner.to_string(), term, index, applied]
 }
 
-/// Asks the endpoints; a success if all have answered.
+/// Requests the status of each endpoint. Returns the responses, and an exit status that is a
+/// success only if all endpoints have answered.
 async fn ask(connection: &Connection, asked: &StatusArgs) -> Result<(Vec<Answer>, ExitCode)> {
     let endpoints = asked.selection.endpoints(connection).await?;
     let (answers, _) =

@@ -1,4 +1,4 @@
-//! What the command line says about output: the format, and whose words and shapes it has.
+//! The output settings of the process: the format, and whether to imitate etcdctl.
 
 use std::sync::OnceLock;
 
@@ -20,8 +20,9 @@ pub enum Format {
 }
 
 impl Format {
-    /// What commands distinguish: JSON stands for all formats that [`response`](super::response)
-    /// writes.
+    /// Maps `Fields` and `Protobuf` to `Json`, so that a command needs only one branch for all
+    /// machine-readable formats. [`response`](super::response) reads the actual format from
+    /// `Style`.
     pub(super) fn of_rows(self) -> Format {
         match self {
             Format::Fields | Format::Protobuf => Format::Json,
@@ -36,14 +37,15 @@ pub(super) struct Style {
     pub(super) format: Format,
     /// Print bytes and IDs in hexadecimal.
     pub(super) hex: bool,
-    /// The exact shapes of etcdctl: some differ from what `synod` printed before it had them.
+    /// Whether the program was started as `etcdctl` or `etcdutl`, and so must reproduce their
+    /// output and exit statuses exactly.
     pub(super) is_etcdctl: bool,
 }
 
 static STYLE: OnceLock<Style> = OnceLock::new();
 
 impl Style {
-    /// Sets the style for the process.
+    /// Sets the style for the process. Only the first call has an effect.
     pub(super) fn set(self) {
         let _ = STYLE.set(self);
     }

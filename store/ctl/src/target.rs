@@ -63,11 +63,13 @@ pub struct Target {
     pub(super) defaults: Defaults,
 }
 
-/// The flags that the user has left at their defaults. Beside a demo, a command may choose better
-/// values for them.
+/// Which flags the user has left at their defaults. If the cluster is a `synod demo`, a command may
+/// choose better values for them.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Defaults {
+    /// True if `--endpoints` was not given.
     pub(super) has_endpoints: bool,
+    /// True if `--command-timeout` was not given.
     pub(super) has_timeout: bool,
 }
 

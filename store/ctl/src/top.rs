@@ -1,9 +1,10 @@
 //! The `top` command: a live view of members with roles, terms, indexes, rates, latencies, sync
 //! times and watchers.
 //!
-//! All but the clients comes from the status call, the member list and the metrics page under
-//! etcd's names, so that it works with etcd, too. Rates are differences between two polls. Read
-//! latency is measured here: each poll reads a key as a client would.
+//! Most data comes from the status call, the member list and the metrics page under etcd's names,
+//! so the command works with etcd, too. Only Synod reports its clients, protocol and release. Rates
+//! are differences between two polls. Read latency is measured here: each poll reads a key as a
+//! client would.
 
 use std::collections::BTreeMap;
 use std::io::IsTerminal;
@@ -27,7 +28,7 @@ use super::signals::{StopSignals, ended_by};
 use super::style::Format;
 use crate::{busiest, software};
 
-/// The polls that a graph may show: more than a terminal has columns.
+/// The number of polls kept for a graph, which shows one poll per terminal column.
 const POLLS_KEPT: usize = 500;
 
 /// `synod top`
@@ -139,7 +140,8 @@ async fn show(
             () = &mut polling => {}
             changed = contents.changed() => changed?,
             event = events.recv() => match event {
-                // The terminal's size may have changed.
+                // Any event but a quit key leads to a redraw, which also handles a resized
+                // terminal.
                 Some(event) if !is_end(&event) => first = scrolled(&event, first, shown),
                 _ => return Ok(ExitCode::SUCCESS),
             },
@@ -173,13 +175,15 @@ struct Cluster {
     members: Vec<pb::Member>,
     /// The member ids by endpoint.
     ids: BTreeMap<Endpoint, u64>,
+    /// The results of the previous poll, from which rates are computed.
     polls: BTreeMap<Endpoint, PollResult>,
     /// Each endpoint's calls per second at the recent polls, oldest first.
     calls: BTreeMap<Endpoint, Vec<u64>>,
 }
 
 impl Cluster {
-    /// Polls the given endpoints, and all members that are at none of them.
+    /// Polls the endpoints of `--endpoints`, and then the members that those endpoints do not
+    /// cover.
     async fn poll(&mut self, connection: &Connection) -> ScreenContent {
         let mut all = connection.endpoints.clone();
         let mut polls = poll_all(connection, &all).await;
@@ -308,8 +312,8 @@ impl Cluster {
     }
 }
 
-/// By how much a metric has grown since the last poll; `None` if there was none, or if the metric
-/// is missing.
+/// By how much a metric has grown since the previous poll; `None` without a previous poll, or if
+/// the metric is missing. A counter that has fallen, as after a restart, gives 0.
 fn gained(before: Option<&PollResult>, now: &PollResult, name: &str) -> Option<f64> {
     Some((now.figures.get(name)? - before?.figures.get(name)?).max(0.0))
 }

@@ -105,7 +105,8 @@ pub(super) async fn run(target: &Target, caller: &Caller, txn: &Txn) -> Result<E
     Ok(ExitCode::SUCCESS)
 }
 
-/// Reads standard input; on a terminal with a prompt for each part, until the last one is complete.
+/// Reads the transaction from standard input. `synod` reads a pipe to its end. On a terminal, with
+/// `--interactive`, or under the name etcdctl, reading stops at the third empty line.
 fn text(txn: &Txn) -> std::io::Result<String> {
     let mut text = String::new();
     let input = std::io::stdin();
@@ -206,7 +207,7 @@ fn comparison(line: &str) -> Result<pb::Compare> {
 /// Parses a `put`, `get` or `del` line, with the flags of the command of that name.
 fn operation(line: &str) -> Result<pb::RequestOp> {
     let operation = Operation::try_parse_from(words(line)?).map_err(|wrong| {
-        // The first paragraph has the error; the others refer to a command line.
+        // Keep only the first paragraph of clap's message. The rest is help for a command line.
         let wrong = wrong.to_string();
         let why: Vec<&str> = wrong.lines().take_while(|line| !line.is_empty()).flat_map(str::split_whitespace).collect();
         let why = why.join(" ");

@@ -8,7 +8,7 @@ use synod_front::values::ConfigError;
 use super::errors::Refusal;
 use super::style::Style;
 
-/// An error of the command line that only a command can find.
+/// A mistake on the command line that clap cannot detect. It gives the exit status for wrong usage.
 #[derive(Debug, thiserror::Error)]
 #[error("{0}")]
 pub(crate) struct Usage(pub(crate) String);

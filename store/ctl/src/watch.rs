@@ -85,6 +85,7 @@ async fn interactive(connection: &Connection) -> Result<ExitCode> {
         }
     });
     let mut watches = FuturesUnordered::new();
+    // One sender for each watch, through which `progress` sends its request.
     let mut askers: Vec<UnboundedSender<pb::WatchRequest>> = Vec::new();
     loop {
         tokio::select! {
@@ -164,7 +165,7 @@ async fn one(
     outcome.map(|()| ExitCode::SUCCESS)
 }
 
-/// Reports a watch that the server has cancelled.
+/// Reports a watch that the server has cancelled. Always returns an error.
 fn cancelled(connection: &Connection, answer: &pb::WatchResponse) -> Result<()> {
     let reason = &answer.cancel_reason;
     let compacted = answer.compact_revision;
@@ -219,6 +220,8 @@ fn print_events(connection: &Connection, watch: &Watch, answer: &pb::WatchRespon
         }
         let Some((program, words)) = watch.command.split_first() else { continue };
         for (event, pair) in events.iter().filter_map(|event| Some((event, event.kv.as_ref()?))) {
+            // etcdctl passes the revision of the response's header, and Synod the event's own
+            // revision.
             let revision = if is_etcdctl { revision } else { pair.mod_revision };
             let status = run_for(program, words, event, pair, revision)
                 .with_context(|| format!("cannot run {}", program.to_string_lossy()))?;

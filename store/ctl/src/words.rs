@@ -1,7 +1,8 @@
 //! Rewrites a command line so that clap accepts what the flag parser of etcd's tools accepts.
 //!
-//! There a command's flag may stand before the command, a switch may have a value
-//! (`--prefix=true`), a value may start with a hyphen, and a command may be abbreviated.
+//! In etcd's tools, a command's flag may stand before the command, a switch (a boolean flag) may
+//! have a value (`--prefix=true`), a value may start with a hyphen, and a command may be
+//! abbreviated.
 
 use std::ffi::OsString;
 
@@ -9,7 +10,8 @@ use clap::{Arg, ArgAction, Command};
 use synod_front::values::boolean;
 use synod_member::config::{Kind, all_flags};
 
-/// The switches of `snapshot restore` besides those of a member. It parses its flags itself.
+/// The switches that `snapshot restore` has in addition to a member's. That command parses its
+/// flags itself, so clap does not know them.
 const RESTORE_SWITCHES: [&str; 2] = ["mark-compacted", "skip-hash-check"];
 
 /// Whose command line it is.
@@ -71,8 +73,9 @@ fn needs_value(arg: &Arg) -> bool {
     arg.get_action().takes_values() && !is_optional
 }
 
-/// Whether a word is a flag that clap does not know, and the next word is its value. A member's
-/// flags may have one hyphen.
+/// For a word that clap does not know: whether it is a flag that takes the next word as its value.
+/// That is assumed unless it contains `=` or is a known switch. A member's flags may have one
+/// hyphen or two.
 fn is_foreign_flag_with_value(word: &OsString) -> bool {
     let Some(name) = word.to_str().and_then(|word| word.strip_prefix('-')) else { return false };
     let name = name.strip_prefix('-').unwrap_or(name);
@@ -95,10 +98,12 @@ fn subcommand<'c>(command: &'c Command, word: &OsString, dialect: Dialect) -> Op
     })
 }
 
-/// Returns the same command line in the form that clap expects.
+/// Returns the same command line in the form that clap expects. The first of `words` must be the
+/// program's name.
 pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<OsString> {
     let mut words = words.into_iter().peekable();
     let mut head: Vec<OsString> = words.next().into_iter().collect();
+    // The commands recognized so far, from the program to the innermost subcommand.
     let mut path = vec![root];
     // The flags that stand before the command they belong to.
     let mut early = Vec::new();
@@ -143,16 +148,19 @@ pub fn rewrite(root: &Command, words: Vec<OsString>, dialect: Dialect) -> Vec<Os
 fn rewrite_flags(path: &[&Command], words: Vec<OsString>, dialect: Dialect) -> Vec<OsString> {
     let command = path[path.len() - 1];
     let is_restore = command.get_name() == "restore";
-    // Everything from this argument on is passed to a program or to a member, so the known flags
-    // must come first.
+    // The index of the positional argument from which everything is passed to a program or to a
+    // member, if there is one. Flags that clap should parse must be moved before it.
     let trailing = command.get_positionals().position(Arg::is_trailing_var_arg_set);
+    // The words are sorted into three groups: clap's flags, the arguments of a command with a
+    // trailing list, and the flags that `restore` parses itself.
     let mut result = Vec::new();
     let mut arguments = Vec::new();
     let mut foreign = Vec::new();
     let mut words = words.into_iter().peekable();
     while let Some(word) = words.next() {
         let flag = Flag::parse(&word);
-        // `-data-dir` is a member's flag, not `-d` with a value.
+        // `-data-dir` is a member's flag, not `-d` with a value. Only `-w`, the output format,
+        // stays a short flag.
         let is_members =
             is_restore && flag.as_ref().is_some_and(|flag| !flag.is_long && flag.name != "w");
         let known = match &flag {

@@ -1,7 +1,9 @@
-//! The proxy's implementation of the services' backend, without a local store.
+//! Lets the request handlers of `synod_front` (the services) run in the proxy as they do in a
+//! member.
 //!
 //! Writes are sent to the members; `calls` answers what a member would read from its store. The
-//! store of this process stays empty.
+//! proxy is not a member, so it reports the placeholder `NodeId(0)` as its own id and as the
+//! leader's id.
 
 use std::sync::Arc;
 
@@ -33,12 +35,14 @@ const NOT_HERE: Failure = Failure::Unsupported(
     "synod: the proxy does not support this: it concerns a single member; connect to that member",
 );
 
-/// A proxy in place of a node.
+/// The `Backend` that forwards requests to the members instead of running a protocol itself.
 pub(super) struct ProxyBackend {
     proxy: Arc<Proxy>,
+    /// Always empty. Only its watch hub is used, to validate watch requests and assign their ids.
     store: SharedStore,
     contract: Contract,
     wakers: Arc<WatchWakers>,
+    /// Never `None`, so that the services never close a stream for lack of a leader.
     coordinator: watch::Sender<Option<NodeId>>,
     stop: watch::Receiver<bool>,
 }
@@ -78,7 +82,8 @@ impl Backend for ProxyBackend {
     }
 
     fn place(&self) -> Place {
-        // Every read is linearizable, so a session never has to wait.
+        // A session token needs no log position here: every read through the proxy is linearizable,
+        // so a session never has to wait. `synod --session` recognizes a proxy by the index 0.
         Place::Index(0)
     }
 
@@ -87,6 +92,8 @@ impl Backend for ProxyBackend {
     }
 
     fn status(&self) -> MemberStatus {
+        // The proxy does not know the leader. It claims to have one as long as f + 1 members are
+        // connected, which is the fewest that can agree on an answer.
         let coordinator = self.proxy.has_weak_quorum().then_some(NodeId(0));
         MemberStatus {
             role: Role::Follower,
@@ -109,6 +116,7 @@ impl Backend for ProxyBackend {
     }
 
     fn compacted(&self, _: i64) -> BoxFuture<'_, Result<(), Failure>> {
+        // This waits until local memory is freed, and the proxy stores nothing.
         Box::pin(async move { Ok(()) })
     }
 
@@ -175,6 +183,7 @@ impl Backend for ProxyBackend {
         inbox: Inbox,
         outbox: &Outbox,
     ) -> Result<Handler, Inbox> {
+        // These two need no store. Returning the inbox passes the call on to the services.
         if matches!(method, Method::HealthWatch | Method::Reflection) {
             return Err(inbox);
         }

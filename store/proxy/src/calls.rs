@@ -60,7 +60,8 @@ struct PendingProgress {
 /// The watch id of a response that concerns no particular watch.
 const NO_WATCH_ID: i64 = -1;
 
-/// Whether the proxy answers this call itself; the services answer the others.
+/// Whether a unary call goes to `Proxy::unary`, which answers or refuses it. The other calls go to
+/// the services: the request handlers of `synod_front` that a member uses too.
 pub(crate) fn answers(method: Method, body: &Bytes, options: &Options) -> bool {
     match method {
         Method::Put
@@ -84,7 +85,7 @@ impl Proxy {
         Header { cluster: self.cluster(), member: 0, revision, term: 0 }
     }
 
-    /// Sends a read to be ordered; returns its result with the store's revision.
+    /// Has the members order and execute a read-only transaction, and returns the agreed result.
     async fn ordered(&self, txn: Txn) -> Result<OpReply, Status> {
         let reply = self.execute(&ClientRequest::Op(Op::Txn(txn))).await?;
         Ok(reply.result?)
@@ -124,7 +125,8 @@ impl Proxy {
                     ..pb::StatusResponse::default()
                 }))
             }
-            // Members refuse proxies while authentication is enabled, and say so.
+            // Members refuse a proxy while authentication is enabled. So if an empty transaction
+            // succeeds, here or for `Authenticate`, authentication is disabled.
             Method::AuthStatus => {
                 let _: pb::AuthStatusRequest = decode(body)?;
                 let OpReply::Txn(reply) = self.ordered(Txn::default()).await? else {
@@ -169,6 +171,7 @@ impl Proxy {
         let reply = self.execute(&ClientRequest::Lease(request.id)).await?;
         let OpReply::Lease(lease) = reply.result? else { return Err(status::timed_out()) };
         let header = Some(self.header(reply.revision).message());
+        // In etcd's API, a TTL of -1 in this response means that the lease does not exist.
         let mut response =
             pb::LeaseTimeToLiveResponse { header, id: request.id, ttl: -1, ..Default::default() };
         if let Some((granted, keys)) = lease
@@ -198,6 +201,7 @@ impl Proxy {
                 while let Some(body) = inbox.next().await? {
                     let request: pb::LeaseKeepAliveRequest = decode(body)?;
                     let header = Some(self.header(self.revision()).message());
+                    // A TTL of 0 reports that the lease does not exist.
                     let ttl = self.lease_seconds(request.id, true).await?.unwrap_or(0);
                     let response = pb::LeaseKeepAliveResponse { header, id: request.id, ttl };
                     outbox.send(Payload::encode(&response)).await;
@@ -208,7 +212,8 @@ impl Proxy {
         }
     }
 
-    /// Handles a stream of watches. A hub without events checks their ids and ranges.
+    /// Serves one client's stream of watches. `store` is the proxy's empty store: its watch
+    /// registry (the hub) only validates requests and assigns ids.
     async fn watch_stream(
         self: &Arc<Self>,
         store: SharedStore,
@@ -380,7 +385,8 @@ impl WatchStream<'_> {
 
 /// The id for a new watch on this stream, or the reason for its refusal.
 fn assign_id(ids: &HubStream, request: &WatchRequest) -> Result<i64, String> {
-    // The hub's own watch starts at a revision that is never reached, so it stays silent.
+    // The hub's own watch starts at a revision that is never reached, so it stays silent. A
+    // negative revision stays negative, so that the hub rejects it as a member would.
     let start_revision = if request.start_revision < 0 { -1 } else { i64::MAX };
     let mut store = ids.store().write();
     store.hub().create(ids.id, &WatchRequest { start_revision, ..request.clone() });

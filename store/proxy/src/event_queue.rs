@@ -17,7 +17,8 @@ use crate::vote::News;
 /// error.
 const PROXY_EVENTS_BYTES_MAX: usize = 64 << 20;
 
-/// What a queued revision costs in addition to its events.
+/// The bytes that each entry counts against the limit in addition to its events, so that small
+/// entries cannot pile up without bound.
 const OVERHEAD_BYTES: usize = 128;
 
 /// An event for a client's watch.
@@ -42,7 +43,7 @@ impl WatchEvent {
 pub(crate) struct Overflow;
 
 impl From<Overflow> for Status {
-    /// etcd's clients resume a watch after this code.
+    /// Uses `Unavailable`, because etcd's clients resume a watch after that code.
     fn from(_: Overflow) -> Status {
         let why = "synod: the client reads this watch stream too slowly; watch again from the last revision received";
         Status::new(Code::Unavailable, why)
@@ -104,6 +105,7 @@ impl EventReceiver {
         Some(self.release(entry))
     }
 
+    /// Subtracts a dequeued entry from the queue's size, and passes the entry on.
     fn release(&self, entry: Result<WatchEvent, Overflow>) -> Result<WatchEvent, Overflow> {
         let event = entry?;
         self.queued_bytes.fetch_sub(event.cost(), Relaxed);

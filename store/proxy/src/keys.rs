@@ -14,10 +14,10 @@ use synod_protocols::pbft::Keys;
 /// Bytes of a key file; a larger one is refused.
 const FILE_BYTES_MAX: u64 = 64 << 10;
 
-/// Generates a key pair from the system's randomness.
+/// Generates a key pair, and returns the secret key and the public key, in that order.
 ///
 /// # Errors
-/// If the system has none.
+/// If `/dev/urandom` cannot be read.
 pub fn generate() -> std::io::Result<([u8; 32], [u8; 32])> {
     let mut secret = [0; 32];
     fs::File::open("/dev/urandom")?.read_exact(&mut secret)?;
@@ -49,7 +49,7 @@ pub fn public_text(keys: &BTreeMap<String, [u8; 32]>) -> String {
 /// Reads a member's secret key.
 ///
 /// # Errors
-/// One sentence: which file, what is wrong, and what is allowed.
+/// If the file is unreadable, is malformed, or grants any access to its group or to other users.
 pub fn read_secret(path: &Path) -> Result<[u8; 32], ConfigError> {
     let text = read(path, "the secret key")?;
     let mode = fs::metadata(path).map(|metadata| metadata.permissions().mode()).unwrap_or_default();
@@ -68,7 +68,7 @@ pub fn read_secret(path: &Path) -> Result<[u8; 32], ConfigError> {
 /// Reads the public keys of all members.
 ///
 /// # Errors
-/// One sentence: which file and line, what is wrong, and what is allowed.
+/// If the file is unreadable, a line is malformed, or a name or key occurs twice.
 pub fn read_public(path: &Path) -> Result<BTreeMap<String, [u8; 32]>, ConfigError> {
     let text = read(path, "the public keys of all members")?;
     let mut keys = BTreeMap::new();

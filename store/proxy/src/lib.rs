@@ -1,11 +1,13 @@
-//! `synod proxy`: an etcd endpoint that trusts no single member, but only answers that f + 1
-//! members signed alike.
+//! `synod proxy`: an etcd endpoint for a PBFT cluster that trusts no single member.
 //!
-//! It runs on the client's machine. Each command gets a unique number (`synod_kv::once`) and is
-//! sent to one member, and after a timeout to the next, so that f silent or lying members can only
-//! delay it. Every member executes it once and signs the result. Reads are ordered like commands,
-//! and so are linearizable. A watch is opened at all members, and `vote` finds the events on which
-//! they agree. A member that signs something else than f + 1 others is named in the log.
+//! Of 3f + 1 members, up to f may be faulty or lie. So the proxy accepts an answer only if f + 1
+//! members have signed the same answer: at least one of them is honest.
+//!
+//! The proxy runs on the client's machine. Each command gets a unique number (`synod_kv::once`) and
+//! is sent to one member, and after a timeout to the next, so that f silent or lying members can
+//! only delay it. Every member executes it once and signs the result. Reads are ordered like
+//! commands, and so are linearizable. A watch is opened at all members, and `vote` finds the events
+//! on which they agree. A member that contradicts f + 1 others is named in the log.
 //!
 //! | file | what |
 //! |---|---|
@@ -60,7 +62,8 @@ const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// Reads the public keys of all members, by name.
 ///
 /// # Errors
-/// One sentence: what is wrong with the file, or with the number of endpoints.
+/// If the file is invalid, has fewer than four keys (3f + 1 with f = 1), or does not have exactly
+/// one key for each endpoint.
 fn keys(file: &Path, endpoints: usize) -> Result<BTreeMap<String, [u8; 32]>, ConfigError> {
     let keys = read_public(file)?;
     if keys.len() < 4 {
@@ -122,7 +125,8 @@ fn random_client_id() -> Result<ClientId, ConfigError> {
 /// when it serves.
 ///
 /// # Errors
-/// One sentence: what is wrong with the settings, or why it cannot start.
+/// If the system clock, a key file or the TLS settings are invalid, a port cannot be opened, or f +
+/// 1 members do not name the same cluster in time.
 pub async fn run(
     settings: &Settings,
     contract: Contract,
@@ -158,6 +162,7 @@ pub async fn run(
     ready();
     // A dropped sender means stop, too.
     let _ = stop.wait_for(|stop| *stop).await;
+    // Each listener drains its connections for `DRAIN_MAX`. The extra second lets it finish.
     let _ = tokio::time::timeout(DRAIN_MAX + Duration::from_secs(1), async {
         while serving.join_next().await.is_some() {}
     })

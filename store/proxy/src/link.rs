@@ -37,8 +37,11 @@ async fn connect(endpoint: &Endpoint, tls: Option<&Arc<ClientSide>>) -> Result<C
     Ok(client)
 }
 
-/// Runs a connection until it breaks; returns the reason. `hello` is the first request; `on_answer`
-/// handles each signed answer and returns an error if it is invalid.
+/// Connects to a member, exchanges messages until the connection fails, and returns the reason as
+/// text for the log.
+///
+/// `hello` is sent first, and then each request from `asks`. `on_answer` gets each message
+/// unverified: it must check the signature, and return an error to close the connection.
 pub(super) async fn talk(
     endpoint: &Endpoint,
     tls: Option<&Arc<ClientSide>>,

@@ -15,8 +15,8 @@ use synod_tls::server::ServerFiles;
 pub struct Settings {
     /// The client addresses of all members.
     pub endpoints: Vec<Endpoint>,
-    /// What the proxy shows to members with TLS, and whom it trusts; needed if any endpoint has
-    /// TLS.
+    /// The client certificate and the trusted CAs for connections to members; needed if any
+    /// endpoint has TLS.
     pub members_tls: Option<Arc<ClientSide>>,
     /// The file with all members' public keys.
     pub keys: PathBuf,
@@ -24,7 +24,7 @@ pub struct Settings {
     pub listen: Vec<Address>,
     /// The certificate for clients; needed if the proxy listens at `https` or `unixs`.
     pub clients_tls: Option<ServerFiles>,
-    /// The timeout of a request.
+    /// How long a request, or the proxy's startup, waits for the members to agree before it fails.
     pub patience: Duration,
     /// After this time a request is sent to the next member, too.
     pub retry: Duration,

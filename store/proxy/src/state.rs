@@ -1,4 +1,7 @@
 //! The proxy's state: open requests and watches, the connections to members, and their answers.
+//!
+//! Up to f members may lie, so a result needs f + 1 equal answers. `vote` counts them: a `Poll` for
+//! each request, and a `Tally` for each watch.
 
 use std::collections::{BTreeMap, HashMap, VecDeque};
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -216,6 +219,7 @@ impl Proxy {
         let public: BTreeMap<NodeId, [u8; 32]> =
             keys.values().enumerate().map(|(place, key)| (NodeId(place as u64), *key)).collect();
         let names: Vec<String> = keys.keys().cloned().collect();
+        // This only checks that the keys are valid, so any cluster id will do.
         if let Err(wrong) = Keys::public_only(0, &public) {
             return Err(ConfigError::new(format!(
                 "--pbft-peers-keys={}: {wrong}",
@@ -232,6 +236,7 @@ impl Proxy {
         };
         Ok(Arc::new(Proxy {
             client,
+            // A cluster of n members tolerates f = (n - 1) / 3 liars.
             weak: (names.len() - 1) / 3 + 1,
             names,
             public,
@@ -289,7 +294,8 @@ impl Proxy {
         state.links[link].last_error = why;
     }
 
-    /// Resolves once f + 1 authenticated members have named the same cluster.
+    /// Waits until f + 1 authenticated members have named the same cluster. After `patience`, fails
+    /// with an error that describes the state of each endpoint.
     pub(super) async fn cluster_known(self: Arc<Self>) -> Result<(), ConfigError> {
         let known = tokio::time::timeout(self.patience, async {
             while self.cluster.get().is_none() {
@@ -317,12 +323,13 @@ impl Proxy {
         )))
     }
 
-    /// The cluster's id, by agreement of f + 1 members.
+    /// The cluster's id, by agreement of f + 1 members; 0 until they have agreed.
     pub(super) fn cluster(&self) -> u64 {
         self.cluster.get().copied().unwrap_or_default()
     }
 
-    /// The highest revision that f + 1 members have reached.
+    /// The highest revision of any agreed reply so far. The cluster may be further ahead;
+    /// `read_revision` asks it.
     pub(crate) fn revision(&self) -> i64 {
         self.revision.load(Relaxed)
     }
@@ -407,8 +414,8 @@ impl Proxy {
         Ok(())
     }
 
-    /// Handles the first answer of a member, which authenticates it: sends it the open requests and
-    /// watches.
+    /// Registers the member that has signed the first message of a connection. Asks that member for
+    /// the results of the open requests, and starts the open watches there.
     fn welcome(
         &self,
         state: &mut State,
@@ -606,7 +613,8 @@ impl Proxy {
         }
     }
 
-    /// Lists the members' different answers, for the error message.
+    /// Builds the error message for a request that has timed out. It names the members that
+    /// refused, are silent, are unreachable, or disagree.
     fn disagreement(&self, number: u64) -> String {
         let state = self.state.lock();
         let Some(open) = state.polls.get(&number) else {
@@ -638,7 +646,11 @@ impl Proxy {
         )
     }
 
-    /// Opens a watch at all members, from a fixed revision.
+    /// Opens a watch at all members, and sends the agreed events to `news` under the client's watch
+    /// id `local`.
+    ///
+    /// The caller must replace a start revision of 0 ("from now on") with a fixed revision, so that
+    /// all members send the same events.
     pub(crate) fn watch(
         self: &Arc<Self>,
         local: i64,

@@ -1,9 +1,11 @@
-//! Agreement of f + 1 members: at least one of them is honest.
+//! Counts the members' answers until f + 1 agree. At most f members lie, so at least one of those
+//! is honest.
 //!
-//! A *poll* is a request with one answer. A *tally* is a watch: all honest members send the same
-//! events of the same revisions in the same order. The next revision is the one that f + 1 members
-//! have next: one of them is honest, so none was left out before it. A member with another revision
-//! or other events there has lied or omitted something, and is reported.
+//! A *poll* counts the answers to one request. A *tally* counts the events of one watch: all honest
+//! members send the same events of the same revisions in the same order. A revision is delivered
+//! once it is first in the queues of f + 1 members. One of them is honest, so no revision was
+//! skipped. A member that sent another revision or other events at that point has lied or omitted
+//! something, and is reported.
 //!
 //! A voter is a key, not a connection: a member counts once, however often it answers. This module
 //! has no sockets or signatures; answers were authenticated before.
@@ -24,7 +26,7 @@ pub struct Lie {
     pub about: String,
 }
 
-/// A request with one answer.
+/// Counts the members' answers to one request.
 #[derive(Debug, Default)]
 pub struct Poll {
     /// The first answer of each member.
@@ -39,7 +41,8 @@ pub struct Poll {
 }
 
 impl Poll {
-    /// A poll about the time that a lease has left: an answer that differs is no lie.
+    /// Creates a poll about the remaining time of a lease. It needs f + 1 equal answers too, but a
+    /// different answer is not reported as a lie.
     #[must_use]
     pub fn timed() -> Poll {
         Poll { is_timed: true, ..Poll::default() }
@@ -96,7 +99,7 @@ impl Poll {
 /// The next output of a watch, on which f + 1 members agree.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum News {
-    /// All events of one revision.
+    /// A revision, and all its events, encoded as in a `WatchResponse`.
     Events(i64, Bytes),
     /// The start revision is compacted; this is the first available revision. The watch has ended.
     Compacted(i64),
@@ -141,7 +144,8 @@ impl Tally {
         Tally { weak, next, members: BTreeMap::new() }
     }
 
-    /// A member starts to send events, or starts again, at [`Tally::next`].
+    /// Records that a member has started or restarted the watch. Its queued events are dropped,
+    /// because it will send them again.
     pub fn begin(&mut self, voter: Voter) {
         self.members.insert(
             voter,
@@ -153,8 +157,8 @@ impl Tally {
         );
     }
 
-    /// A member's connection was lost: its events stay valid, but none follow until it starts
-    /// again.
+    /// Records that a member's connection was lost. Its queued events still count, but further
+    /// events are ignored until `begin` is called again.
     pub fn lost(&mut self, voter: Voter) {
         if let Some(member) = self.members.get_mut(&voter) {
             member.is_streaming = false;
@@ -202,7 +206,7 @@ impl Tally {
         true
     }
 
-    /// A member has sent all events up to a revision.
+    /// Records a member's claim that it has sent all events up to `revision`.
     pub fn progress(&mut self, voter: Voter, revision: i64) {
         if let Some(member) = self.members.get_mut(&voter).filter(|member| member.is_streaming) {
             member.complete_up_to = member.complete_up_to.max(revision);
@@ -236,7 +240,8 @@ impl Tally {
         self.nth_highest(known.map(complete)).unwrap_or(0).max(self.next - 1)
     }
 
-    /// The highest value that f + 1 members reach: one of them is honest.
+    /// Returns the (f + 1)-th highest value, or `None` if there are fewer values. Liars cannot
+    /// inflate it: at least one honest member has reported this value or a higher one.
     fn nth_highest(&self, values: impl Iterator<Item = i64>) -> Option<i64> {
         let mut values: Vec<i64> = values.collect();
         values.sort_unstable_by(|a, b| b.cmp(a));
@@ -256,7 +261,8 @@ impl Tally {
     fn settle(&mut self, news: &mut Vec<News>, lies: &mut Vec<Lie>) {
         while let Some((revision, bytes)) = self.next_agreed() {
             for (voter, member) in &mut self.members {
-                // Events may be missing only because the connection was lost.
+                // A member whose queue starts after this revision has omitted it. That counts as a
+                // lie only while the member is streaming.
                 let mut lied = member.is_streaming
                     && member.ahead.front().is_some_and(|(first, _)| *first > revision);
                 while let Some((first, own)) =

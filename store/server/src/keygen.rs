@@ -82,7 +82,8 @@ fn write_keys(names: &[String], directory: &Path, created: &mut Vec<PathBuf>) ->
         .with_context(|| format!("cannot write {}", public.display()))
 }
 
-/// The flags for the key files of a member; generates the keys if they do not exist.
+/// Returns the flags that give the member `name` its key files. If the directory has no public keys
+/// yet, first generates keys for all `names`.
 pub(crate) fn flags_for(
     name: &str,
     names: &[String],

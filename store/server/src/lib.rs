@@ -1,5 +1,4 @@
-//! The commands that run a server, or prepare one. Each has its `Options` and a `run` that returns
-//! the exit status.
+//! The commands that run a server, or prepare one. Each has a `run` that returns the exit status.
 
 pub mod contract;
 pub mod demo;

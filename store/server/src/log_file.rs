@@ -18,6 +18,7 @@ const TIMESTAMP_LENGTH: usize = "2006-01-02T15-04-05.000".len();
 pub(crate) struct LogFile {
     path: PathBuf,
     file: File,
+    /// The size of the current file, in bytes.
     length: u64,
     rotation: Option<Rotation>,
 }
@@ -33,7 +34,8 @@ impl LogFile {
         Ok(LogFile { path: path.to_owned(), file, length, rotation })
     }
 
-    /// The stem and the extension of this file's name: what old files' names begin and end with.
+    /// Returns what precedes and follows the timestamp in a rotated file's name: `synod-` and
+    /// `.log` for `synod.log`.
     fn parts(&self) -> (String, String) {
         let text = |part: Option<&std::ffi::OsStr>| {
             part.unwrap_or_default().to_string_lossy().into_owned()
@@ -95,7 +97,7 @@ impl Write for LogFile {
             && self.length > 0
             && self.length + line.len() as u64 > rotation.bytes_max
         {
-            // If that fails, the old file continues.
+            // If rotation fails, keep writing to the open file rather than lose the line.
             let _ = self.rotate(&rotation);
         }
         self.file.write_all(line)?;

@@ -75,6 +75,7 @@ impl Directive {
             }
             None => (Condition::Always, rest),
         };
+        // As in `EnvFilter`, a directive without a level enables all levels.
         let level = match rest {
             "" | "=" => LevelFilter::TRACE,
             _ => rest.strip_prefix('=')?.parse().ok()?,

@@ -52,8 +52,8 @@ enum Output {
 }
 
 impl Outputs {
-    /// Opens the files. For one that cannot be opened, lines go to standard error, the first of
-    /// which says why.
+    /// Opens the destinations. If a file cannot be opened, prints why and logs to standard error
+    /// instead.
     fn open(outputs: LogOutputs) -> Outputs {
         let open = |output: LogOutput| match output {
             LogOutput::Stderr => Output::Stderr,
@@ -73,7 +73,7 @@ impl Outputs {
 impl io::Write for Outputs {
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         for output in self.0.iter() {
-            // A destination that fails must not keep the others from the line.
+            // Ignore errors, so that the other destinations still get the line.
             let _ = match output {
                 Output::Stderr => io::stderr().write_all(line),
                 Output::Stdout => io::stdout().write_all(line),
@@ -130,7 +130,7 @@ where
     }
 }
 
-/// Where the line was logged: the file with its directory, and the line in it.
+/// The source location of an event, as `directory/file.rs:line` with only the last directory.
 fn caller(metadata: &tracing::Metadata<'_>) -> String {
     let file = metadata.file().unwrap_or_default();
     let from = file.rmatch_indices(['/', '\\']).nth(1).map_or(0, |(at, _)| at + 1);

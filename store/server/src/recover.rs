@@ -42,6 +42,9 @@ pub fn run(options: &Options) -> ExitCode {
     crate::exit_status("recover", recover(options))
 }
 
+/// Prints what the directory holds, and saves a snapshot if `--save` asks for it. Of the two states
+/// found, `decided` has only the entries known to be committed, and `everything` also has those
+/// that may be.
 fn recover(options: &Options) -> Result<()> {
     let found = examine_or_salvage(&options.directory, options.wal_dir.as_deref())?;
     anyhow::ensure!(

@@ -23,11 +23,12 @@ pub enum Name {
 
 /// The exit status for invalid flags, as in etcd.
 const EXIT_USAGE: u8 = 2;
-/// The exit status after a second signal.
+/// The exit status after a second signal: 128 + SIGINT, as shells report it.
 const EXIT_INTERRUPTED: i32 = 130;
 
 /// Parses the flags and runs the member.
 pub fn run(name: Name, arguments: &[String]) -> ExitCode {
+    // `suffix` is the extension of the default data directory, `NAME.suffix`.
     let (program, suffix) = match name {
         Name::Synod => ("synod serve", member_flags::DIRECTORY_SUFFIX),
         Name::Etcd => ("etcd", "etcd"),

@@ -28,10 +28,10 @@ pub enum Ask {
     Request {
         /// The request's number.
         number: u64,
-        /// A [`ClientRequest`](synod_kv::once::ClientRequest).
+        /// An encoded [`ClientRequest`](synod_kv::once::ClientRequest).
         request: Bytes,
     },
-    /// Send the results of these commands again, if they are still stored.
+    /// Send the results of the requests with these numbers again, if they are still stored.
     Lacking(Vec<u64>),
     /// Renew a lease.
     Renew {
@@ -40,7 +40,7 @@ pub enum Ask {
         /// The lease's id.
         lease: i64,
     },
-    /// The remaining seconds of a lease.
+    /// Report the remaining seconds of a lease.
     TimeLeft {
         /// The request's number.
         number: u64,
@@ -58,15 +58,18 @@ pub enum Ask {
 /// An item of a member's signed answer.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Item {
-    /// The result of a request: a [`Reply`](synod_kv::op::Reply), or a number of seconds plus one
-    /// (0: there is no such lease).
+    /// The result of a request. For `Ask::Request` it is an encoded [`Reply`](synod_kv::op::Reply).
+    /// For `Ask::Renew` and `Ask::TimeLeft` it is a little-endian `i64`: the lease's seconds plus
+    /// one, so that 0 can mean that there is no such lease.
     Answer {
         /// The request's number.
         number: u64,
-        /// Identical for all honest members.
+        /// The encoded result. Honest members send identical replies, but their lease times may
+        /// differ.
         bytes: Bytes,
     },
-    /// The member cannot order the command, or no longer has its result.
+    /// The member has no result for a request: the request is too large or not allowed, has failed
+    /// at this member, or was executed earlier and its result is no longer stored.
     Refused {
         /// The request's number.
         number: u64,
@@ -81,7 +84,7 @@ pub enum Item {
         watch: i64,
         /// The revision.
         revision: i64,
-        /// Encoded as in a WatchResponse.
+        /// The events, encoded as in a `WatchResponse`.
         bytes: Bytes,
     },
     /// The watch starts at a compacted revision.
@@ -95,14 +98,14 @@ pub enum Item {
     Progress(i64),
 }
 
-/// Items with a signature.
+/// A member's message to a proxy: a batch of items under one signature.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Testimony {
     /// The member's name.
     pub name: String,
     /// The cluster's id.
     pub cluster: u64,
-    /// The sequence number on this connection.
+    /// The sequence number of this message on its connection, from 0.
     pub place: u64,
     /// The items, encoded.
     pub items: Bytes,
@@ -122,10 +125,12 @@ pub fn statement(client: ClientId, nonce: u64, place: u64, items: &[u8]) -> [u8;
     hash.finalize().into()
 }
 
+/// The error for a tag byte that names no variant.
 fn unknown(what: &'static str, value: u8) -> WireError {
     WireError::Invalid { what, value: value.into(), allowed: "a number with a meaning" }
 }
 
+/// Reads an `i64` that was written as the `u64` with the same bits.
 fn signed(from: &mut Reader, what: &'static str) -> Result<i64, WireError> {
     from.u64(what).map(|number| number as i64)
 }

@@ -1,8 +1,9 @@
 //! A member's signer, with the recent results for each proxy.
 //!
 //! Results are kept for proxies that reconnect or repeat a command at another member. They are not
-//! replicated, and bounded: the oldest are dropped first. A proxy that asks for a dropped result
-//! gets a refusal, and its client the error that the outcome is unknown.
+//! replicated, and their number and size are limited: the oldest are dropped first. A proxy that
+//! repeats a command whose result was dropped gets a refusal. If too few members still have the
+//! result, the proxy's client learns that the outcome is unknown.
 
 use std::collections::{HashMap, HashSet, VecDeque};
 use std::sync::Arc;
@@ -30,16 +31,18 @@ const READING_MAX: usize = 4096;
 /// Signs a SHA-256 with the member's secret key.
 pub type Signing = Arc<dyn Fn([u8; 32]) -> [u8; 64] + Send + Sync>;
 
-/// A member's signer.
+/// Keeps a member's recent results for each proxy, and signs the messages that carry them.
 pub struct WitnessSigner {
     name: String,
     cluster: u64,
     signing: Signing,
     proxies: Mutex<HashMap<ClientId, AnswerCache>>,
-    /// The commands whose results another thread completes.
+    /// The proxy and request number of each result whose values another thread is reading from
+    /// disk.
     reading: Mutex<HashSet<(ClientId, u64)>>,
 }
 
+/// The recent results for one proxy.
 #[derive(Default)]
 struct AnswerCache {
     /// The results, oldest first, each with a sequence number by which a listener finds the new
@@ -127,7 +130,7 @@ impl WitnessSigner {
     }
 
     /// Reads a result's values from disk on another thread, so that the caller does not wait, and
-    /// then stores the result.
+    /// then stores the result. With `READING_MAX` reads in progress, drops the result instead.
     fn read_and_store(self: &Arc<Self>, mut answered: Answered) {
         let signer = self.clone();
         let command = (answered.client, answered.number);
@@ -136,7 +139,8 @@ impl WitnessSigner {
         }
         self.reading.lock().insert(command);
         drop(run_reading(move || {
-            // A failed read is not the command's result, so it is not signed. It is in the log.
+            // A disk error is local to this member. It is not the command's result, so it is not
+            // signed.
             let is_complete =
                 answered.reply.result.as_mut().is_ok_and(|reply| reply.read().is_ok());
             if is_complete {
@@ -146,7 +150,7 @@ impl WitnessSigner {
         }));
     }
 
-    /// Whether a command was applied, and its result is not complete yet.
+    /// Whether a command was applied, but the values of its result are still being read from disk.
     pub fn is_reading(&self, client: ClientId, number: u64) -> bool {
         self.reading.lock().contains(&(client, number))
     }
@@ -197,7 +201,8 @@ impl WitnessSigner {
             .map(|(_, item)| item.clone())
     }
 
-    /// Signs items with their sequence number on a connection.
+    /// Builds the signed message for `items`. `nonce` identifies the proxy's connection, and
+    /// `place` is the message's sequence number on it: the caller must count from 0 without gaps.
     pub fn say(&self, client: ClientId, nonce: u64, place: u64, items: &[Item]) -> Testimony {
         let items = encode_items(items);
         let signature = (self.signing)(statement(client, nonce, place, &items));

@@ -1,7 +1,8 @@
-//! The member's end of a proxy's stream: see `witness`.
+//! The member's end of a proxy's stream: it executes the proxy's requests, and sends back signed
+//! results and watch events.
 //!
-//! All items that accumulated are sent with one signature, so that a busy proxy costs no more
-//! signatures than an idle one.
+//! All items that have accumulated are sent in one message, so under load many results share the
+//! cost of one signature.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -129,7 +130,7 @@ async fn next_request(
 }
 
 impl<B: Backend> ProxySession<B> {
-    /// Collects new results and events.
+    /// Appends the new results for this proxy, and the pending output of its watches, to `items`.
     fn gather(&self, answers: &mut AnswerStream, stream: StreamId, items: &mut Vec<Item>) {
         self.signer.hear(answers, items);
         let mut bytes = 0;
@@ -152,6 +153,7 @@ impl<B: Backend> ProxySession<B> {
             }
             hub.is_lagging()
         };
+        // Watches that are behind catch up only when the node runs, so wake it.
         if lagging {
             self.backend.nudge();
         }
@@ -219,8 +221,8 @@ impl<B: Backend> ProxySession<B> {
         }
     }
 
-    /// Proposes a proxy's command, unless its result is already known or the command is not
-    /// allowed.
+    /// Proposes a proxy's command, unless its result is already stored, clients may not request it,
+    /// or it is too large. In those cases the result or the refusal is appended to `items` at once.
     fn propose(
         &self,
         number: u64,
@@ -253,7 +255,7 @@ impl<B: Backend> ProxySession<B> {
             let command = Op::Once(Box::new(Once { client, number, request }));
             let item = match backend.propose(command).await {
                 Err(failure) => refused(number, &Status::from(failure).message),
-                // The result is sent once it is complete.
+                // The result's values are being read from disk. `gather` picks it up afterwards.
                 Ok(_) if signer.is_reading(client, number) => return,
                 Ok(reply) => match signer.recall(client, number) {
                     Some(known) => known,
@@ -274,7 +276,8 @@ fn refused(number: u64, why: &str) -> Item {
     Item::Refused { number, why: why.to_owned() }
 }
 
-/// Encodes seconds plus one; 0 means that there is no such lease.
+/// Builds the answer to a lease request. It holds the seconds plus one, so that 0 can mean that
+/// there is no such lease. An error becomes a refusal.
 fn seconds(number: u64, outcome: Result<Option<i64>, Status>) -> Item {
     match outcome {
         Ok(seconds) => {

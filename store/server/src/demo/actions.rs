@@ -29,12 +29,13 @@ const NEEDS_LOGIN: &str =
 /// A running demo.
 pub(super) struct Demo {
     pub(super) cluster: Cluster,
+    /// `None` in a build without the consistency checker.
     checker: Option<Checker>,
     /// Held during an action, so that actions from several terminals do not interleave.
     acting: Mutex<()>,
 }
 
-/// Chooses the form of a verb for one member or for several.
+/// Chooses the singular or plural form of a word, by the number of members.
 fn agree<'a>(members: &[usize], singular: &'a str, plural: &'a str) -> &'a str {
     if members.len() == 1 { singular } else { plural }
 }
@@ -87,6 +88,7 @@ impl Demo {
         Ok(members)
     }
 
+    /// Returns the index of the member that the user has named, as `m1`, `leader` or `primary`.
     async fn resolve_one(&self, word: &str) -> Result<usize> {
         let word = word.trim().to_lowercase();
         if let Some(member) = (0..self.cluster.size()).find(|member| name(*member) == word) {
@@ -114,6 +116,8 @@ impl Demo {
         }
     }
 
+    /// Partitions these members from the others. First lets them catch up, so that they have the
+    /// writes that the user made before the cut.
     async fn cut(&self, members: &[usize]) -> Result<Reply> {
         if self.cluster.size() == 1 {
             bail!("m1 has no peer to be cut off from; start a demo with more --members");
@@ -142,6 +146,8 @@ impl Demo {
 
         let faults = self.cluster.current_faults();
         let outsider = name(faults.select(|member| member.side != faults.main_side())[0]);
+        // Suggest what shows the partition best: a write at the isolated member if it needs no
+        // quorum, a read there after a write elsewhere, or a local read if no side has a quorum.
         if faults.quorum == 1 {
             reply.suggest(format!(
                 "put seat taken --member {outsider}{}",
@@ -208,7 +214,8 @@ impl Demo {
         let stopped: Vec<usize> =
             members.iter().copied().filter(|member| faults.members[*member].is_stopped).collect();
         for member in &stopped {
-            // A member without a quorum answers clients, but never reports that it has joined.
+            // Do not wait for the member's report that it has joined: without a quorum it answers
+            // clients, but never reports that.
             drop(self.cluster.start(*member).await);
         }
         self.cluster
@@ -280,6 +287,8 @@ impl Demo {
         Ok(reply)
     }
 
+    /// Removes all faults of these members, and waits for them to catch up. `members` must not be
+    /// empty.
     async fn heal(&self, members: &[usize]) -> Reply {
         self.cluster.faults.send_modify(|faults| {
             let side = faults.main_side();
@@ -312,7 +321,8 @@ impl Demo {
         reply
     }
 
-    /// Waits until these members have applied all that any member on their side has applied now.
+    /// Waits until each running one of these members has applied all that any member on its side of
+    /// the partition has applied now. Returns whether that happened within `patience`.
     async fn await_catching_up(&self, members: &[usize], patience: Duration) -> bool {
         let faults = self.cluster.current_faults();
         let before = self.cluster.observe_all().await;

@@ -1,4 +1,6 @@
-//! The members of a demo: starting them, stopping them, and asking them how they stand.
+//! The members of a demo: starting them, stopping them, and querying their status.
+//!
+//! A `member: usize` is an index from 0, so member 0 is `m1`.
 
 use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
@@ -44,11 +46,13 @@ pub(super) struct Observation {
     pub(super) id: u64,
     /// The id of the member that it takes for the leader; 0 for none.
     pub(super) leader: u64,
+    /// The log index up to which it has applied entries.
     pub(super) applied: u64,
     /// Whether it believes that it can reach a quorum.
     pub(super) has_quorum: bool,
 }
 
+/// Whether a member runs. Members are threads of the demo's process.
 enum Process {
     Running { stopper: Stopper, ended: JoinHandle<()> },
     Stopped { may_start_at: Instant },
@@ -64,6 +68,7 @@ pub(super) struct Cluster {
     pub(super) history: Arc<Mutex<History>>,
     settings: Vec<Settings>,
     processes: Mutex<Vec<Process>>,
+    /// Carries the error of a member that has failed to `failed`, where `failure` waits for it.
     failures: mpsc::UnboundedSender<MemberError>,
     failed: tokio::sync::Mutex<mpsc::UnboundedReceiver<MemberError>>,
 }
@@ -116,6 +121,7 @@ impl Cluster {
         self.settings[0].protocol_flags.has("pbft-peers-keys")
     }
 
+    /// The state that the demo sends to each command that connects to it.
     pub(super) fn overview(&self) -> Overview {
         let faults = self.current_faults();
         let describe = |member: usize| DemoMember {
@@ -141,7 +147,8 @@ impl Cluster {
             starting.push(self.start(member).await);
         }
         for ready in starting {
-            // The member has failed, and `failure` has the reason.
+            // An error means that the member has failed. Never return then: the caller must also
+            // wait for `failure`, which has the reason.
             if ready.await.is_err() {
                 return std::future::pending().await;
             }
@@ -182,7 +189,7 @@ impl Cluster {
         ready
     }
 
-    /// Stops a member without a word to its peers, and waits for its end. Does nothing if it is
+    /// Stops a member without notifying its peers, and waits until it has exited. The member may be
     /// stopped already.
     pub(super) async fn stop(&self, member: usize) {
         let stopped = Process::Stopped { may_start_at: Instant::now() + RESTART_AFTER };
@@ -204,6 +211,8 @@ impl Cluster {
         self.failed.lock().await.recv().await.expect("the cluster holds a sender")
     }
 
+    /// Creates the hook that records calls under the name `server`. `member` is `None` for the
+    /// proxy.
     fn hook(&self, server: String, member: Option<usize>) -> Arc<Hook> {
         let dashboard_url = format!("{}/dashboard", url(self.ports.dashboard));
         Arc::new(Hook {
@@ -247,7 +256,8 @@ impl Cluster {
         Ok(())
     }
 
-    /// Returns whether m1 leads already; otherwise asks the leader to hand over.
+    /// Returns whether all members agree that m1 is the leader. If they agree on another leader,
+    /// asks that leader to transfer leadership to m1.
     async fn hand_leadership_to_first(&self) -> bool {
         let observations = self.observe_all().await;
         let everybody: Vec<usize> = (0..self.size()).collect();
@@ -299,8 +309,8 @@ impl Cluster {
         status.is_err_and(|error| synod_client::is_token_refusal(&error.to_string()))
     }
 
-    /// Repeats a test of the members until it passes or the time is over, and returns whether it
-    /// has passed.
+    /// Repeats `test` until it passes, and returns whether it did. Gives up after `patience`, or at
+    /// once if authentication keeps the demo from observing its members.
     pub(super) async fn wait_until(
         &self,
         patience: Duration,
@@ -332,8 +342,9 @@ impl Cluster {
         })
     }
 
-    /// The leader of the members on the main side. A member that is cut off may still believe that
-    /// it leads.
+    /// The leader that the members on the largest side of the partition agree on, if any. The
+    /// others are ignored, because a member that is cut off may still believe that it is the
+    /// leader.
     pub(super) async fn leader(&self) -> Option<usize> {
         let faults = self.current_faults();
         let side = faults.running_on(faults.main_side());

@@ -39,13 +39,14 @@ async fn accept(listener: UnixListener, demo: Arc<Demo>) {
             continue;
         };
         if let Some(link) = DemoLink::new(socket) {
-            // An error means that the command has left. `synod put` always does, once it has the
-            // overview.
+            // The task's error is ignored: it usually means that the command has disconnected, as
+            // `synod put` does once it has the overview.
             tokio::task::spawn_local(answer(link, demo.clone()));
         }
     }
 }
 
+/// Serves one command: sends the overview, performs one action, and sends its outcome.
 async fn answer(mut link: DemoLink, demo: Arc<Demo>) -> Result<()> {
     link.send(&demo.cluster.overview()).await?;
     let action = timeout(ACTION_WAIT_MAX, link.receive()).await??;

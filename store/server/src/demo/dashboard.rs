@@ -80,11 +80,12 @@ async fn answer(demo: Arc<Demo>, request: Request<Incoming>) -> Response<Full<By
     }
 }
 
-/// Why a request cannot be from the demo's own page.
+/// Returns the reason to refuse a request that may come from another site; `None` if the request is
+/// acceptable.
 fn objection<T>(request: &Request<T>) -> Option<&'static str> {
     let field = |name| request.headers().get(name).map(|value| value.to_str().unwrap_or_default());
-    // Another site can point its own host name at 127.0.0.1, and is then of the same origin for the
-    // browser.
+    // DNS rebinding: another site can point its own host name at 127.0.0.1, and the browser then
+    // treats this server as that site's origin.
     let host = field(header::HOST).unwrap_or_default();
     let host_name = host.rsplit_once(':').map_or(host, |(name, _)| name);
     if host_name != "127.0.0.1" && !host_name.eq_ignore_ascii_case("localhost") {
@@ -95,8 +96,8 @@ fn objection<T>(request: &Request<T>) -> Option<&'static str> {
     {
         return Some("the demo answers only its own page");
     }
-    // A form cannot send this type, and a script of another origin needs a permission that this
-    // server never gives.
+    // An HTML form cannot send this content type, and a script of another origin needs a CORS
+    // permission for it that this server never gives.
     if request.method() == Method::POST && field(header::CONTENT_TYPE) != Some(JSON) {
         return Some("an action must have the content type application/json");
     }
@@ -121,6 +122,7 @@ async fn perform(demo: Arc<Demo>, request: Request<Incoming>) -> Response<Full<B
     }
 }
 
+/// Builds the page: a member's dashboard, with the demo's panel inserted.
 fn page(cluster: &Cluster) -> String {
     let panel = format!(
         "{}<script>\ndocument.body.dataset.home = \"{}\";\n{}</script>",
@@ -131,13 +133,15 @@ fn page(cluster: &Cluster) -> String {
     DASHBOARD.replace(PANEL_MARK, &panel)
 }
 
-/// The member that the rest of the page asks about the cluster.
+/// The URL of the member that the rest of the page asks about the cluster: the first running member
+/// on the largest side of the partition.
 fn home_url(cluster: &Cluster) -> String {
     let faults = cluster.current_faults();
     let member = faults.running_on(faults.main_side()).first().copied().unwrap_or(0);
     url(cluster.ports.clients[member])
 }
 
+/// The members' roles and faults, as `panel.js` draws them.
 async fn state(cluster: &Cluster) -> Value {
     let leader = cluster.leader().await;
     let faults = cluster.current_faults();

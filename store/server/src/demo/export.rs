@@ -19,7 +19,7 @@ use super::lies::FORGED;
 /// A history in the checker's JSON lines.
 pub(super) struct Export {
     pub(super) text: String,
-    /// The number of recorded calls in it.
+    /// The number of recorded calls in `text`.
     pub(super) calls: usize,
     /// The keys of those calls.
     pub(super) keys: Vec<Vec<u8>>,
@@ -42,7 +42,7 @@ pub(super) fn export(history: &History, has_one_order: bool) -> Export {
     let mut keys = Vec::new();
     let mut left_out = Vec::new();
     for (key, calls) in by_key {
-        // The key has only the write that was kept when the calls were forgotten.
+        // Skip a key that has only the writes that `synod demo forget` has kept.
         if calls.iter().all(|call| call.began_at <= history.forgotten_at) {
             continue;
         }
@@ -96,6 +96,8 @@ fn prologue(
     lines.collect()
 }
 
+/// Converts a call to the checker's format. `process` is the checker's word for a client, and the
+/// type `info` marks an unknown outcome.
 fn line(call: &Call, process: &str, times: &ConsecutiveTimes) -> serde_json::Value {
     let mut line = match &call.access {
         Access::Write(Some(value)) => json!({ "f": "write", "value": value }),
@@ -137,8 +139,8 @@ fn earlier_values<'a>(calls: &[&'a Call], has_one_order: bool) -> BTreeSet<&'a V
         let could_explain = |write: &&Call| {
             write.began_at < read.at && write.access == Access::Write(read.value.clone())
         };
-        // A user who repeats an experiment writes the same values again, so the value alone does
-        // not tell.
+        // A user who repeats an experiment writes the same values again, so an equal value does not
+        // prove that a recorded write was read. A lower revision proves that it was not.
         let is_older_than_all_writes = has_one_order
             && read.value.is_some()
             && first_revision.is_some_and(|first| read.revision < first);
@@ -152,8 +154,9 @@ fn earlier_values<'a>(calls: &[&'a Call], has_one_order: bool) -> BTreeSet<&'a V
 /// Numbers the beginnings and ends of the exported calls again, so that refused calls leave no
 /// gaps.
 struct ConsecutiveTimes {
+    /// The recorded times at which the exported calls began and ended, ascending.
     sorted: Vec<u64>,
-    /// The first call begins one later than this.
+    /// The number of time steps that the prologue uses. The first call begins at `offset + 1`.
     offset: usize,
 }
 
@@ -178,7 +181,8 @@ struct Clients {
 }
 
 impl Clients {
-    /// Calls must come in the order in which they began.
+    /// Returns the name of a client that is idle when the call begins: `alice`, or for overlapping
+    /// calls `alice-2`, `alice-3` and so on. Calls must come in the order in which they began.
     fn assign(&mut self, call: &Call) -> String {
         let name = call.session.clone().unwrap_or_else(|| format!("{}-client", call.server));
         let clients = self.busy_until.entry(name.clone()).or_default();
@@ -189,6 +193,7 @@ impl Clients {
         if place == clients.len() {
             clients.push(0);
         }
+        // A call with an unknown outcome never ends, so its client stays busy.
         clients[place] = call.completion.as_ref().map_or(u64::MAX, |completion| completion.at);
         if place == 0 { name } else { format!("{name}-{}", place + 1) }
     }

@@ -20,7 +20,8 @@ pub(super) fn names(members: &[usize]) -> String {
 /// The faults of one member. The default is a healthy member.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) struct Condition {
-    /// The side of the partition that it is on. Members reach each other only on the same side.
+    /// The member's side of the partition. All start on side 0, and each cut creates a higher
+    /// number. Members reach each other only on the same side.
     pub(super) side: usize,
     /// The time that its traffic with each peer takes, in each direction.
     pub(super) delay: Duration,
@@ -64,7 +65,7 @@ impl Faults {
         self.select(|member| member.side == side && !member.is_stopped)
     }
 
-    /// The running members on this member's side, including itself.
+    /// The running members on this member's side, including the member itself unless it is stopped.
     pub(super) fn reached_by(&self, member: usize) -> Vec<usize> {
         self.running_on(self.members[member].side)
     }
@@ -85,7 +86,7 @@ impl Faults {
         self.members[one].delay.max(self.members[other].delay)
     }
 
-    /// Whether every member runs, tells the truth, and reaches all others. Delays only slow the
+    /// Whether every member runs, does not lie, and reaches all others. Delays only slow the
     /// members down.
     pub(super) fn can_converge(&self) -> bool {
         let all_are_connected = self.reached_by(0).len() == self.members.len();

@@ -15,7 +15,8 @@ use super::report::write_flags;
 /// The greeting of a running demo.
 pub(super) struct Greeting<'a> {
     cluster: &'a Cluster,
-    /// Who has the usual client port, if this demo wanted it.
+    /// A description of the program that occupies the usual client port, if this demo wanted that
+    /// port.
     usual_port_owner: Option<String>,
 }
 
@@ -53,7 +54,8 @@ impl Greeting<'_> {
             steps.push(format!("get left --member {last} --consistency causal"));
         } else {
             steps.push(format!("demo cut {last}"));
-            // Of two members, neither has a quorum now.
+            // Suggest a write only if the other members still form a quorum. In a cluster of two,
+            // they may not.
             if self.cluster.current_faults().quorum < self.cluster.size() {
                 steps.push(format!("put seat sold{flags}"));
             }

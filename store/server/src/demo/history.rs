@@ -84,7 +84,7 @@ struct KeyRange {
 #[derive(Clone, Debug, Default)]
 pub(super) struct History {
     clock: u64,
-    /// In the order in which they began.
+    /// The calls, in the order in which they began.
     pub(super) calls: Vec<Call>,
     /// The keys that a transaction, a lease or the deletion of a range may have changed.
     uncheckable: Vec<KeyRange>,
@@ -111,9 +111,10 @@ impl History {
 
     /// Starts a new history, and keeps the writes that later reads are judged by.
     ///
-    /// A write with an unknown outcome may still take effect. The last write of a key shows that a
-    /// member which has missed it is stale. Which write is the last is known only with
-    /// `has_one_order`, and only if none was missed.
+    /// Two kinds of writes are kept. A write with an unknown outcome may still take effect. The
+    /// last write of a key shows that a member which has missed it is stale. The last write is
+    /// known only if all writes to the key were recorded, and if revisions mean the same at every
+    /// member (`has_one_order`).
     pub(super) fn forget(&mut self, has_one_order: bool) {
         self.calls.retain(|call| matches!(call.access, Access::Write(_)));
         let mut last_revisions: BTreeMap<Vec<u8>, i64> = BTreeMap::new();
@@ -133,7 +134,8 @@ impl History {
         });
         self.forgotten_at = self.clock;
         self.ignored_reads = 0;
-        // Otherwise such writes could keep the history full forever.
+        // Keep at most half of the capacity, or the kept writes could leave the history full
+        // forever.
         let excess = self.calls.len().saturating_sub(CALLS_MAX / 2);
         self.calls.drain(..excess);
         self.uncheckable.clear();
@@ -241,6 +243,7 @@ impl History {
         }
     }
 
+    /// Marks a range of keys as uncheckable. `end` has the same meaning as in `KeyRange`.
     fn exclude(&mut self, start: &[u8], end: &[u8]) {
         if self.uncheckable.len() >= CALLS_MAX {
             self.is_full = true;
@@ -257,7 +260,7 @@ impl History {
 
     /// Records the result of a call: its encoded response, or its error.
     pub(super) fn end(&mut self, id: CallId, result: Result<&Bytes, &Status>) {
-        // The history may have been forgotten meanwhile.
+        // The call is missing if `forget` has dropped it meanwhile.
         let Ok(place) = self.calls.binary_search_by_key(&id, |call| call.began_at) else { return };
         self.clock += 1;
         let is_read = matches!(self.calls[place].access, Access::Read(_));
@@ -280,10 +283,11 @@ impl History {
         }
     }
 
+    /// Records the value that the read at index `place` of `calls` has returned.
     fn complete_read(&mut self, place: usize, response: &Bytes) {
         let Ok(response) = pb::RangeResponse::decode(response.clone()) else { return };
         let pair = response.kvs.first();
-        // The key may expire at any time, without a call.
+        // A key with a lease may expire at any time, without a recorded call.
         if let Some(pair) = pair
             && pair.lease != 0
         {

@@ -21,7 +21,7 @@ use super::lies;
 pub(super) struct Hook {
     /// What the history calls this server.
     pub(super) server: String,
-    /// `None` for the proxy.
+    /// The member's index; `None` for the proxy, which never lies.
     pub(super) member: Option<usize>,
     pub(super) faults: watch::Receiver<Faults>,
     pub(super) history: Arc<Mutex<History>>,
@@ -61,6 +61,7 @@ impl Interceptor for Hook {
     }
 }
 
+/// A call in flight, with what the hook needs to forge and record its result.
 struct HookedCall {
     /// `None` if the history does not wait for the result.
     id: Option<CallId>,

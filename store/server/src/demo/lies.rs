@@ -1,4 +1,4 @@
-//! What a lying member of the demo tells its clients: every value that it reads is replaced by
+//! The answers of a lying member of the demo: every value that it reads for a client is replaced by
 //! [`FORGED`].
 //!
 //! The member still follows the protocol towards its peers. All liars tell the same lie, so that
@@ -30,6 +30,8 @@ pub(super) fn forge(method: Method, request: Bytes, response: Payload) -> Payloa
     forged.unwrap_or_else(|| Payload::Parts(vec![message]))
 }
 
+/// Forges the response to a `Range`. Returns `None`, which leaves the response unchanged, if the
+/// client asked for no values or a message is malformed.
 fn forge_range(request: Bytes, response: Bytes) -> Option<Payload> {
     let request = pb::RangeRequest::decode(request).ok()?;
     let mut response = pb::RangeResponse::decode(response).ok()?;
@@ -70,7 +72,7 @@ fn forge_txn(txn: &mut pb::TxnResponse) {
 }
 
 /// Forges the result that a member signs for a proxy, which sends each read as a transaction.
-/// `None` if it is no read.
+/// Returns `None` unless `encoded` is the reply to a transaction that ran without an error.
 pub(super) fn forge_signed(encoded: &Bytes) -> Option<Bytes> {
     let mut reply = Reply::decode_all(encoded.clone()).ok()?;
     let Ok(OpReply::Txn(txn)) = &mut reply.result else { return None };

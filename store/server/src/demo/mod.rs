@@ -53,15 +53,16 @@ use self::ports::Ports;
 pub use self::report::Checker;
 use crate::logging;
 
-/// From the start until `--lose` stops a member.
+/// The time from the greeting until `--lose` stops a member.
 const LOST_AFTER: Duration = Duration::from_secs(5);
 
-/// The exit status after a second signal.
+/// The exit status after a signal during shutdown: 128 + SIGINT, as shells report it.
 const EXIT_INTERRUPTED: i32 = 130;
 
 /// Runs a demo until a signal ends it, or sends an action to a running one.
 ///
-/// The checker belongs to the laboratory, so the caller supplies it if this build has one.
+/// This crate does not depend on the consistency checker, so the caller supplies it if this build
+/// has one.
 pub fn run(target: &Target, options: &Options, checker: Option<Checker>) -> ExitCode {
     crate::exit_status("demo", try_run(target, options, checker))
 }
@@ -77,6 +78,7 @@ fn try_run(target: &Target, options: &Options, checker: Option<Checker>) -> Resu
     outcome
 }
 
+/// Starts a demo, and runs it until a signal arrives or a member fails.
 async fn serve(options: &Options, checker: Option<Checker>) -> Result<()> {
     logging::start(options.log_level()?, LogFormat::Console, LogOutput::Stderr);
     let mut signals = StopSignals::new()?;

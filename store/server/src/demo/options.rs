@@ -63,6 +63,7 @@ impl Args for ProtocolFlags {
     fn augment_args(mut command: clap::Command) -> clap::Command {
         let mut seen = Vec::new();
         for flag in PROTOCOLS.iter().flat_map(|served| served.row.flags) {
+            // Several protocols can share a flag, but clap allows only one definition.
             if seen.contains(&flag.name) {
                 continue;
             }

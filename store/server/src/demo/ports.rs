@@ -17,11 +17,13 @@ pub(super) const USUAL_CLIENT_PORT: u16 = 2379;
 const CLIENT_PORTS: [u16; 5] = [USUAL_CLIENT_PORT, 22379, 32379, 42379, 52379];
 const PEER_PORTS: [u16; 5] = [2380, 22380, 32380, 42380, 52380];
 const DASHBOARD_PORT: u16 = 2378;
-/// The default of `synod proxy` is one less, and stays free for that command.
+/// The port of the demo's proxy. 23790 is the default of `synod proxy`, and stays free for that
+/// command.
 const PROXY_PORT: u16 = 23791;
 /// Asks the system for any free port.
 const ANY_PORT: u16 = 0;
 
+/// The file in the data directory that stores the peer ports.
 const PORTS_FILE: &str = "peer-ports";
 
 /// The chosen ports. The lists have an entry for each member.
@@ -75,6 +77,7 @@ impl PortFinder {
         Ok(port)
     }
 
+    /// Reserves `preferred` if it is wanted and available, and otherwise any free port.
     fn find(&mut self, preferred: u16) -> Result<u16> {
         if !self.any_ports
             && !is_claimed_by_demo(preferred)
@@ -92,15 +95,16 @@ impl PortFinder {
     }
 }
 
-/// Whether another demo owns this client port. The port is free while that demo has stopped its
-/// member.
+/// Whether another demo owns this client port. Binding the port would not show that, because it is
+/// free while that demo has stopped its member. The demo's control socket stays bound.
 fn is_claimed_by_demo(port: u16) -> bool {
     let probe = UnixListener::bind(socket_path(port));
-    // Elsewhere the socket is a file, which also exists after its demo has ended.
+    // On other systems the socket is a file, which remains after its demo has exited and so proves
+    // nothing.
     cfg!(target_os = "linux") && probe.is_err()
 }
 
-/// The peer ports: those of the first run, or free ones, which are then stored.
+/// Returns the peer ports that the first run has stored. The first run chooses and stores them.
 fn peer_ports(finder: &mut PortFinder, directory: &Path, count: usize) -> Result<Vec<u16>> {
     let file = directory.join(PORTS_FILE);
     let text = match fs::read_to_string(&file) {

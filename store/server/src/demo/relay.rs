@@ -54,7 +54,9 @@ pub(super) async fn start(ports: &Ports, faults: &watch::Sender<Faults>) -> Resu
 #[derive(Clone)]
 struct Relay {
     member: usize,
+    /// The port at which the member itself listens, behind this relay.
     member_port: u16,
+    /// The advertised peer URL of each member, by index.
     peer_urls: Arc<[String]>,
     faults: watch::Receiver<Faults>,
 }
@@ -70,12 +72,14 @@ impl Relay {
         }
     }
 
+    /// Relays one incoming connection to the member, subject to the faults of its link.
     async fn serve(self, mut caller: TcpStream) -> io::Result<()> {
         let mut handshake = Vec::new();
         let from = timeout(INTRODUCTION_MAX, self.identify(&mut caller, &mut handshake)).await??;
         let mut link = Link { from, to: self.member, faults: self.faults.clone() };
-        // A member sends nothing more until it is welcomed, and gives up after two seconds.
-        // Noticing that keeps a long partition from collecting dead connections.
+        // The caller sends nothing more until its handshake is answered, and disconnects after two
+        // seconds. So if `peek` returns, the caller is gone. Without this check, a long partition
+        // would collect dead connections.
         while link.is_cut() {
             let mut next = [0];
             tokio::select! {
@@ -90,8 +94,8 @@ impl Relay {
         callee.write_all(&handshake).await?;
         let (requests, to_caller) = caller.split();
         let (responses, to_callee) = callee.split();
-        // The welcome is not delayed, or no connection could be opened under a delay above the
-        // members' timeout.
+        // The answer to the handshake is not delayed, or no connection could be opened under a
+        // delay above the members' timeout.
         tokio::try_join!(
             forward(requests, to_callee, link.clone(), FirstChunk::Delayed),
             forward(responses, to_caller, link, FirstChunk::Immediate),
@@ -99,8 +103,9 @@ impl Relay {
         Ok(())
     }
 
-    /// Reads until it is clear who calls. `None` stands for an HTTP request, or a member that a
-    /// user has added.
+    /// Reads the handshake into `received`, and returns the index of the calling member. `None`
+    /// stands for an HTTP request, or a member that a user has added. The bytes in `received` must
+    /// still be forwarded.
     async fn identify(
         &self,
         caller: &mut TcpStream,
@@ -149,6 +154,7 @@ impl Link {
         }
     }
 
+    /// Waits until the link is not cut.
     async fn opened(&mut self) {
         while self.is_cut() {
             self.changed().await;
@@ -172,6 +178,7 @@ impl Link {
     }
 }
 
+/// Whether the link's delay applies to the first data of a direction. A cut always applies.
 #[derive(PartialEq, Eq)]
 enum FirstChunk {
     Delayed,

@@ -8,7 +8,7 @@ use synod_ctl::target::Target;
 
 use super::messages::{Action, Reply};
 
-/// The columns into which suggestions are arranged.
+/// The longest line, in characters, on which several suggestions are joined.
 const COLUMNS: usize = 100;
 
 pub(super) async fn send(target: &Target, action: &Action) -> Result<()> {
@@ -31,8 +31,8 @@ pub(super) async fn send(target: &Target, action: &Action) -> Result<()> {
     Ok(())
 }
 
-/// This program as a word for a shell. It is named as it was started, because `cargo run` puts
-/// nothing onto the PATH.
+/// The name of this program for suggested commands, quoted for a shell. It is the path by which the
+/// program was started, because after `cargo run` there is no `synod` on the PATH.
 pub(super) fn program() -> String {
     let program = std::env::args().next().unwrap_or_else(|| "synod".to_owned());
     shlex::try_quote(&program).map_or_else(|_| program.clone(), Cow::into_owned)

@@ -108,6 +108,8 @@ pub(super) fn forget(cluster: &Cluster) -> Reply {
     reply
 }
 
+/// Runs `synod demo check`: reports the checker's verdict on the recorded calls, and which calls it
+/// does not cover.
 pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result<Reply> {
     let Some(checker) = checker else {
         bail!(
@@ -169,6 +171,7 @@ async fn have_converged(cluster: &Cluster, keys: &[Vec<u8>]) -> bool {
         .await
 }
 
+/// Reads these keys from one member's local data; `None` if any read fails.
 async fn local_values(cluster: &Cluster, member: usize, keys: &[Vec<u8>]) -> Option<Vec<Value>> {
     let mut values = Vec::new();
     for key in keys {

@@ -1,5 +1,5 @@
-//! Discovery: who founds a cluster is read from DNS, or from another cluster, instead of from
-//! `--initial-cluster`.
+//! Discovery: reads the initial members of a cluster from DNS, or from another cluster, instead of
+//! from `--initial-cluster`.
 
 mod records;
 mod registry;
@@ -9,14 +9,14 @@ use std::path::PathBuf;
 use anyhow::{Context, Result, bail};
 use synod_member::config::Values;
 
-/// The flags that each say who the members are.
+/// The flags that define the initial members. At most one may be set.
 const WAYS: [&str; 3] = ["initial-cluster", "discovery-srv", "discovery-token"];
 
-/// Puts what was discovered into `--initial-cluster`. `suffix` is that of the default data
-/// directory.
+/// Runs discovery if a flag asks for it, and puts the result into `--initial-cluster`. A member
+/// that already has data skips discovery. Without `--data-dir`, that data is in `NAME.suffix`.
 ///
 /// # Errors
-/// One sentence: what is wrong with the flags, or why no member was found.
+/// If the flags conflict or are invalid, or discovery fails.
 pub(crate) fn fill_in(values: &mut Values, suffix: &str) -> Result<()> {
     let given = |flag: &str| !values.get(flag).is_empty() && values.is_set(flag);
     let ways: Vec<_> = WAYS.into_iter().filter(|flag| given(flag)).collect();

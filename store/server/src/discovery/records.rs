@@ -9,7 +9,7 @@ use synod_ctl::srv::{look_up, system_resolver};
 use synod_front::values::{self, Address};
 use synod_member::config::Values;
 
-/// The services, those with TLS first, and the schemes of their URLs.
+/// The SRV service names, each with the scheme of its URLs.
 const SERVICES: [(&str, &str); 2] = [("etcd-server-ssl", "https"), ("etcd-server", "http")];
 
 /// The time for which a new member repeats the lookup of SRV records: they often appear together
@@ -19,8 +19,11 @@ const PAUSE: Duration = Duration::from_secs(1);
 
 const ADVERTISE: &str = "initial-advertise-peer-urls";
 
-/// Returns the list of all members, this one under its own name. Its advertised URLs become those
-/// of its records, because the other members derive its id from these.
+/// Returns the value for `--initial-cluster`. Records carry no member names, so the other members
+/// are called `srv-0`, `srv-1` and so on.
+///
+/// Also replaces this member's advertised peer URLs in `values` with the URLs in its records,
+/// because the other members derive its id from the records.
 ///
 /// # Errors
 /// If there are no records, or none of them is this member.
@@ -38,7 +41,8 @@ async fn find_with(resolver: &TokioResolver, values: &mut Values) -> Result<Stri
         let attempt = async {
             let records = look_up(resolver, domain, suffix, SERVICES).await?;
             match records.failure {
-                // Half of the records would found a smaller cluster.
+                // One of the two lookups has failed. Retry, because an incomplete list would create
+                // a smaller cluster.
                 Some(failure) if !is_late() => bail!(failure),
                 Some(failure) => {
                     eprintln!("discovery: {failure}; continuing with the other records")
@@ -96,8 +100,8 @@ async fn split(
     Ok((own, others))
 }
 
-/// The addresses of a URL; none if its host is unknown, which another member's may be until it
-/// starts.
+/// Resolves a URL's host. An unknown host gives no addresses and no error, because another member's
+/// name may not resolve until that member starts.
 async fn resolve(url: &Address) -> Vec<SocketAddr> {
     tokio::net::lookup_host(url.authority()).await.map(Iterator::collect).unwrap_or_default()
 }

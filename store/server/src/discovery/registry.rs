@@ -89,6 +89,7 @@ impl Registry {
         if !user.is_empty() {
             synod_client::login::register(user, password);
         }
+        // A timeout of 0 means no limit.
         let limit = |flag| {
             duration(flag, values.get(flag))
                 .map(|limit| if limit.is_zero() { Duration::MAX } else { limit })
@@ -191,7 +192,8 @@ impl Registry {
     }
 }
 
-/// Registers this member, and returns the list of all members once they have registered.
+/// Registers this member, waits until all members have registered, and returns the value for
+/// `--initial-cluster`.
 ///
 /// # Errors
 /// If the service refuses the user, does not know the token, or the cluster is complete without
