@@ -29,6 +29,8 @@ const BALLOTS_MAX: usize = 10_000;
 /// Trials for each row with jitter.
 const TRIALS: u64 = 1000;
 
+/// The adversary's reach in each row: the longest time for which it delays an Accept, in
+/// milliseconds.
 const REACHES_MS: [u64; 6] = [2, 5, 20, 80, 320, 640];
 
 struct Duel {
@@ -80,6 +82,7 @@ impl Duel {
             self.cluster.sync(*id);
         });
         while let Some(flight) = self.cluster.flights.pop_front() {
+            // n1 and n3 are partitioned from each other.
             let meets = flight.from == NodeId(2) || flight.to == NodeId(2);
             if !meets {
                 continue;
@@ -92,7 +95,7 @@ impl Duel {
         }
     }
 
-    /// Processes the next event; returns `None` when the duel is over.
+    /// Advances time to the next arrival or deadline, and processes that event.
     fn step(&mut self) {
         let arrival = self.under_way.iter().map(|(at, _)| *at).min();
         let deadlines =
@@ -113,6 +116,7 @@ impl Duel {
         self.gather();
     }
 
+    /// Delivers a message. A Prepare also releases the delayed Accepts that it preempts.
     fn arrive(&mut self, flight: Flight) {
         let outbid_by = match message(&flight) {
             Some(Message::Prepare { ballot, .. }) => Some(*ballot),

@@ -76,12 +76,13 @@ describe! {
         const CHANGES_MEMBERS: bool = false;
         const RECOVERS_LAST: bool = true;
 
-        /// All replicas beyond a quorum: f, and one more for some n that are not 3f + 1.
+        /// All replicas beyond a quorum may fail: f of 3f + 1, but for example 2 of 6, where f
+        /// is 1.
         fn losses_max(members: usize) -> usize {
             members.saturating_sub((members + Pbft::liars_max(members)) / 2 + 1)
         }
 
-        /// The paper's f.
+        /// The paper's f: the largest number with 3f + 1 <= `members`.
         fn liars_max(members: usize) -> usize {
             members.saturating_sub(1) / 3
         }
@@ -96,7 +97,7 @@ describe! {
         const RECOVERS_LAST: bool = true;
         const COORDINATOR: Coordinator = Coordinator::Anyone;
 
-        /// Each replica works alone.
+        /// Each replica accepts writes alone, so all but one may fail.
         fn losses_max(members: usize) -> usize {
             members.saturating_sub(1)
         }
@@ -107,7 +108,7 @@ describe! {
         const COORDINATOR: Coordinator = Coordinator::Anyone;
         const CHANGES_MEMBERS: bool = false;
 
-        /// Each replica works alone.
+        /// Each replica mines alone, so all but one may fail.
         fn losses_max(members: usize) -> usize {
             members.saturating_sub(1)
         }

@@ -2,7 +2,7 @@
 //!
 //! All implement [`synod_core::Protocol`]: inputs and the time go in, records, messages, deliveries
 //! and answers come out. They do no I/O and read no clock, so the same code runs in a server and in
-//! the simulator. Floor 1: this crate imports the core alone.
+//! the simulator. Of the workspace's crates, this one depends only on `synod-core`.
 //!
 //! Each module opens with its problem, its messages, its invariants and a reading order. To learn
 //! consensus, read them in this order:

@@ -1,4 +1,4 @@
-//! How a replica is opened, and which function takes which input: the same in all protocols.
+//! Code that the protocols share for opening a replica, and for passing each input to its handler.
 
 use synod_core::{Config, Index, Lsn, NodeId, Output, Protocol, Recovered, Rng, SnapshotRef, Time};
 
@@ -8,7 +8,7 @@ pub(crate) struct Start<'a, P: Protocol> {
     pub(crate) now: Time,
     /// Every record since the last checkpoint.
     pub(crate) records: Vec<P::Record>,
-    /// The newest snapshot; the machine has its state.
+    /// The newest snapshot, from which the state machine has been restored.
     pub(crate) snapshot: Option<SnapshotRef>,
     /// The last position that the snapshot covers; zero without a snapshot.
     pub(crate) state: Index,
@@ -31,18 +31,21 @@ impl<'a, P: Protocol> Start<'a, P> {
     }
 }
 
-/// An incarnation of a replica: messages that are numbered within it cannot be confused with
-/// earlier ones.
+/// An incarnation of a replica, from one start to the next. Counters restart after a crash, so
+/// messages carry this number too, and cannot be confused with messages from before the crash.
 #[derive(Clone, Copy, Hash)]
 pub(crate) struct Life {
     pub(crate) number: u64,
-    /// The record with the number. Until it is durable, a restart would reuse the number.
+    /// The record that stores `number`. Until that record is durable, a restart would reuse the
+    /// number.
     pub(crate) lsn: Lsn,
 }
 
 impl Life {
     /// Begins and records the incarnation after number `last`. The returned generator differs for
     /// each replica and incarnation, so that replicas with one seed do not draw the same timeouts.
+    /// `last` is zero at the first start, and `record` creates the protocol's record for the new
+    /// number.
     pub(crate) fn begin<P: Protocol>(
         last: u64,
         config: &Config<P::Options>,

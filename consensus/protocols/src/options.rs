@@ -49,7 +49,8 @@ impl OptionValue for usize {
     }
 }
 
-/// Returns the first broken rule as an error. Each rule is whether it is broken, and its message.
+/// Returns the first broken rule as an error. A rule is a pair: true if the rule is broken, and the
+/// error message.
 pub(crate) fn check(
     rules: impl IntoIterator<Item = (bool, &'static str)>,
 ) -> Result<(), OptionsError> {

@@ -1,6 +1,7 @@
-//! How traces show small values: their fields in a format of their own.
+//! Short `Debug` formats for small values, which keep the simulator's traces readable.
 
-/// Implements `Debug` for a type: its fields in this format.
+/// Implements `Debug` with a format string and a list of fields. For example,
+/// `shown!(View = "v{}", 0)` shows `View(3)` as `v3`.
 macro_rules! shown {
     ($type:ident = $format:literal, $($field:tt),+) => {
         impl std::fmt::Debug for $type {

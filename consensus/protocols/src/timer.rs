@@ -1,5 +1,5 @@
-//! A view of the timer with which a replica watches its leader, for pictures. No decision depends
-//! on it.
+//! A read-only view of the timer with which a replica watches its leader, for visualizations. No
+//! decision depends on it.
 
 use std::time::Duration;
 
@@ -10,6 +10,7 @@ use synod_core::Time;
 pub struct ElectionTimer {
     /// When the replica gives up on its leader, unless a message restarts the timer before.
     pub due: Time,
-    /// The longest timeout that the replica can draw, if its disks are fast.
+    /// The longest timeout that the replica can draw, if its disks are fast. PBFT draws none, and
+    /// reports its current view timeout.
     pub longest: Duration,
 }

@@ -7,8 +7,8 @@
 //! acceptors. A replica keeps promises about the next view alone: once that is decided and known,
 //! they are obsolete.
 //!
-//! A message from an old view is answered with the view that followed it, and a Prepare carries the
-//! view that it builds on, so that an acceptor that missed it catches up.
+//! A message from an old view is answered with the receiver's current view. A Prepare carries the
+//! view that it builds on, so that an acceptor that missed that view catches up.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -25,7 +25,7 @@ use crate::flow::{Compacting as _, LeaderBased as _};
 /// Invariant: the accepted ballot is at most `promised`.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Register {
-    /// Lower ballots are refused.
+    /// The highest promised ballot; round zero if there is none. Lower ballots are refused.
     pub(super) promised: Ballot,
     /// The last accepted view.
     pub(super) accepted: Option<Accepted>,
@@ -147,7 +147,7 @@ impl PrimaryBackup {
         out: &mut Output<Self>,
     ) -> bool {
         if view < self.view.number {
-            // Early: it is durable at a majority.
+            // This need not wait for the disk: a decided view is durable at a majority.
             out.send_early(from, Message::NewView { view: self.view.clone() });
         }
         view == self.view.number
@@ -368,6 +368,8 @@ impl PrimaryBackup {
             }
             Stage::Accepting { next, accepted } if accepted.len() >= quorum => {
                 let next = next.clone();
+                // Count how often this replica has re-elected a failed primary (see
+                // `prefers_backups`).
                 let reinstates = next.primary == self.view.primary && next.primary != Some(self.id);
                 if reinstates {
                     self.reinstated.add(self.decided);
@@ -383,6 +385,7 @@ impl PrimaryBackup {
     fn choose_next_view(&mut self, out: &mut Output<Self>) {
         let Some(proposal) = &mut self.proposal else { return };
         let Stage::Preparing { promises, gather_until } = &mut proposal.stage else { return };
+        // Slow voters get a heartbeat and one sync: the slack for slow disks is four syncs.
         let patience = self.options.heartbeat + self.suspicions.slack() / 4;
         let gather_until = *gather_until.get_or_insert(self.now + patience);
 
@@ -430,18 +433,19 @@ impl PrimaryBackup {
         self.register.accepted = Some((ballot, next.clone()));
         self.register.lsn = out.record(Record::Accepted { ballot, next: next.clone() });
         proposal.stage = Stage::Accepting { next, accepted: BTreeSet::new() };
-        // The second phase gets its own time for slow disks.
+        // `campaign_due` adds the slack for slow disks to this time. If phase 1 has used up some of
+        // the slack, phase 2 still gets all of it.
         self.election_due = self.election_due.max(self.now);
         proposal.resend_due = self.now + self.options.heartbeat;
         self.proposal = Some(proposal);
         self.ask_voters(out);
     }
 
-    /// Sends the next view to the members of the last and of the next one.
+    /// Sends a decided view to its members, and to the members of the current view.
     fn announce_view(&self, next: &Arc<View>, out: &mut Output<Self>) {
         let all: BTreeSet<NodeId> = self.view.members.all().chain(next.members.all()).collect();
         for to in all.into_iter().filter(|to| *to != self.id) {
-            // Early: it is durable at a majority.
+            // This need not wait for the disk: a decided view is durable at a majority.
             out.send_early(to, Message::NewView { view: next.clone() });
         }
     }

@@ -32,7 +32,7 @@ impl Compacting for PrimaryBackup {
 }
 
 impl PrimaryBackup {
-    /// A primary's snapshot has become this replica's state.
+    /// Notes that the primary's snapshot, which ends at `last`, has become this replica's state.
     pub(super) fn snapshot_installed(&mut self, last: Position) {
         self.snapshots.install(last.index, Some(last));
         // The snapshot that was being written is older, or of a lost history.
@@ -48,7 +48,8 @@ impl PrimaryBackup {
         self.write_above(self.snapshots.saved().copied().unwrap_or(base), records);
     }
 
-    /// Appends the records that rebuild this replica above that position.
+    /// Appends the records that rebuild this replica above `last`. They replace all earlier
+    /// records, so they must repeat the incarnation, the view and the votes on the next view.
     pub(super) fn write_above(&self, last: Position, records: &mut Vec<Record>) {
         records.push(Record::Life(self.clients.life.number));
         // The order matters: on replay, a view clears the register, and an accepted ballot

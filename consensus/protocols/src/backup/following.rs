@@ -1,7 +1,7 @@
 //! The backup: it appends the primary's entries, acknowledges what is durable, and repairs its log
 //! to match the primary's.
 //!
-//! Repair (PacificA 2.2.2, "reconciliation") goes back to the last position where both logs have an
+//! Repair (PacificA's "reconciliation") goes back to the last position where both logs have an
 //! entry of the same view, and replaces what follows. Under synchronous replication decided writes
 //! are never replaced, because every primary has them. After a takeover that lost decided writes
 //! they may be: a backup that has applied them cannot undo them one by one, and installs the
@@ -16,8 +16,9 @@ use super::{Mutant, PrimaryBackup};
 use crate::flow::{Compacting as _, Heartbeat, Sent};
 use crate::opening::Installed;
 
-/// The number of entries accepted from a message when memory is full: a new view decides nothing
-/// before its members have all of them, and one at a time would take as many rounds.
+/// The number of undecided entries that a backup still takes from a message when its memory is
+/// full. A new view decides nothing until its backups have caught up, and taking single entries
+/// would cost a round trip for each.
 const CROWDED_ENTRIES: u64 = 16;
 
 impl PrimaryBackup {
@@ -127,7 +128,7 @@ impl PrimaryBackup {
 
     /// Reports that the logs cannot be matched at `probe`, and that the primary should try `hint`.
     fn reject(&self, to: NodeId, probe: Index, hint: Position, out: &mut Output<Self>) {
-        // A missing entry promises nothing.
+        // A rejection promises nothing, so it need not wait for the disk.
         out.send_early(
             to,
             Message::Rejected { view: self.view.number, probe, hint, delivered: self.delivered },
@@ -192,7 +193,8 @@ impl PrimaryBackup {
             // A request promises nothing.
             out.send_early(from, reach);
         }
-        // Durable entries of this view are confirmed again, in case the acknowledgement was lost.
+        // Acknowledge the durable entries again, in case a Replicated was lost. The view must be
+        // durable too, or after a crash an earlier view's primary could overwrite them.
         let durable = if self.disk.holds(self.view_lsn) {
             self.verified.min(self.disk.durable_index())
         } else {
@@ -200,8 +202,9 @@ impl PrimaryBackup {
         };
         let received = self.verified;
         let rival = self.rival_of(from);
-        // Early: it reports the state when the heartbeat arrived. This replica makes no conflicting
-        // promise within its lease, which it keeps across a crash by waiting.
+        // The reply need not wait for the disk. It commits this replica to support no other
+        // proposer during the lease, but that needs no record: a restarted replica waits for an
+        // election timeout first.
         out.send_early(
             from,
             Message::HeartbeatAck { view: number, round, sent, rival, received, durable },
@@ -263,6 +266,8 @@ impl PrimaryBackup {
             return;
         }
         if !replaces_history {
+            // A replica that lost its state needs a snapshot that connects to its log. Any other
+            // replica gains only from a snapshot beyond its decided position.
             let needed =
                 if self.lacks_snapshot() { self.log.base().index } else { self.decided.next() };
             let conflicts_with_decided = last.index <= self.decided && !agrees;

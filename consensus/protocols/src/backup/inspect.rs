@@ -1,4 +1,4 @@
-//! Read access for oracles with a global view, never for decisions.
+//! Read access for tests and simulations, which check invariants across all replicas.
 
 use synod_core::{Index, Role};
 
@@ -7,7 +7,7 @@ use crate::ElectionTimer;
 use crate::flow::Requests as _;
 
 impl PrimaryBackup {
-    /// Role and view. A learner counts as a backup, which avoids a look at the members.
+    /// The replica's role and view number. A learner is reported as a backup.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, u64) {
         let role = match &self.part {

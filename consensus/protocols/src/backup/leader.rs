@@ -2,10 +2,10 @@
 //! reads at the primary (PacificA 2.3), proposals and snapshots.
 //!
 //! A read must see everything decided before it began. The primary knows that position once
-//! everything that it took over is decided again in its own reign. A round of heartbeats, or a
-//! lease, confirms that it still *is* the primary: while a majority has made no promise to another
-//! proposer, no other view can have begun. A backup asks its primary for the index, and serves the
-//! read itself.
+//! everything that it took over is decided again in its own *reign*, the series of views that it
+//! leads without interruption. A round of heartbeats, or a lease, confirms that it still *is* the
+//! primary: while a majority has made no promise to another proposer, no other view can have begun.
+//! A backup asks its primary for the index, and serves the read itself.
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time, mutant};
 
@@ -105,6 +105,8 @@ impl TakesHints for PrimaryBackup {
         self.heard
     }
 
+    /// An election is in progress if this replica proposes a view, or has voted for a rival of the
+    /// primary.
     fn is_electing(&self) -> bool {
         self.proposal.is_some()
             || self.view.primary.is_some_and(|primary| self.register.rival_of(primary).is_some())

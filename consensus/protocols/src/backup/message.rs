@@ -34,16 +34,16 @@ pub enum Replication {
 /// members.
 ///
 /// Invariants, except for view 0, which has no primary: the primary and the backups are voters, and
-/// the primary is no backup. Every replica in a view has every write that was decided in earlier
-/// views.
+/// the primary is no backup. Under synchronous replication, every replica in a view has every write
+/// that was decided in earlier views.
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub struct View {
     /// The view's number, one above that of the view before it.
     pub number: ViewNumber,
     /// The primary, which orders the writes; `None` in view 0.
     pub primary: Option<NodeId>,
-    /// The replicas that must hold a write before it is decided (under asynchronous replication:
-    /// should).
+    /// The other replicas of the view, from which a successor is chosen. A synchronous write is
+    /// decided only once they all have it; an asynchronous write does not wait for them.
     pub backups: BTreeSet<NodeId>,
     /// The configuration: a majority of its voters agrees on the next view, and its learners
     /// receive the log.
@@ -67,8 +67,8 @@ impl View {
         }
     }
 
-    /// Whether this node is in the view, and so holds all earlier decisions and must hold those of
-    /// this view.
+    /// Whether `node` is the primary or a backup. Other members receive the log too, but may lack
+    /// decided writes.
     pub(super) fn contains(&self, node: NodeId) -> bool {
         self.primary == Some(node) || self.backups.contains(&node)
     }
@@ -84,8 +84,8 @@ impl View {
     }
 
     /// The minimum number of copies in the next view with these members: a majority, so that any
-    /// surviving majority contains a replica with all decisions. Fewer only if there were fewer
-    /// before.
+    /// surviving majority contains a replica with all decisions. If this view has fewer copies, as
+    /// when a cluster grows, its number is enough.
     pub(super) fn copies_min(&self, members: &Members) -> usize {
         quorum::majority(members.voters.len()).min(self.copies())
     }
@@ -208,8 +208,8 @@ messages! {
             round: u64,
             /// As in the heartbeat.
             sent: Time,
-            /// Its promised ballot, if it supports another proposer or primary; the reply then
-            /// confirms nothing.
+            /// The member's promised ballot, if it supports another proposer or primary. The reply
+            /// then confirms neither reads nor the lease.
             rival: Option<Ballot>,
             /// The member's in-memory log matches the primary's up to here.
             received: Index,
@@ -293,7 +293,7 @@ messages! {
 pub enum Record {
     /// The number of this incarnation.
     Life(u64),
-    /// This view was decided. Its promises and accepted values are obsolete.
+    /// This view was decided. Earlier `Promised` and `Accepted` records are obsolete.
     View(Arc<View>),
     /// About the next view: no lower ballot will be accepted.
     Promised(Ballot),
@@ -304,8 +304,8 @@ pub enum Record {
         /// The accepted view.
         next: Arc<View>,
     },
-    /// The log begins after a snapshot. Earlier entries after that position stay only if the log
-    /// matched there.
+    /// The log begins after a snapshot. Entries after this position from earlier records stay only
+    /// if the log has the same entry at this position.
     Base(Position),
     /// An entry, which replaces everything at its index and after it.
     Entry {
@@ -317,8 +317,8 @@ pub enum Record {
 }
 
 impl Message {
-    /// Whether the views in it keep their invariants and all numbers are within bounds. Messages
-    /// that never pass the decoder are checked in the same way.
+    /// Whether the views in the message keep their invariants, and its view number cannot overflow.
+    /// The decoder checks views too, but a message that is passed in memory is never decoded.
     pub(super) fn is_sound(&self) -> bool {
         let number = match self {
             Message::Heartbeat { view, .. }

@@ -45,7 +45,7 @@
 //!    share an entry are equal up to it.
 //! 3. *Every replica of a view has everything decided before it*: a takeover chooses from the last
 //!    view; a primary adds only replicas that have all that it took over, and from then on decides
-//!    nothing without them.
+//!    nothing without them. This holds only for synchronous replication.
 //! 4. *Synchronous fencing needs no clock*: a decision needs every replica of the view, and a
 //!    replica that has entered the next view acknowledges nothing in the last one. A read needs a
 //!    majority that has made no promise to another proposer.
@@ -78,12 +78,12 @@
 //! | file | contents | paper |
 //! |---|---|---|
 //! | `message` | views, messages and records | Oki-Liskov 3; PacificA 2.2 |
-//! | `primary` | replication, and when a write is decided | Alsberg-Day; PacificA 2.1, 2.2.1 |
-//! | `following` | the backup, and how its log is made to match | PacificA 2.2.2 |
-//! | `succession` | choosing and entering a view | Oki-Liskov 4; PacificA 2.2.2, 2.2.3 |
+//! | `primary` | replication, and when a write is decided | Alsberg-Day; PacificA 2.1 |
+//! | `following` | the backup, and how its log is made to match | PacificA |
+//! | `succession` | choosing and entering a view | Oki-Liskov 4; PacificA |
 //! | `agreement` | how a proposed view is decided | Paxos |
 //! | `leader`, `reads` | linearizable reads, on top of `crate::flow` | PacificA 2.3 |
-//! | `recovery`, `compaction` | restarts, snapshots and checkpoints | Oki-Liskov 4.3 |
+//! | `recovery`, `compaction` | restarts, snapshots and checkpoints | Oki-Liskov |
 //! | `repair` | what replaces the contents of damaged files | |
 //! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, and support for tests | |
 
@@ -141,7 +141,8 @@ pub struct PrimaryBackup {
     view: Arc<View>,
     /// The log record of `view`.
     view_lsn: Lsn,
-    /// The last view in which the primary changed.
+    /// The last view in which this incarnation saw the primary change; zero before the first
+    /// change.
     succeeded_in: ViewNumber,
     reinstated: succession::Reinstatements,
     /// This replica's state as an acceptor of the next view.
@@ -153,7 +154,8 @@ pub struct PrimaryBackup {
     part: Part,
     /// The primary, if it is known to be alive; itself when it leads.
     leader: Option<NodeId>,
-    /// The time of the primary's last message, or the start of this incarnation.
+    /// When the primary's last message arrived, a view was entered as a backup, or this replica
+    /// restarted. Other proposers are ignored for an election timeout after that.
     heard: Option<Time>,
     /// When a backup gives up on its primary, and attempts a takeover.
     election_due: Time,
@@ -218,7 +220,8 @@ impl Protocol for PrimaryBackup {
 impl PrimaryBackup {
     /// Sends what follows from all inputs since the last flush.
     fn flush_inputs(&mut self, out: &mut Output<Self>) {
-        // Drop what earlier flushes delivered: a snapshot begins with no less than that.
+        // Trim before delivering: a snapshot may yet begin at the last entry of the previous flush,
+        // and needs the entries after it.
         self.trim_memory();
         self.continue_handover(out);
         if matches!(self.part, Part::Primary(_)) {
@@ -231,8 +234,8 @@ impl PrimaryBackup {
             self.serve_reads(out);
         }
         if self.leader.is_some() {
-            // Even the same primary may have stepped down before this view, and have forgotten what
-            // it was sent.
+            // Proposals for earlier views are not resent, even to the same primary. It may have
+            // stepped down in between, and would then not recognize a duplicate.
             self.clients.proposals.succeeded(self.view.number, self.now);
         }
         self.deliver(out);
@@ -240,6 +243,7 @@ impl PrimaryBackup {
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
+        // No correct peer sends these. Zero is not a valid ID.
         if from == self.id || from == NodeId(0) || !message.is_sound() {
             return;
         }
@@ -257,7 +261,7 @@ impl PrimaryBackup {
             Message::ReadIndex { view, life, number, index } => {
                 self.on_index_in_view(from, view, life, number, index, out);
             }
-            // It refers to a snapshot, and came without one.
+            // A valid InstallSnapshot arrives with its snapshot, in `on_installed`.
             Message::InstallSnapshot { .. } => {}
             // The rest are replies and requests, which only members may send.
             _ if !self.view.members.contains(from) => {}

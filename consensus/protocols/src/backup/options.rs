@@ -10,9 +10,9 @@ leader_options! {
     /// Primary-backup's options. [`Options::check`] validates their combination.
     #[derive(Clone, Debug, PartialEq, Eq)]
     pub struct Options {
-        /// When a write is decided. A view keeps its mode; the proposer of the next one chooses
-        /// anew. Asynchronous primaries always have a lease, which they need for their writes, and
-        /// serve reads by it.
+        /// When a write is decided. A view keeps its mode; the next view gets the mode of its
+        /// proposer. Asynchronous primaries need a lease for their writes, so they also serve reads
+        /// by it.
         replication: Replication = Replication::Sync,
         /// A backup that owes an acknowledgement and has made no progress for so long is excluded
         /// from the next view. Until then, under synchronous replication, it blocks every write.
@@ -32,7 +32,7 @@ pub enum AfterLoss {
     /// Refuse them: a client may have seen a lost write.
     #[default]
     Refuse,
-    /// Serve them: the operator has acknowledged the loss, and the history begins anew with the
+    /// Serve them: the operator has acknowledged the loss, and the history begins again with the
     /// view that lost writes.
     Serve,
 }

@@ -1,12 +1,13 @@
-//! The primary: it orders writes, replicates them, and decides (Alsberg and Day; PacificA 2.1,
-//! 2.2.1).
+//! The primary: it orders writes, replicates them, and decides (Alsberg and Day; PacificA 2.1).
 //!
 //! Entries are sent before they are on the primary's own disk, so that all disks work in parallel.
 //! Under synchronous replication a write is decided once it is durable at every replica of the
 //! view, including the primary, and of the proposed next view. Under asynchronous replication the
 //! primary's own disk decides, but only while its lease holds.
 //!
-//! Lost messages are detected by heartbeats: the reply contains the backup's progress.
+//! Lost messages are detected by heartbeats: the reply contains the backup's progress. A *lost
+//! history* is a series of entries that a member has applied, but that an asynchronous takeover has
+//! lost. The primary replaces such a member's state with a snapshot at a later position.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -21,22 +22,25 @@ use crate::flow::{
     extends,
 };
 
-/// The number of empty entries that are added at once to overtake a member's position.
+/// The largest number of empty entries that one flush appends to get past the end of a lost
+/// history.
 const FILLERS_MAX: usize = 1000;
 
-/// A member of a lost history that is further ahead than this is not overtaken: it has to be
-/// replaced.
+/// The largest number of entries by which a lost history may be ahead of the primary's log. The log
+/// is not padded further than that: such a member has to be replaced.
 const AHEAD_MAX: u64 = 1 << 20;
 
-/// The state of a primary. It begins with the first entry of its reign.
+/// The state of a primary. Its `begins_at` is the index of the first entry of its reign.
 pub(super) struct LeaderState {
     leadership: Leadership<BackupProgress>,
-    /// The first view of its uninterrupted reign.
+    /// The first view of the primary's *reign*: the series of views that it leads without
+    /// interruption.
     pub(super) reign: ViewNumber,
     /// Replicas outside the view that are proposed for the next: nothing is decided without them
     /// any more.
     pub(super) joining: BTreeSet<NodeId>,
-    /// The decided position at the previous heartbeat.
+    /// The decided position at the previous heartbeat. A member must have reached it to join an
+    /// asynchronous view.
     pub(super) decided_before: Index,
     /// Whether a member supports another proposer or primary, and so confirms nothing before the
     /// next view.
@@ -117,7 +121,8 @@ impl BackupProgress {
         }
     }
 
-    /// Whether the member keeps up, so that decisions need not wait for it in vain.
+    /// Whether the member has both responded and made progress within `patience`. A member with the
+    /// whole log counts as making progress.
     pub(super) fn keeps_up(&self, now: Time, patience: Duration) -> bool {
         now.since(self.progressed_at) < patience && now.since(self.presence.heard) < patience
     }
@@ -301,7 +306,7 @@ impl PrimaryBackup {
                 round,
                 sent: self.now,
             };
-            // Early, once the view's record is durable: the rest promises nothing.
+            // Once the view's record is durable, a heartbeat need not wait for the disk.
             if may_send_early { out.send_early(id, heartbeat) } else { out.send(id, heartbeat) }
         }
     }
@@ -354,7 +359,7 @@ impl PrimaryBackup {
         }
     }
 
-    /// A member has applied entries that this history lacks: it gets this replica's snapshot.
+    /// Schedules a snapshot for a member that has applied a lost history up to `delivered`.
     pub(super) fn on_diverged(&mut self, from: NodeId, view: ViewNumber, delivered: Index) {
         if view != self.view.number || !self.may_diverge() {
             return;
@@ -369,8 +374,8 @@ impl PrimaryBackup {
         }
     }
 
-    /// A member under repair needs a state at `reach`. Its protocol does not run, so it cannot
-    /// report that it has diverged.
+    /// Makes the log grow to `reach`, because a member under repair needs a snapshot there. That
+    /// member's protocol is not running, so it cannot report that it has diverged.
     pub(super) fn extend_for_repair(&mut self, reach: Index) {
         mutant!(self, RepairAwaitsWrites => return);
         // Only after a loss can a member's state be ahead of the primary's log.
@@ -382,8 +387,8 @@ impl PrimaryBackup {
         }
     }
 
-    /// Extends the log beyond the lost history that a member has applied, so that a snapshot can
-    /// replace it without its positions going back.
+    /// Appends empty entries until the log is longer than each member's lost history. A snapshot
+    /// can then replace that history without lowering the member's applied position.
     pub(super) fn overtake_diverged(&mut self, out: &mut Output<Self>) {
         let Part::Primary(leading) = &self.part else { return };
         let last = self.log.last().index;
@@ -429,7 +434,7 @@ impl PrimaryBackup {
         match rival {
             None => peer.presence.confirm(round, sent, now),
             Some(ballot) => {
-                // The member cannot take its promise back, and confirms nothing more in this view.
+                // The member cannot withdraw its promise, and confirms nothing more in this view.
                 // The primary regains its support by proposing the next view, with a higher ballot.
                 self.seen_round = self.seen_round.max(ballot.round);
                 if let Part::Primary(leading) = &mut self.part {

@@ -18,6 +18,7 @@ pub(super) const LOSS: &str = "asynchronous primary-backup: a failover may have 
 impl PrimaryBackup {
     /// Starts a read of this replica's client; refused if the client may have seen a lost write.
     pub(super) fn read(&mut self, read: ReadId, out: &mut Output<Self>) {
+        // With a full queue, the shared code below refuses the read as busy.
         if self.refuses_reads() && !self.clients.reads.is_full() {
             out.refuse_read(read, Refusal::Unsupported(LOSS));
             return;

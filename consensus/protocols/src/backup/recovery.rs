@@ -2,8 +2,8 @@
 //!
 //! Records restore the log, the snapshot restores the state. A replica always restarts as a backup
 //! without a primary: a former primary must not continue in its view, because it has forgotten what
-//! it decided and whom it had asked. It may become primary again in a new view, and tries so at
-//! once.
+//! it decided and whom it had asked. It may become primary again in a new view, and attempts that
+//! at once.
 //!
 //! A lease may depend on what this replica confirmed before the restart, so it supports no other
 //! proposer for an election timeout.
@@ -43,6 +43,7 @@ impl RecoveredState {
             Record::Base(last) => self.log.rebase(last),
             Record::Entry { at, entry } => {
                 if self.log.wants_record(at) {
+                    // A second record for an index means that a primary overwrote the log there.
                     self.log.truncate(at);
                     self.log.append(entry);
                 }
@@ -110,8 +111,9 @@ impl PrimaryBackup {
         replica
     }
 
-    /// Whether to start an election at once: this replica was the primary, or there never was one
-    /// and it has the lowest ID.
+    /// Whether to start an election after one heartbeat instead of a whole timeout, because there
+    /// is no other primary to wait for. Either this replica was the primary, or there never was a
+    /// primary and this replica is the voter with the lowest ID.
     fn campaigns_at_once(&self) -> bool {
         match self.view.primary {
             Some(primary) => primary == self.id,

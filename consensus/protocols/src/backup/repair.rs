@@ -1,5 +1,8 @@
-//! Primary-backup's part in the repair of a damaged replica. Its promises are its view, and its
-//! votes on the next one.
+//! Primary-backup's part in the repair of a damaged replica.
+//!
+//! The repair itself (`synod_core::repair`) works on *facts*, which are the same for all protocols.
+//! This file translates between records and facts, and says how to replace lost *promises*. Here
+//! the promises are the replica's view, and its votes on the next view.
 
 use std::sync::Arc;
 
@@ -20,6 +23,7 @@ pub(super) const REPAIR: Repairable<PrimaryBackup> = Repairable {
     records,
     holdings,
     extend: PrimaryBackup::extend_for_repair,
+    // View 0 has no primary, so a running replica ignores this message.
     install: |base| Message::InstallSnapshot { view: ViewNumber(0), last: position(&base) },
     installed: |message| match message {
         Message::InstallSnapshot { last, .. } => Some(base(last)),
@@ -39,6 +43,7 @@ struct Promises {
 wire_struct!(Promises { view, promised, accepted });
 
 impl Promises {
+    /// Decodes promises. Empty bytes give view 0 without votes.
     fn read(bytes: &Bytes) -> Promises {
         Wire::decode_all(bytes.clone()).unwrap_or_default()
     }
@@ -48,6 +53,7 @@ impl Promises {
     }
 }
 
+/// Translates the end of a snapshot for the repair. The members come from the view instead.
 fn base(last: Position) -> Base {
     Base { at: last.index, epoch: last.view.0.into(), members: None }
 }
@@ -95,6 +101,7 @@ fn records(fact: Fact) -> Vec<Record> {
         Fact::Entry(outline::Entry { at, epoch, value }) => {
             vec![Record::Entry { at, entry: Entry { view: ViewNumber(epoch.number), body: value } }]
         }
+        // Primary-backup does not record its decided position.
         Fact::Decided(_) => Vec::new(),
     }
 }

@@ -1,15 +1,15 @@
 //! The choice of the next view, and the transition into it.
 //!
-//! There are two cases (Oki and Liskov, section 4; PacificA, 2.2.2 and 2.2.3). A *takeover*:
-//! without a primary, a member gathers promises, and the replica of the last view with the longest
-//! log among those becomes primary. A *change* by the primary: a backup that delays decisions is
-//! excluded; a member that has caught up is included; members are added, promoted and removed on
-//! request; leadership is transferred.
+//! There are two cases (Oki and Liskov, section 4; PacificA). In a *takeover* the primary has
+//! failed. A member gathers promises, and chooses the next primary among the replicas of the last
+//! view that have promised: usually the replica with the most advanced log, but see
+//! `SuccessorRank`. In a *change*, the primary itself excludes a slow backup, includes a member
+//! that has caught up, changes the membership, or transfers leadership.
 //!
-//! Every replica in a view has everything decided before it. For members of the last view that
-//! holds already. The primary ensures it for a new one: it must have all that this primary took
-//! over and all that it decided since, and from the moment that it is proposed nothing is decided
-//! without it.
+//! Every replica in a synchronous view has everything decided before that view. For replicas of the
+//! last view that holds already. A new backup must first have all that the primary took over and
+//! all that the primary has decided since. From the moment that the backup is proposed, nothing is
+//! decided without it.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -141,7 +141,8 @@ impl PrimaryBackup {
         }
     }
 
-    /// A better view than the present one, if the primary can propose one now.
+    /// The next view that the primary wants: with other backups, members or mode, or with another
+    /// primary. Returns `None` if no change is needed, or the change is not possible yet.
     pub(super) fn better_view(&self) -> Option<View> {
         let Part::Primary(leading) = &self.part else { return None };
         let members = leading.change.clone().unwrap_or_else(|| self.view.members.clone());
@@ -157,7 +158,8 @@ impl PrimaryBackup {
             }
         }
         self.pad_backups(&mut backups, primary, &members);
-        // With fewer copies, the loss of a minority could lose decided writes.
+        // With fewer copies, the loss of a minority could lose decided writes. The primary is one
+        // copy.
         if backups.len() + 1 < self.view.copies_min(&members) {
             return None;
         }
@@ -255,7 +257,8 @@ impl PrimaryBackup {
         }
     }
 
-    /// Begins a reign, or continues it in the new view.
+    /// Begins a *reign*, a series of views with this replica as the primary, or continues it in the
+    /// new view.
     fn enter_as_primary(&mut self, out: &mut Output<Self>) {
         self.leader = Some(self.id);
         if let Part::Primary(leading) = &mut self.part {
@@ -284,8 +287,8 @@ impl PrimaryBackup {
         self.part = Part::Backup;
         // If the view names this replica, which lacks the state to lead, nobody leads in it.
         self.leader = self.view.primary.filter(|primary| *primary != self.id);
-        // Decided entries are the same everywhere, except for those that a failover lost: that must
-        // be checked first.
+        // Decided entries match the new primary's log, unless a failover may have lost some. Then
+        // the whole log must be compared again.
         self.verified = if self.may_diverge() { Index::ZERO } else { self.decided };
         // Gives the new primary time for its first message.
         self.heard = Some(self.now);

@@ -69,6 +69,7 @@ wire_enum!(Record {
     3 Decided { value },
 });
 
+// Checks at compile time that messages have an encoding.
 const _: () = {
     const fn is_wire<T: Wire>() {}
     is_wire::<Message>();

@@ -190,6 +190,7 @@ impl Protocol for BenOr {
     }
 }
 
+/// The error for reads, membership changes and transfers of leadership.
 const NO_LOG: &str =
     "ben-or decides once between two values: there is no log to read or to reconfigure";
 
@@ -228,6 +229,7 @@ impl BenOr {
         let Some(value) = self.decided else { return };
         if self.delivered < DECISION_INDEX {
             self.delivered = DECISION_INDEX;
+            // Zero is no replica's ID, so no client takes this command for its own.
             let id = CommandId { origin: NodeId(0), number: 1 };
             let payload = Bytes::from_static(if value { b"1" } else { b"0" });
             out.deliver(DECISION_INDEX, Batch::from([Command { id, payload }]));

@@ -1,4 +1,5 @@
-//! The two phases of a round, and the decision.
+//! The two phases of a round, and the decision. Of `n` replicas, `f` may stop. Rounds count from 1;
+//! a replica is in round 0 until it has a value.
 
 use std::collections::BTreeMap;
 

@@ -1,11 +1,10 @@
 //! Causal broadcast and delivery (Birman, Schiper, Stephenson 1991, section 5.1: the protocol
 //! CBCAST for one group).
 //!
-//! "Before sending m, process p increments its own entry of its vector clock and timestamps m with
-//! it. On receipt of m from p, process q delays its delivery until it has delivered the message of
-//! p before it, and everything that p had delivered when it sent m." The log stores broadcast
-//! messages, *casts*, in such an order, so a restarted replica delivers them in the same order
-//! again.
+//! Before a process p sends a message m, it increments its own entry of its vector clock, and
+//! timestamps m with that clock. A receiver delays m until it has delivered p's previous message,
+//! and everything that p had delivered when it sent m. The log stores broadcast messages, *casts*,
+//! in such an order, so a restarted replica delivers them in the same order again.
 //!
 //! *Accepted* casts are in the log; *delivered* ones are also durable. A new cast depends on all
 //! accepted ones, which is more than its client can have seen, but costs nothing, because the disk
@@ -30,7 +29,7 @@ pub(super) struct PendingCasts {
 }
 
 impl PendingCasts {
-    /// Keeps a cast, if it is new and there is room.
+    /// Keeps a cast, if it is new and there is room. The first cast is kept whatever its size.
     fn keep(&mut self, cast: Arc<Cast>, bytes_max: usize) {
         let bytes = bytes_of(&cast);
         if self.bytes + bytes > bytes_max && !self.casts.is_empty() {
@@ -74,7 +73,7 @@ impl Causal {
         self.proposed.push(batch);
     }
 
-    /// Changes the membership.
+    /// Broadcasts a membership change as a cast, or declines it.
     pub(super) fn reconfigure(&mut self, changes: &[Change], out: &mut Output<Self>) {
         if let Err(reason) = self.check_membership() {
             out.decline(reason);
@@ -95,8 +94,8 @@ impl Causal {
         }
     }
 
-    /// Broadcasts what was proposed, unless enough own casts wait for the disk; batches that arrive
-    /// meanwhile are joined.
+    /// Joins all proposed batches into one cast, unless `inflight_max` casts of this replica
+    /// already wait for the disk.
     pub(super) fn cast_proposed(&mut self, out: &mut Output<Self>) {
         if self.proposed.is_empty() {
             return;
@@ -122,8 +121,8 @@ impl Causal {
             Body::Members(_) => 1,
         };
         let clock = self.clock.take(self.now, commands);
-        // The client may have read any accepted cast, so the new one depends on all of them. Its
-        // number already stands for this replica's own.
+        // The client may have read any accepted cast, so the new cast depends on all of them. This
+        // replica's entry is left out, because the cast's number implies it.
         let past = self.log.accepted().without(self.id);
         mutant!(self, ForgetsWhatItRead => let past = mutants::halved(&past));
         let number = self.log.accepted().get(self.id) + 1;
@@ -152,10 +151,12 @@ impl Causal {
             return; // The disk is behind; they are sent again.
         }
         for cast in casts {
-            // A cast of this replica that it does not know itself is invalid.
+            // Skip duplicates. This replica's own casts are durable before they are sent, so an
+            // unknown cast in its name is invalid.
             let known =
                 self.log.accepted().get(cast.origin) >= cast.number || cast.origin == self.id;
-            // A clock so far ahead is invalid: replicas that adopted it could have no later ones.
+            // A clock near the largest valid value would leave no room for the clocks of later
+            // casts.
             if known || cast.last_clock() > CLOCK_ACCEPTED_MAX {
                 continue;
             }
@@ -206,7 +207,7 @@ impl Causal {
         self.clock.observe(cast.last_clock());
     }
 
-    /// The size of accepted casts that are not delivered yet.
+    /// The size in bytes of the accepted casts that are not delivered yet.
     fn undelivered_bytes(&self) -> usize {
         self.log.after(self.delivered.at()).map(|(_, entry)| bytes_of(&entry.cast)).sum()
     }
@@ -262,8 +263,8 @@ impl Causal {
             return;
         }
         for (id, peer) in &self.peers {
-            // A silent peer is updated when it speaks again, and a removed one gets only its
-            // removal.
+            // A silent peer catches up by anti-entropy when it responds again. So does a removed
+            // peer, until it knows of its removal.
             if !peer.is_awake(self.now, self.options.gossip)
                 || !self.delivered.members.contains(*id)
             {

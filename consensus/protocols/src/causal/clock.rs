@@ -5,12 +5,11 @@
 //! contradicts causality, even if physical clocks are wrong, and stays close to them if they are
 //! right. So "last writer wins" means what users expect, as far as the physical clocks agree.
 //!
-//! One number of 64 bits: milliseconds since 1970, and below them a 16-bit counter for what happens
-//! within one of them (the paper's section 6.2 packs it alike); a counter that overflows borrows
-//! from the milliseconds, which is a Lamport clock's own way. Left out: the bound on how far ahead
-//! another replica's clock may be (section 5). A replica whose physical clock is an hour fast
-//! advances all others' hybrid clocks and wins against concurrent writes for that hour; causality
-//! is preserved.
+//! A clock value has 64 bits: milliseconds since 1970, and below them a 16-bit counter for events
+//! within one millisecond. A counter that overflows carries into the milliseconds, so the clock
+//! still advances. Left out: the paper's bound on how far ahead another replica's clock may be. A
+//! replica whose physical clock is an hour fast advances all others' hybrid clocks and wins against
+//! concurrent writes for that hour; causality is preserved.
 
 use std::time::Duration;
 
@@ -26,7 +25,7 @@ const COUNTER_BITS: u32 = 16;
 #[derive(Clone, Debug)]
 pub(super) struct Clock {
     last: u64,
-    /// The physical clock at the replica's time zero.
+    /// The physical clock, as the time since 1970, when the replica's monotonic time was zero.
     zero: Duration,
 }
 
@@ -35,12 +34,13 @@ impl Clock {
         Clock { last: 0, zero }
     }
 
-    /// Advances the clock to at least that of an accepted cast.
+    /// Advances this clock to at least `clock`, the timestamp of an accepted cast or snapshot.
     pub(super) fn observe(&mut self, clock: u64) {
         self.last = self.last.max(clock);
     }
 
-    /// Takes `count` consecutive clocks; returns the first.
+    /// Reserves `count` consecutive timestamps, at least one, and returns the first. Each command
+    /// of a cast gets its own timestamp.
     pub(super) fn take(&mut self, now: Time, count: usize) -> u64 {
         let millis = self.zero.saturating_add(Duration::from_nanos(now.0)).as_millis() as u64;
         // Follow the physical clock if it is ahead; otherwise count on, as a Lamport clock does.
@@ -50,7 +50,7 @@ impl Clock {
     }
 }
 
-/// `1500ms` or `1500ms+2`: for traces.
+/// Formats a timestamp for traces: `1500ms`, or `1500ms+2` if the counter is 2.
 pub(super) fn show(clock: u64) -> String {
     let millis = clock >> COUNTER_BITS;
     let counter = clock & ((1 << COUNTER_BITS) - 1);

@@ -3,9 +3,9 @@
 //! A snapshot holds the state after a set of deliveries, which a vector clock describes. Another
 //! replica can use it in one of two ways:
 //!
-//! - **Adopt it**, if the snapshot has everything that this replica's log lacks: then the log has
-//!   everything that the snapshot lacks, and it is delivered again on top. No acknowledged write is
-//!   lost, and in the end nothing has gone back.
+//! - **Adopt it**, if the snapshot has every cast that this replica has dropped from its log. The
+//!   casts that the snapshot lacks are then still in the log, and are delivered again on top of it.
+//!   So no acknowledged write is lost.
 //! - **Merge it**, if both sides have dropped casts that the other lacks, as after a long
 //!   partition. The state machine merges the two states and saves the result as a snapshot, which
 //!   is then adopted. Meanwhile this replica continues.
@@ -53,7 +53,8 @@ impl Compaction {
         self.saved.as_ref().map_or(Index::ZERO, Prefix::at)
     }
 
-    /// A foreign snapshot can only be adopted after this position.
+    /// The position of this replica's newest snapshot, saved or being written. A peer's snapshot
+    /// can be adopted only after this position.
     fn newest_at(&self) -> Index {
         self.freezing.as_ref().map_or(Index::ZERO, Prefix::at).max(self.saved_at())
     }
@@ -64,7 +65,7 @@ impl Causal {
     pub(super) fn freezing(&mut self, at: Index) {
         let is_in_log = at >= self.log.base().at() && at <= self.delivered.at();
         self.compaction.freezing = if is_in_log { Some(self.log.past_at(at)) } else { None };
-        // Only one is written at a time: a merge in progress has failed.
+        // Only one snapshot is written at a time, so an unfinished merge has failed.
         self.compaction.merging = None;
     }
 
@@ -126,7 +127,8 @@ impl Causal {
         out.send_snapshot(to, Message::State { vector, clock, members });
     }
 
-    /// The transfer of a snapshot failed: the peer gets another when it speaks again.
+    /// Notes that a snapshot transfer failed, so that the peer can get another without the usual
+    /// wait.
     pub(super) fn snapshot_failed(&mut self, peer: NodeId) {
         if let Some(peer) = self.peers.get_mut(&peer) {
             peer.snapshot = None;
@@ -149,7 +151,8 @@ impl Causal {
             return;
         }
         if self.compaction.merging.is_some() {
-            // One merge at a time. If that merge has failed, the next snapshot shows it.
+            // Only one merge runs at a time. In case that merge has failed, request a snapshot:
+            // `freezing` then clears `merging`.
             out.want_snapshot();
             return;
         }

@@ -1,10 +1,10 @@
 //! Anti-entropy: casts are resent until every replica has them.
 //!
-//! Replicas exchange what they have (Have): regularly while there is news, and rarely otherwise. A
-//! replica resends what another one lacks: its own casts first; and those of others when they are
-//! overdue, because their origin may have failed or may not reach that replica. So a cast spreads
-//! from any replica that has it, and is lost only with all of them. Casts are sent in the sender's
-//! own order of delivery, in which the receiver can accept them.
+//! Replicas exchange what they have (Have): regularly while there is *news*, that is, new
+//! deliveries, and rarely otherwise. A replica resends every overdue cast that a peer lacks,
+//! whatever its origin, because the origin may have failed or may not reach that peer. So a cast
+//! spreads from any replica that has it, and is lost only with all of them. Casts are sent in the
+//! sender's own order of delivery, in which the receiver can accept them.
 //!
 //! A member that lacks casts which are no longer kept gets a snapshot (`compaction`).
 
@@ -17,14 +17,14 @@ use super::message::Then;
 use super::stability::Floor;
 use super::{Causal, Message, Mutant};
 
-/// The rounds of gossip after the last news, in case some are lost; after that only every tenth is
-/// held.
+/// The number of consecutive rounds of gossip that report news, in case some messages are lost.
 const ROUNDS_AFTER_NEWS: u32 = 3;
 
-/// Without news only every so many rounds of gossip are held.
+/// Without news, only one round of gossip in this many sends a Have.
 const QUIET_ROUNDS: u32 = 10;
 
-/// After so many rounds of silence a peer gets no more casts eagerly.
+/// The number of gossip intervals after which a silent peer gets no more casts, until it responds
+/// again.
 const SILENT_ROUNDS: u32 = 30;
 
 /// What is known of another replica.
@@ -33,6 +33,7 @@ pub(super) struct Peer {
     pub(super) has: Holdings,
     /// The peer has every cast of this replica's log up to this position.
     pub(super) cursor: Index,
+    /// The clock that the peer's future casts exceed (see `stability`).
     pub(super) floor: Floor,
     /// When the peer's last message arrived.
     pub(super) heard: Option<Time>,
@@ -103,7 +104,8 @@ impl Causal {
     pub(super) fn on_have(&mut self, from: NodeId, has: Holdings, clock: u64) {
         let members = &self.delivered.members;
         let joining = members.is_empty();
-        // A removed member is told of its removal; the addition of an unknown one will arrive.
+        // Removed members are heard, so that they can be sent their removal. An unknown sender is
+        // ignored until the cast that adds it has been delivered here.
         if !joining && !members.added.contains(&from) {
             return;
         }
@@ -261,8 +263,8 @@ impl Causal {
         // Early: these casts were delivered, so they are durable.
         out.send_early(to, Message::Cast { casts, then });
         if let Some(peer) = self.peers.get_mut(&to) {
-            // Later ones may be sent sooner than necessary, which is better than a new timeout for
-            // each loss.
+            // One timer covers all resent casts. If `resent_to` moves back, the casts after it may
+            // be resent sooner than necessary.
             peer.resent_to = reached;
             peer.resent_at = now;
         }

@@ -1,4 +1,5 @@
-//! The log of casts, in the order in which this replica delivers them.
+//! The log of casts (broadcast batches of writes), in the order in which this replica delivers
+//! them.
 //!
 //! Casts are kept for two reasons: those after the newest snapshot are delivered again after a
 //! restart, and those that some member may lack are resent. Before them is the base: the deliveries
@@ -16,9 +17,9 @@ use super::message::{Body, Cast};
 #[derive(Clone, Debug)]
 pub(super) struct Entry {
     pub(super) cast: Arc<Cast>,
-    /// Its record; zero if it was on disk at the start.
+    /// The cast's log record; zero if the cast was recovered, and so is durable.
     pub(super) lsn: Lsn,
-    /// When it was accepted.
+    /// When the cast was accepted or recovered. It is not resent until some time after that.
     pub(super) since: Time,
 }
 
@@ -84,7 +85,7 @@ impl Log {
         &self.base
     }
 
-    /// Everything accepted so far.
+    /// The number of casts of each origin that were accepted so far, including those in the base.
     pub(super) fn accepted(&self) -> &Vector {
         &self.accepted
     }
@@ -145,7 +146,7 @@ impl Log {
         past
     }
 
-    /// Drops the first cast.
+    /// Drops the first cast from memory, and adds it to the summary in the base.
     pub(super) fn forget_first(&mut self) {
         if let Some(entry) = self.entries.pop_front() {
             self.bytes -= bytes_of(&entry.cast);
@@ -153,7 +154,8 @@ impl Log {
         }
     }
 
-    /// Replaces the base with that of a snapshot; casts that it lacks stay, in their order.
+    /// Makes the deliveries of a snapshot the base. Casts that the snapshot lacks stay in their
+    /// order, but get new positions.
     ///
     /// That order still respects causality: every dependency is in the snapshot, or stays before
     /// its cast.

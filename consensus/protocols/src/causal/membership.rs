@@ -26,8 +26,8 @@ pub(super) type CastName = (NodeId, u64);
 #[derive(Clone, Default, PartialEq, Eq)]
 pub struct Membership {
     pub(super) added: BTreeSet<NodeId>,
-    /// The removed members, each with the cast that removed it (the lowest one, if there were
-    /// several).
+    /// The removed members, each with the origin and number of the cast that removed it. Of several
+    /// such casts the lowest is kept, so that all replicas keep the same one.
     pub(super) removed: BTreeMap<NodeId, (NodeId, u64)>,
 }
 
@@ -104,7 +104,7 @@ impl Membership {
     }
 }
 
-/// `members 1 2 4, removed 3`
+/// Short for traces: `members 1 2 4, removed 3`.
 impl fmt::Debug for Membership {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("members")?;

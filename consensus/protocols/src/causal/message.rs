@@ -47,7 +47,8 @@ impl Cast {
         }
     }
 
-    /// The stamp for the state machine.
+    /// The stamp by which the state machine orders concurrent writes. `floor` is a clock that all
+    /// future deliveries exceed (see `stability`).
     pub(super) fn stamp(&self, floor: u64) -> Stamp {
         Stamp { origin: self.origin, number: self.number, clock: self.clock, floor }
     }
@@ -92,7 +93,7 @@ pub enum Message {
         /// The number of deliveries in its newest snapshot.
         saved: u64,
     },
-    /// Sent with a snapshot: its contents.
+    /// Describes the snapshot that is sent with it.
     State {
         /// The included deliveries.
         vector: Vector,
@@ -137,14 +138,15 @@ impl fmt::Debug for Message {
 /// A log record.
 #[derive(Clone, PartialEq, Eq)]
 pub enum Record {
-    /// The base of a checkpoint, before the casts that follow. Those are kept for others, and the
-    /// ones after the snapshot are delivered again.
+    /// A summary of the casts that were dropped from the log; the first record of a checkpoint. The
+    /// casts that follow are kept for peers, and those after the snapshot are delivered again after
+    /// a restart.
     Base {
-        /// The deliveries before them.
+        /// The number of dropped casts of each origin.
         vector: Vector,
-        /// The highest clock in those.
+        /// The highest clock of the dropped casts.
         clock: u64,
-        /// The members according to those.
+        /// The members after the dropped casts.
         members: Membership,
     },
     /// The next cast in this replica's order of delivery.

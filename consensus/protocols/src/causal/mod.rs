@@ -115,7 +115,7 @@ pub struct Causal {
     delivered: Prefix,
     /// The last log record that is on disk.
     durable: Lsn,
-    /// Own batches that wait until a cast is durable, to be broadcast together.
+    /// Batches of this replica's clients that wait to be joined into its next cast.
     proposed: Vec<Batch>,
     waiting: PendingCasts,
     peers: BTreeMap<NodeId, Peer>,
@@ -125,7 +125,8 @@ pub struct Causal {
     /// What had been delivered at the last round of gossip. Any difference is news.
     gossiped: Prefix,
     compaction: Compaction,
-    /// Own casts up to this position were sent eagerly.
+    /// This replica's casts up to this position are not sent as new any more. Peers that lack them
+    /// get them by anti-entropy.
     sent: Index,
     /// An adopted snapshot that the state machine restores once the record of this number is
     /// durable. Until then nothing is delivered or reported, because a crash would undo it.
@@ -165,7 +166,7 @@ impl Protocol for Causal {
 }
 
 impl Causal {
-    /// What this replica has delivered.
+    /// The number of casts of each origin that this replica has delivered.
     #[must_use]
     pub fn vector(&self) -> &synod_core::Vector {
         &self.delivered.vector
@@ -186,7 +187,7 @@ impl Causal {
         self.durable = self.durable.max(lsn);
     }
 
-    /// A linearizable or sequential read would have to see all earlier writes on every replica.
+    /// Refuses the read: a linearizable or sequential read needs one order of all writes.
     fn read(&mut self, read: ReadId, out: &mut Output<Self>) {
         let reason = "causal broadcast has no total order of writes, so a read cannot be up to date with all of them: use a causal or an eventual read";
         out.refuse_read(read, Refusal::Unsupported(reason));
@@ -210,6 +211,7 @@ impl Causal {
     fn on_hint(&mut self, _: synod_core::Hint, _: &mut Output<Self>) {}
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
+        // No correct peer sends these. Zero is not a valid ID.
         if from == self.id || from == NodeId(0) {
             return;
         }
@@ -218,7 +220,7 @@ impl Causal {
             Message::Have { vector, clock, forgot, saved } => {
                 self.on_have(from, Holdings { known: vector, forgot, saved }, clock)
             }
-            // Only valid with a snapshot.
+            // A valid State arrives with its snapshot, in `on_installed`.
             Message::State { .. } => {}
         }
     }

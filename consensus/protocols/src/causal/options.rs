@@ -56,5 +56,6 @@ impl Options {
     }
 }
 
-/// Clocks beyond this are wrong, and would leave no room for later ones.
+/// The largest value of the option `zero`: the start of the year 3000. A later clock is wrong, and
+/// close to the limit beyond which peers ignore casts.
 const ZERO_MAX: Duration = Duration::from_secs(32_503_680_000);

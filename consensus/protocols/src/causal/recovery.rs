@@ -5,8 +5,8 @@
 //! the snapshot are delivered again. Records that were not synced before a crash may be there or
 //! not: they were never shown to a client or a peer.
 //!
-//! What others have is not recorded: they report it in their first round of gossip, and until then
-//! no cast is dropped.
+//! What the peers have is not recorded: they report it in their first round of gossip. Until then
+//! casts are dropped only if the log exceeds `retain_bytes_max`.
 
 use synod_core::{Lsn, NodeId, Output, mutant};
 

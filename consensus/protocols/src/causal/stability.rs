@@ -7,14 +7,14 @@
 //! *Have* says two things about its sender: the casts on its disk, and, because a cast's clock is
 //! higher than that of everything its origin had accepted, a clock which all its future casts
 //! exceed. The minimum over all members is the *floor*: every future delivery here has a higher
-//! clock. The state machine can drop the marks of writes at or below it.
+//! clock. The state machine can forget the clocks of writes at or below it.
 //!
-//! The promise covers what was reported: a sender's floor counts only once everything of its own
-//! that it had cast by then is delivered here. A crash does not break it, because only durable
-//! casts are reported. A new member has promised nothing, but it delivers the change that added it
-//! before it casts, and so begins above that clock. A removed member counts until no more casts of
-//! it can arrive: until all others have delivered its removal, and all its casts that any of them
-//! has are here.
+//! A member's reported clock, its *promise*, counts only once all casts that the member had created
+//! by then are delivered here. A crash does not break the promise, because only durable casts are
+//! reported. A new member has promised nothing, but it delivers the change that added it before it
+//! casts, and so begins above that change's clock. A removed member counts until none of its casts
+//! can arrive any more: all other members have delivered the removal, and every cast that they have
+//! from the removed member is here.
 
 use std::sync::Arc;
 

@@ -39,6 +39,7 @@ fn node(from: &mut Reader) -> Result<NodeId, WireError> {
     }
 }
 
+/// Decodes a cast's number. It has the same limit as an entry of a vector clock.
 fn number(from: &mut Reader) -> Result<u64, WireError> {
     let value = from.u64("number of a cast")?;
     if value == 0 || value > 1 << 48 {

@@ -11,7 +11,8 @@ use crate::shown::shown;
 pub struct Ballot {
     /// The round, which is compared first.
     pub round: u64,
-    /// The replica that owns it.
+    /// The replica that owns the ballot. The default ballot has the unused ID zero, and is below
+    /// all real ballots.
     pub node: NodeId,
 }
 

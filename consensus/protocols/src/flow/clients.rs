@@ -14,7 +14,9 @@ use super::{Mutant, TakesHints};
 
 /// The requests of clients at a replica of a protocol with a leader.
 pub(crate) trait Requests: TakesHints {
-    /// The message that returns a read index to a follower.
+    /// The message that returns a read index to a follower. Here and below, `life` is the
+    /// follower's incarnation, and `number` identifies its request or batch within that
+    /// incarnation.
     fn telling_index(term: Self::Term, life: u64, number: u64, index: Index) -> Self::Message;
     /// The message that forwards a batch.
     fn forwarding(term: Self::Term, life: u64, number: u64, batch: Batch) -> Self::Message;
@@ -199,7 +201,8 @@ pub(crate) trait Requests: TakesHints {
         [own, self.reads_deadline(), self.forward_deadline()].into_iter().flatten().min()
     }
 
-    /// Resends the oldest proposal after a timeout, and gives up those with an unknown outcome.
+    /// Resends the oldest forwarded batch after a timeout. Also reports an unknown outcome for
+    /// overdue proposals whose leader was replaced, or which a snapshot may contain.
     fn forward_again(&mut self, out: &mut Output<Self>) {
         let term = self.term();
         let now = self.now();
@@ -219,6 +222,8 @@ pub(crate) trait Requests: TakesHints {
         self.clients().proposals.late_at(term, self.timing().forward_patience())
     }
 
+    /// Sends a batch to the leader. A retransmission must use the same `number`, by which the
+    /// leader detects duplicates.
     fn send_proposal(&self, leader: NodeId, number: u64, batch: Batch, out: &mut Output<Self>) {
         let life = self.clients().life.number;
         self.send_in_this_life(leader, Self::forwarding(self.term(), life, number, batch), out);
@@ -233,7 +238,8 @@ pub(crate) trait Requests: TakesHints {
         self.ask_for_indices(to, &numbers, out);
     }
 
-    /// Repeats requests that may be lost; gives up after two election timeouts.
+    /// On a follower: repeats requests for a read index that may be lost, and refuses reads that
+    /// have waited for two election timeouts.
     fn reads_timeout(&mut self, out: &mut Output<Self>) {
         if self.leads() {
             return;
@@ -265,8 +271,8 @@ pub(crate) trait Requests: TakesHints {
         }
     }
 
-    /// Sends a message that is numbered within this incarnation, so that it cannot be confused with
-    /// an earlier one's.
+    /// Sends a message that carries this incarnation's number, but not before that number is
+    /// durable.
     fn send_in_this_life(&self, to: NodeId, message: Self::Message, out: &mut Output<Self>) {
         if self.holds(self.clients().life.lsn) {
             // A request promises nothing, and a crash cannot bring back this incarnation's number.

@@ -1,10 +1,13 @@
 //! Log compaction: which entries stay in memory once a snapshot covers them.
 //!
-//! The replica layer owns the state machine and its snapshots. Delivered entries stay in memory for
-//! lagging peers, up to `log_bytes_max`. Entries after a snapshot that is being written or sent for
-//! a peer stay up to the snapshot's size or four times that limit. Unless its checkpoint was taken
-//! in advance, all entries after a snapshot that is being written stay, because the checkpoint
-//! needs them.
+//! The replica layer owns the state machine and its snapshots. A delivered entry stays in memory
+//! for one of three reasons:
+//!
+//! - A lagging peer may need it. Such entries take up to `log_bytes_max`.
+//! - A peer will need it after a snapshot that is being written or sent for that peer. The limit is
+//!   then the snapshot's size or four times `log_bytes_max`, whichever is larger.
+//! - A snapshot is being written, and its checkpoint will need all entries after it (see
+//!   `snapshots`). They stay whatever their size, unless the checkpoint was taken in advance.
 
 use synod_core::{Index, Output, Protocol, SnapshotRef};
 
@@ -31,9 +34,11 @@ pub(crate) trait Compacting: Protocol {
     fn log_bytes_max(&self) -> usize;
     /// The last entry to drop, up to `limit`, for the rest to fit into `bytes_max`.
     fn surplus(&self, bytes_max: usize, limit: Index) -> Index;
+    /// Drops the entries up to and including `at` from memory.
     fn drop_through(&mut self, at: Index);
 
-    /// The end of a snapshot at `at`, if the log reaches it and it is known to be decided.
+    /// Describes the end of a snapshot at `at`; `None` if that position is not known to be decided,
+    /// or lies before the log's base.
     fn covered(&self, at: Index) -> Option<Self::End>;
 
     /// Notes that a snapshot of the state after `at` is being written.
@@ -86,6 +91,7 @@ pub(crate) trait Compacting: Protocol {
             let end = self.snapshots().droppable(budget, delivered, surplus);
             self.drop_through(end);
         }
+        // The state machine can ask that peers get a snapshot in place of these entries.
         let obsolete = self.snapshots().obsolete;
         if (self.first()..=delivered).contains(&obsolete) {
             self.drop_through(obsolete);
@@ -139,8 +145,9 @@ macro_rules! compacts {
 
 pub(crate) use compacts;
 
-/// The methods of [`Protocol`] for checkpoints in advance and for retention, for a replica with
-/// `write_above(end, records)`.
+/// Writes the methods of [`Protocol`] for checkpoints in advance and for retention. The replica
+/// needs a method `write_above(end, records)`, which appends the records that rebuild it above the
+/// snapshot with that end.
 macro_rules! checkpoints_ahead {
     () => {
         fn checkpoint_ahead(&self, records: &mut Vec<Record>) -> bool {

@@ -1,11 +1,12 @@
-//! The configurations among the entries of a log, or the values of slots.
+//! An index of the membership configurations in a log, so that finding the members at a position
+//! needs no scan. The log's *base* is the last position that was dropped from memory.
 
 use std::collections::VecDeque;
 use std::sync::Arc;
 
 use synod_core::{Index, Members};
 
-/// Configurations, each with the position from which it is in force.
+/// Configurations, each with the position of its entry, or of the snapshot that it came with.
 ///
 /// Invariant: never empty, ascending, and the first one is in force at the base of the log.
 #[derive(Clone, Hash)]

@@ -1,5 +1,6 @@
-//! A leader that contradicts a committed entry is on another history. It is not followed, and the
-//! operator is told.
+//! Reports to the operator that a leader contradicts a committed entry. Correct replicas of one
+//! cluster never do that, so the two have different histories. The caller discards the leader's
+//! entries or snapshot.
 
 use synod_core::{Index, NodeId, Output, Protocol};
 

@@ -21,7 +21,8 @@ pub(crate) struct Disk {
     /// Marks for unsynced writes: once a mark's record is durable, so is the log up to its index.
     waiting: VecDeque<(Lsn, Index)>,
     durable_index: Index,
-    /// Since when records are pending without progress.
+    /// The time of the last sync, or of the first write after an idle period; `None` while all
+    /// records are durable.
     behind_since: Option<Time>,
 }
 
@@ -92,7 +93,8 @@ impl Disk {
         while let Some((mark, _)) = self.waiting.pop_back_if(|(_, index)| *index >= from) {
             cut = Some(mark);
         }
-        // Records before the truncation still count: the first mark beyond it covers them.
+        // The entries before `from` are unchanged. They become durable with the earliest of the
+        // removed marks, so keep that mark, with a lower index.
         if let Some(mark) = cut
             && end > self.written_index()
         {

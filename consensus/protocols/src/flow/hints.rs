@@ -11,8 +11,9 @@ use synod_core::{Hint, NodeId, Output, Pace, Time, mutant};
 
 use super::{LeaderBased, Mutant};
 
-/// A peer that is alive counts as heard for this many election timeouts after its last protocol
-/// message. Beyond that, the connection for protocol messages is probably broken.
+/// A hint that a peer is alive counts as a message from that peer, but only for this many election
+/// timeouts after its last protocol message. Beyond that, the connection for protocol messages is
+/// probably broken.
 pub(super) const GRACE_ELECTIONS: u32 = 2;
 
 /// What the failure detector has reported to one replica. It may be wrong, so it affects only the
@@ -22,8 +23,10 @@ pub(crate) struct Suspicions {
     unreachable: BTreeSet<NodeId>,
     /// The leader that was reported as lost, and its term.
     leader: Option<(NodeId, u64)>,
+    /// The delay that slow disks or links currently add to a step that needs a quorum.
     pace: Pace,
-    /// The last term without an election in progress.
+    /// The last term in which this replica followed a leader, or else its term at the first `Pace`
+    /// hint. A later term without a leader means that an election is in progress.
     settled_term: Option<u64>,
 }
 
@@ -34,7 +37,9 @@ impl Suspicions {
         self.pace.quorum * 4
     }
 
-    /// How long this replica's disk may be stuck until the others would do better without it.
+    /// How long this replica's disk may be stuck until the others would do better without it. The
+    /// slower the others' disks are, the longer that is. It is unlimited if the others have no
+    /// quorum.
     pub(crate) fn disk_patience(&self, stuck_after: Duration) -> Duration {
         stuck_after.saturating_add(self.pace.others.saturating_mul(2))
     }
@@ -68,9 +73,10 @@ impl Suspicions {
 pub(crate) trait TakesHints: LeaderBased {
     /// The number by which hints and the status name the current term.
     fn term_number(&self) -> u64;
-    /// Whether its options or its view rely on leases.
+    /// Whether the replica relies on leases: for reads, or for the writes of asynchronous
+    /// primary-backup.
     fn has_leases(&self) -> bool;
-    /// The time of the last protocol message from a leader.
+    /// The time of the last protocol message from a leader. A restart may count as such a message.
     fn leader_heard_at(&self) -> Option<Time>;
     /// Whether an election is in progress that another attempt would disturb.
     fn is_electing(&self) -> bool;
@@ -94,7 +100,7 @@ pub(crate) trait TakesHints: LeaderBased {
         self.has_leases()
     }
 
-    /// Acts on a hint. A hint that names another term than the current one is out of date.
+    /// Acts on a hint. A hint that names a term other than the current term is out of date.
     fn on_hint(&mut self, hint: Hint, out: &mut Output<Self>) {
         match hint {
             Hint::Alive(peer) => self.on_alive(peer),

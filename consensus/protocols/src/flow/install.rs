@@ -15,7 +15,7 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
             && let Some(peer) = leadership.peers.get_mut(&peer)
             && peer.snapshot.is_some()
         {
-            // The peer must respond before it gets another one.
+            // The peer may be down, so it must respond before it is sent another snapshot.
             peer.presence.is_awake = false;
             peer.give_up_snapshot();
         }
@@ -37,8 +37,8 @@ pub(crate) trait InstallsSnapshots: LeaderBased {
         }
     }
 
-    /// Sends a snapshot to a peer that has lost its own. The peer's log begins after `reach`, so
-    /// the snapshot must cover that position.
+    /// Sends a snapshot to a peer whose own snapshot was lost or damaged. The peer's log begins
+    /// after `reach`, so the snapshot must cover that position.
     fn on_need_snapshot(
         &mut self,
         from: NodeId,

@@ -1,5 +1,5 @@
-//! Replicas of protocols with a leader: what they have in common, whatever makes one of them the
-//! leader.
+//! What all protocols with a leader share, however they elect it: leases, contact with a quorum,
+//! and the delivery of decisions.
 //!
 //! A leader proves that it still leads with a round of heartbeats that a quorum answers. A lease
 //! saves the round: a quorum that answered a heartbeat supports no other replica for an election
@@ -39,8 +39,9 @@ pub(crate) trait LeaderBased: Compacting {
     fn leadership(&self) -> Option<&Leadership<Self::Peer>>;
     /// The state of this replica as leader, with the snapshots that it sends to peers.
     fn leadership_mut(&mut self) -> Option<LeaderParts<'_, Self::Peer, Self::End>>;
-    /// Whether it is a follower: neither leader nor candidate.
+    /// Whether this replica is a follower: neither leader nor candidate.
     fn follows(&self) -> bool;
+    /// When the election timeout expires, without the extra time for slow disks.
     fn election_due(&self) -> Time;
     fn set_election_due(&mut self, due: Time);
     fn suspicions(&self) -> &Suspicions;
@@ -61,7 +62,7 @@ pub(crate) trait LeaderBased: Compacting {
     // What each protocol defines.
 
     fn term(&self) -> Self::Term;
-    /// The known leader; this replica itself if it leads.
+    /// The known leader, which may be this replica: its ID, and its identity for reads.
     fn leader(&self) -> Option<(NodeId, Self::Leader)>;
     /// Whether a message of this term is for the leadership that this replica has now.
     fn leads_in(&self, term: Self::Term) -> bool {
@@ -71,8 +72,8 @@ pub(crate) trait LeaderBased: Compacting {
     fn configuration(&self) -> &Members;
     /// The last position with a value.
     fn last(&self) -> Index;
-    /// The decision at `at`, unless it was dropped from memory; and the term of its entry, if no
-    /// entry of an earlier term can follow it.
+    /// The decision at `at`, unless it was dropped from memory. If a term comes with it, no
+    /// proposal for an earlier term can be decided after `at`.
     fn decision(&self, at: Index) -> Option<(Delivery, Option<Self::Term>)>;
     /// The position up to which this replica may act on decisions.
     fn deliverable(&self) -> Index {
@@ -85,12 +86,12 @@ pub(crate) trait LeaderBased: Compacting {
     /// Whether no other leader can exist now, for example because of a lease, so that reads need no
     /// round.
     fn needs_no_round(&self) -> bool;
-    /// Whether too much is undecided to accept more.
+    /// Whether the log takes so much memory that new proposals must be refused.
     fn is_busy(&self) -> bool;
 
     /// Gives a batch its place in the log. Only a leader calls this.
     fn order(&mut self, batch: Batch, out: &mut Output<Self>);
-    /// What else a protocol does when a deadline has passed.
+    /// Checks the timers that only this protocol has. It is called at every timeout.
     fn other_timeouts(&mut self, _: &mut Output<Self>) {}
 
     // The shared logic.
@@ -99,7 +100,8 @@ pub(crate) trait LeaderBased: Compacting {
         self.leadership().is_some()
     }
 
-    /// As leader, the last incarnation in which a peer has forwarded a proposal.
+    /// The incarnation in which `peer` last forwarded a batch to this leader; zero if it has
+    /// forwarded none, or this replica is not the leader.
     fn life_of(&self, peer: NodeId) -> u64 {
         self.leadership()
             .and_then(|leadership| leadership.peers.get(&peer))
@@ -129,7 +131,8 @@ pub(crate) trait LeaderBased: Compacting {
         quorum::joint_reached(self.configuration(), answered)
     }
 
-    /// Whether no other leader can exist now, if clocks keep their bound.
+    /// Whether this leader holds a lease: no other leader can exist now, if clocks drift by no more
+    /// than `clock_drift_max`.
     fn has_lease(&self) -> bool {
         let Some(leadership) = self.leadership() else { return false };
         if leadership.lease_is_void {
@@ -148,7 +151,8 @@ pub(crate) trait LeaderBased: Compacting {
         now.since(start) < timing.lease()
     }
 
-    /// Whether this leader has heard from a quorum within the last election timeout.
+    /// Whether this leader has heard from a quorum within the last election timeout. Hints that a
+    /// peer is alive count too, for a limited time.
     fn quorum_is_near(&self) -> bool {
         let Some(leadership) = self.leadership() else { return false };
         let now = self.now();
@@ -189,8 +193,8 @@ pub(crate) trait LeaderBased: Compacting {
         }
     }
 
-    /// The state for operators: `role` is the replica's part in the protocol, `term` the number of
-    /// its term.
+    /// The status for operators, with the given role and term number. A follower that the
+    /// configuration lists as a learner is reported as a learner.
     fn status_as(&self, role: Role, term: u64) -> Status {
         let members = self.configuration().clone();
         let is_learner = self.follows() && members.learners.contains(&self.id());
@@ -216,7 +220,8 @@ pub(crate) trait LeaderBased: Compacting {
 /// The state of a replica as leader, and the snapshots that it sends to peers.
 pub(crate) type LeaderParts<'a, P, E> = (&'a mut Leadership<P>, &'a mut Snapshots<E>);
 
-/// The pending requests of a replica's clients.
+/// The pending requests of a replica's clients. `T` is the protocol's term, and `L` identifies a
+/// leader.
 #[derive(Clone, Hash)]
 pub(crate) struct Clients<T, L> {
     pub(crate) proposals: Proposals<T>,
@@ -242,12 +247,13 @@ pub(crate) struct Timing {
 }
 
 impl Timing {
-    /// How long no other leader can exist after a quorum was asked.
+    /// The duration of a lease, from the sending of a heartbeat that a quorum has answered.
     fn lease(self) -> Duration {
         self.election_timeout.saturating_sub(self.clock_drift_max)
     }
 
-    /// After this time a follower sends a proposal again.
+    /// How long a proposal waits for its delivery before a follower forwards it again. After a
+    /// change of leader or an installed snapshot, its outcome is reported as unknown instead.
     pub(super) fn forward_patience(self) -> Duration {
         self.election_timeout / 2
     }

@@ -16,7 +16,8 @@ pub(crate) struct Leadership<P> {
     /// without its knowledge.
     pub(crate) begins_at: Index,
     pub(crate) heartbeat_due: Time,
-    /// The latest round of reads.
+    /// The number of the latest round of reads. Heartbeats carry it, and a quorum's replies confirm
+    /// that this replica was still the leader when the round began.
     pub(crate) round: u64,
     pub(crate) transfer: Option<Transfer>,
     /// Set once another replica was asked to lead: it may win while the lease still runs.
@@ -28,7 +29,7 @@ pub(crate) struct Leadership<P> {
 /// A transfer of leadership in progress.
 #[derive(Clone, Hash)]
 pub(crate) struct Transfer {
-    /// The receiver; `None` for any that is able to lead.
+    /// The next leader; `None` if any replica that is able to lead will do.
     pub(crate) to: Option<NodeId>,
     /// When the transfer began.
     pub(crate) since: Time,
@@ -56,7 +57,8 @@ pub(crate) trait Peer: DerefMut<Target = Contact> {
     /// Notes that a snapshot is being sent to the peer.
     fn begin_snapshot(&mut self, now: Time);
 
-    /// The snapshot had no effect: the peer gets the missing entries, or another one.
+    /// Stops waiting for a snapshot transfer that failed or had no effect. The peer then gets the
+    /// missing entries, or another snapshot.
     fn give_up_snapshot(&mut self);
 }
 
@@ -71,22 +73,25 @@ pub(crate) struct Contact {
     /// The incarnation and number of the last batch that was taken from the peer. A batch that does
     /// not compare higher is dropped, so none is ordered twice.
     pub(crate) forwarded: (u64, u64),
-    /// Since when a snapshot is being sent to it.
+    /// When the snapshot transfer to the peer began; `None` if no transfer is in progress.
     pub(crate) snapshot: Option<Time>,
 }
 
 /// What a peer's messages show: that it is alive, and follows this leader.
 #[derive(Clone, Hash)]
 pub(crate) struct Presence {
-    /// The time of its last message; initially the beginning of the term.
+    /// The time of the peer's last message; initially the time when the leader began to track the
+    /// peer.
     pub(crate) heard: Time,
-    /// The time of the last hint that it is alive.
+    /// The time of the failure detector's last hint that the peer is alive.
     pub(crate) alive: Time,
-    /// Whether it has sent a message in this term, and since its last snapshot transfer failed.
+    /// Whether the peer has sent a message in this term, and since its last snapshot transfer
+    /// failed. Only then is it sent a snapshot.
     pub(crate) is_awake: bool,
-    /// The latest round of reads that it confirmed.
+    /// The latest round of reads that the peer has confirmed.
     pub(crate) round: u64,
-    /// When the latest heartbeat that it has answered was sent.
+    /// When the leader sent the latest heartbeat that the peer has answered. Leases count from this
+    /// time.
     pub(crate) confirmed: Option<Time>,
 }
 

@@ -88,7 +88,7 @@ impl<E: LogEntry> Log<E> {
         }
     }
 
-    /// The size of the kept entries.
+    /// The size of the kept entries, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -107,13 +107,14 @@ impl<E: LogEntry> Log<E> {
         self.entry(index).map(LogEntry::term)
     }
 
-    /// The kept entries after `index`, by ascending index.
+    /// The entries after `index`, in ascending order. Yields nothing if `index` lies before the
+    /// base.
     pub(crate) fn after(&self, index: Index) -> impl Iterator<Item = (Index, &E)> {
         (index.0 + 1..).map(Index).map_while(|at| Some((at, self.entry(at)?)))
     }
 
-    /// Whether a record of an entry at `at`, read from the disk, belongs into this log. If not, a
-    /// snapshot covers it.
+    /// Whether a replayed record of an entry at `at` belongs in this log. If not, a snapshot covers
+    /// the entry. Panics if the record would leave a gap.
     pub(crate) fn wants_record(&self, at: Index) -> bool {
         assert!(
             at <= self.last().index().next(),
@@ -122,7 +123,7 @@ impl<E: LogEntry> Log<E> {
         at > self.base.index()
     }
 
-    /// Appends an entry.
+    /// Appends an entry and returns its index. Its term must not be below the last entry's term.
     pub(crate) fn append(&mut self, entry: E) -> Index {
         assert!(
             entry.term() >= self.last().term(),
@@ -157,8 +158,8 @@ impl<E: LogEntry> Log<E> {
         }
     }
 
-    /// Moves the base to that of a snapshot. Later entries stay if the log has the same entry
-    /// there.
+    /// Makes the last position of a snapshot the base. Later entries stay if the log has the same
+    /// entry at that position; otherwise the whole log is discarded.
     pub(crate) fn rebase(&mut self, base: E::Position) {
         if self.term_at(base.index()) == Some(base.term()) {
             self.drop_through(base.index());
@@ -187,7 +188,8 @@ impl<E: LogEntry> Log<E> {
     }
 
     /// Returns the next entries for a peer and the position before them, and counts them as sent.
-    /// Returns `None` if the peer has been sent everything.
+    /// Returns `None` if the peer has been sent everything. The caller must send a snapshot instead
+    /// if the peer's next entry is no longer kept.
     pub(crate) fn next_append(
         &self,
         peer: &mut Progress,
@@ -205,8 +207,8 @@ impl<E: LogEntry> Log<E> {
         Some((E::Position::new(index, term), entries))
     }
 
-    /// The entries from `from` on: at least one, if there is any, and none after `bytes_max` is
-    /// reached.
+    /// The entries from `from` on that fit into `bytes_max`. The first is included whatever its
+    /// size, or it could never be sent. `from` must lie after the base.
     pub(crate) fn entries_from(&self, from: Index, bytes_max: usize) -> Vec<E> {
         debug_assert!(from > self.base.index(), "only what is kept can be sent");
         let offset = usize::try_from(from.0 - self.base.index().0 - 1).unwrap_or(usize::MAX);
@@ -250,8 +252,8 @@ pub(crate) struct Sent<E: LogEntry> {
 }
 
 impl<E: LogEntry> Sent<E> {
-    /// Whether the leader of `term` could have sent it: the terms ascend, and all numbers are
-    /// within bounds.
+    /// Whether a correct leader of `term` could have sent this message: the entries are well
+    /// formed, their terms neither decrease nor exceed `term`, and the indices cannot overflow.
     pub(crate) fn could_be_of(&self, term: Term<E>) -> bool {
         let mut last_term = self.previous.term();
         for entry in &self.entries {
@@ -265,7 +267,7 @@ impl<E: LogEntry> Sent<E> {
         last_term <= term && is_bounded
     }
 
-    /// The index of the last entry.
+    /// The index of the last entry, or of `previous` if there are no entries.
     pub(crate) fn end(&self) -> Index {
         Index(self.previous.index().0 + self.entries.len() as u64)
     }

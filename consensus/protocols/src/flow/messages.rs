@@ -1,9 +1,9 @@
-//! The table of a protocol's messages.
+//! A macro that declares a protocol's messages together with their encoding.
 
 /// Declares a protocol's messages, each with its number on the wire, which is never used again for
 /// another message.
 ///
-/// The last line adds `Forward`, `RequestIndex` and `ReadIndex`. For example,
+/// The last line of an invocation adds `Forward`, `RequestIndex` and `ReadIndex`. For example,
 /// `requests { 11, 12, 13 } of term: Term` gives their numbers, and the field of `Forward` with the
 /// leader's epoch. With `, reads of view`, the other two carry the epoch as well.
 macro_rules! messages {

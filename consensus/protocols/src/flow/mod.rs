@@ -23,6 +23,9 @@
 //! - A *life* is an incarnation of a replica, from one start to the next.
 //! - A *snapshot* holds the state machine's state. Its *checkpoint* is the set of records that
 //!   rebuild the protocol's state above it, and replace all earlier records.
+//! - A message *promises* something if its receiver relies on the sender to remember it after a
+//!   crash, as with a vote. Such a message waits for the disk (`send`); others need not
+//!   (`send_early`).
 
 mod ballot;
 mod clients;

@@ -18,7 +18,8 @@ pub(crate) enum Mutant {
     ForwardTwice,
 }
 
-/// The delivered position after [`Mutant::DeliverySkips`], when the entries up to `end` are due.
+/// The delivered position after [`Mutant::DeliverySkips`], when the entries up to `end` are due. It
+/// skips one entry if more than three are due.
 pub(super) fn skip_one(delivered: Index, end: Index) -> Index {
     if end.0 > delivered.0 + 3 { delivered.next() } else { delivered }
 }

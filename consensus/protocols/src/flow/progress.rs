@@ -109,8 +109,8 @@ impl Progress {
         self.inflight.clear();
     }
 
-    /// Whether a rejection of the position `probe` is out of date: that is not what is being
-    /// checked any more.
+    /// Whether a peer's rejection of the position `probe` is out of date, because the leader has
+    /// moved to another position or is sending a snapshot.
     pub(crate) fn is_past(&self, probe: Index) -> bool {
         let is_checked = match self.flow {
             Flow::Probe => probe == self.next.previous(),
@@ -126,8 +126,8 @@ impl Progress {
         self.probe(agreed.next());
     }
 
-    /// The peer answered a heartbeat sent at `sent`; its in-memory log matches the leader's up to
-    /// `received`.
+    /// Detects lost appends from the reply to a heartbeat that was sent at `sent`. The peer's
+    /// in-memory log matches the leader's up to `received`.
     ///
     /// An append that was sent before the heartbeat and has not arrived is lost, or was overtaken:
     /// in both cases resending costs one message.

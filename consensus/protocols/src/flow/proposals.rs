@@ -28,15 +28,15 @@ pub(crate) struct Proposals<T> {
 struct PendingProposal<T> {
     /// The term of the leader that the batch was given to.
     term: T,
-    /// Its number, if it was forwarded to another replica.
+    /// The number under which the batch was forwarded; `None` if this replica was the leader.
     forwarded: Option<u64>,
     batch: Batch,
-    /// When it was last sent, or its leader was replaced. Timeouts count from here.
+    /// When the batch was last sent, or its leader was replaced. Timeouts count from here.
     sent: Time,
-    /// Whether it may have been decided without being seen here, or may still be decided by another
-    /// leader.
+    /// Whether the batch may be in a snapshot, or may still be decided by a later leader. An
+    /// unsettled batch is never resent, and its outcome is reported as unknown after a timeout.
     is_unsettled: bool,
-    /// Whether an installed snapshot may contain it.
+    /// Whether an installed snapshot may contain the batch, so that it can never be proven lost.
     may_be_covered: bool,
 }
 
@@ -77,7 +77,8 @@ impl<T: Copy + Ord> Proposals<T> {
         self.waiting.retain(|proposed| !proposed.is(batch));
     }
 
-    /// Ends the proposals for terms before `term`, because no entry of those terms can follow.
+    /// Answers the clients of all proposals for terms before `term`. The caller must know that none
+    /// of these proposals can be decided any more.
     pub(crate) fn outlived<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
         while let Some(lost) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
             // A refusal says that the batch had no effect. This replica knows that only if it has
@@ -122,8 +123,9 @@ impl<T: Copy + Ord> Proposals<T> {
         }
     }
 
-    /// The state was replaced by a snapshot that ends with an entry of `term`: it is unknown
-    /// whether it contains the pending proposals. Those for that term may still follow it.
+    /// Notes that the state was replaced by a snapshot that ends in `term`, and may contain any
+    /// proposal up to that term. Proposals for earlier terms are reported as unknown. Proposals for
+    /// `term` stay, because they may still be delivered after the snapshot.
     pub(crate) fn covered<P: Protocol>(&mut self, term: T, out: &mut Output<P>) {
         while let Some(lost) = self.waiting.pop_front_if(|proposed| proposed.term < term) {
             out.report_unknown(lost.batch);
@@ -149,7 +151,7 @@ impl<T: Copy + Ord> Proposals<T> {
         self.waiting.front().is_some_and(|proposed| proposed.term < term)
     }
 
-    /// Gives up unsettled proposals that have not been delivered for `patience`.
+    /// Reports an unknown outcome for unsettled proposals that have waited for `patience`.
     pub(crate) fn give_up<P: Protocol>(
         &mut self,
         now: Time,
@@ -164,8 +166,9 @@ impl<T: Copy + Ord> Proposals<T> {
         }
     }
 
-    /// Returns the oldest forwarded batch and its number for resending, if it has not been
-    /// delivered for `patience`, and restarts its timeout.
+    /// Returns the number and batch of the oldest proposal for resending, and restarts its timeout.
+    /// Returns `None` unless it was forwarded to the leader of the current `term`, and has waited
+    /// for `patience`.
     pub(crate) fn late(&mut self, term: T, now: Time, patience: Duration) -> Option<(u64, Batch)> {
         let oldest = self.waiting.front_mut()?;
         let number = oldest.forwarded?;

@@ -3,18 +3,20 @@
 //!
 //! A leader groups reads into *rounds*: one round of heartbeats, answered by a quorum, confirms all
 //! reads that waited when it began (Ongaro's thesis, 6.4). A follower groups its reads into
-//! *requests* to the leader. The meaning of a read barrier is each protocol's own.
+//! *requests* to the leader. Either way a read gets a *read index*: the position that the state
+//! machine must reach before it serves the read.
 
 use std::collections::VecDeque;
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, Output, Protocol, ReadId, Refusal, Time};
 
-/// Rounds, or requests of a follower, in flight at once. With one, reads would wait longer; with
-/// many, each would carry few.
+/// The largest number of a leader's rounds, or of a follower's requests, in flight at once. With
+/// one, reads would wait longer; with many, each round would confirm only a few reads.
 const ROUNDS_MAX: usize = 2;
 
-/// Reads that may wait for a round or a request; more are refused as busy, or left to ask again.
+/// The largest number of reads that wait for a round or a request. Further reads of clients are
+/// refused as busy. Further requests of followers are dropped, and the followers repeat them.
 const WAITING_MAX: usize = 1 << 18;
 
 /// The reads that wait for a read barrier. `L` identifies a leader.
@@ -40,7 +42,8 @@ pub(crate) struct Reads<L> {
 pub(crate) enum ReadOrigin {
     /// A client of this replica.
     Here(ReadId),
-    /// A follower's request.
+    /// A follower's request, identified by the follower's incarnation (`life`) and a number within
+    /// that incarnation.
     There { node: NodeId, life: u64, number: u64 },
 }
 
@@ -79,14 +82,15 @@ impl<L> Default for Reads<L> {
 }
 
 impl<L: Copy + PartialEq> Reads<L> {
-    /// This replica was elected: it will answer its own pending requests.
+    /// Requeues the reads that were sent to an earlier leader, because this replica is now the
+    /// leader and confirms them itself.
     pub(crate) fn lead(&mut self) {
         let reads = self.requests.drain(..).flat_map(|request| request.reads);
         self.waiting.extend(reads.map(ReadOrigin::Here));
     }
 
-    /// This replica has stepped down: its own reads will go to the next leader, and followers
-    /// repeat theirs.
+    /// Requeues the reads of this replica's clients for the next leader, after this replica has
+    /// stepped down. Requests of followers are dropped: the followers repeat them.
     pub(crate) fn stop_leading(&mut self, now: Time) {
         let unconfirmed = self.rounds.drain(..).flat_map(|round| round.askers);
         let mut all: Vec<ReadOrigin> = unconfirmed.collect();
@@ -161,8 +165,8 @@ impl<L: Copy + PartialEq> Reads<L> {
         None
     }
 
-    /// The numbers of the requests to send to `leader`: those that went to another one, and a new
-    /// one for the waiting reads.
+    /// Returns the numbers of the requests that the caller must send to `leader`: the requests that
+    /// went to another leader, and a new request for the waiting reads if `ROUNDS_MAX` allows it.
     pub(crate) fn requests_to(&mut self, leader: L, now: Time) -> Vec<u64> {
         let mut numbers = self.ask_again(leader, now, |request| request.leader != leader);
         if !self.waiting.is_empty() && self.requests.len() < ROUNDS_MAX {
@@ -270,7 +274,7 @@ pub(crate) fn answer<P: Protocol>(
     for asker in askers {
         match asker {
             ReadOrigin::Here(read) => out.serve(read, index),
-            // A decision is a fact, not a promise.
+            // The reply need not wait for the disk: no crash here can undo a decision.
             ReadOrigin::There { node, life, number } => out.send_early(node, message(life, number)),
         }
     }

@@ -41,7 +41,7 @@ impl<S: Slot> Slots<S> {
         self.slots.last_key_value().map_or(self.base, |(at, _)| *at)
     }
 
-    /// The size of the kept slots.
+    /// The size of the kept slots, in bytes.
     pub(crate) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -65,7 +65,8 @@ impl<S: Slot> Slots<S> {
         }
     }
 
-    /// Changes a slot above the base, and creates it if necessary. The caller limits `at`.
+    /// Changes a slot above the base, and creates it if necessary. The caller must bound `at`, or a
+    /// peer could fill memory with distant slots.
     pub(crate) fn update<R>(&mut self, at: Index, change: impl FnOnce(&mut S) -> R) -> R
     where
         S: Default,

@@ -15,7 +15,8 @@ pub(crate) trait SnapshotEnd {
     /// The last position that the snapshot covers.
     fn at(&self) -> Index;
 
-    /// Whether a replica could start from it.
+    /// Whether a peer could start from this snapshot. In Raft it cannot if the snapshot names no
+    /// members.
     fn is_complete(&self) -> bool {
         true
     }
@@ -38,7 +39,7 @@ pub(crate) struct Snapshots<E> {
     checkpoint_due: bool,
     /// Set only by a mutant: see [`SnapshotEnd::is_complete`].
     pub(crate) sends_incomplete: bool,
-    /// What peers need after the snapshots that they were sent.
+    /// The entries to keep for peers that were sent a snapshot, and will continue after it.
     pub(crate) retention: Option<Retention>,
     /// Entries up to here are not kept for peers, however small the log is.
     pub(crate) obsolete: Index,
@@ -85,7 +86,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.is_ahead = false;
     }
 
-    /// The checkpoint above the snapshot that is being written was taken in advance.
+    /// Notes that the checkpoint for the snapshot that is being written was taken in advance.
     pub(crate) fn checkpoint_begun(&mut self) {
         self.is_ahead = true;
     }
@@ -122,15 +123,17 @@ impl<E: SnapshotEnd> Snapshots<E> {
         self.freezing = None;
     }
 
-    /// Makes a snapshot that was received from another replica the newest.
+    /// Makes a snapshot that was received from another replica the newest. With `None` for `end`,
+    /// the end is looked up in the log later.
     pub(crate) fn install(&mut self, at: Index, end: Option<E>) {
         self.newest = at;
         self.checkpoint_due = true;
         self.saved = end;
     }
 
-    /// Sends the newest snapshot to a peer that needs entries before `needed`, with the message
-    /// that `install` makes; requests a newer snapshot if it does not reach that far.
+    /// Sends the newest snapshot to a peer, with the message that `install` creates. If that
+    /// snapshot ends before `needed` or is incomplete, requests a new snapshot instead, and the
+    /// caller must try again later.
     pub(crate) fn send<P: Protocol>(
         &mut self,
         (to, peer): (NodeId, &mut impl Peer),
@@ -163,6 +166,7 @@ impl<E: SnapshotEnd> Snapshots<E> {
     }
 
     /// The bytes of delivered entries that may stay in memory for peers that receive a snapshot.
+    /// `budget` is the usual limit for delivered entries, in bytes.
     pub(crate) fn retained_max(&self, budget: usize) -> usize {
         budget.saturating_mul(4).max(self.reserve())
     }

@@ -18,7 +18,7 @@ pub(crate) trait TransfersLeadership: LeaderBased {
         self.last()
     }
 
-    /// Starts a transfer on request.
+    /// Starts to transfer leadership to `to`, or declines the request. Only a voter can take over.
     fn transfer(&mut self, to: NodeId, out: &mut Output<Self>) {
         if self.leads() && to != self.id() && !self.configuration().voters.contains(&to) {
             out.decline(Refusal::Invalid(format!(
@@ -29,7 +29,8 @@ pub(crate) trait TransfersLeadership: LeaderBased {
         begin_transfer(self, to, out);
     }
 
-    /// Asks the receiver to lead, once it has everything.
+    /// Asks the receiver to take over, once it has acknowledged everything that this leader has
+    /// proposed.
     fn continue_transfer(&mut self, out: &mut Output<Self>) {
         let now = self.now();
         let term = self.term();
@@ -82,7 +83,8 @@ pub(crate) trait TransfersLeadership: LeaderBased {
     }
 }
 
-/// Starts a transfer to a replica that is able to lead.
+/// Starts a transfer, unless this replica is not the leader or another transfer is in progress. The
+/// caller has checked that `to` is able to lead.
 pub(crate) fn begin_transfer<P: LeaderBased>(leader: &mut P, to: NodeId, out: &mut Output<P>) {
     let now = leader.now();
     let id = leader.id();

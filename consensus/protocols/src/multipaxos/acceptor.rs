@@ -15,7 +15,8 @@ use super::{MultiPaxos, Mutant, Part};
 use crate::flow::{Compacting as _, Heartbeat, LeaderBased as _};
 
 impl MultiPaxos {
-    /// Answers whether this ballot would be promised.
+    /// Answers whether `ballot` would be promised for the slots from `slot` on, without promising
+    /// it.
     pub(super) fn on_probe(
         &mut self,
         from: NodeId,
@@ -105,7 +106,8 @@ impl MultiPaxos {
         self.leader_decided = Index::ZERO;
         self.owes_accepted = false;
         mutant!(self, CountsOldWrites => return);
-        // Nor do they count for the new ballot if they become durable only now.
+        // Writes of the previous ballot that are still in flight must not count for the new ballot
+        // when they become durable.
         self.disk.reset_to(self.decided);
     }
 
@@ -251,8 +253,9 @@ impl MultiPaxos {
         let durable = self.disk.durable_index().max(self.decided);
         let received = self.prefix;
         let knows = self.durably_decided;
-        // Early: it reports the state when the heartbeat arrived. An earlier promise of a higher
-        // ballot would be on this replica's disk; later promises cannot make an earlier read stale.
+        // The reply need not wait for the disk. It confirms that this replica had promised no
+        // higher ballot when the heartbeat arrived, and a crash cannot make that false. A later
+        // promise cannot make an earlier read stale.
         let ack = Message::HeartbeatAck { ballot, round, sent, received, durable, knows };
         out.send_early(from, ack);
     }
@@ -272,5 +275,6 @@ impl MultiPaxos {
     }
 }
 
-/// Ranges beyond a gap in one Accepted; the rest will be sent again.
+/// The largest number of ranges after a gap that one Accepted reports. Slots in further ranges stay
+/// unacknowledged for now, and the leader may send them again.
 const RANGES_TOLD_MAX: usize = 256;

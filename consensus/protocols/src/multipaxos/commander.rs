@@ -1,4 +1,4 @@
-//! The commander (PMMC 2.2, figure 6a): phase 2, for many slots at once.
+//! The commander (PMMC figure 6a): phase 2, for many slots at once.
 //!
 //! A leader assigns a slot to every value and sends it to all replicas; the slot is decided once a
 //! quorum has accepted it durably, independent of earlier slots. Values for consecutive slots share
@@ -39,7 +39,8 @@ pub(super) struct LeaderState {
     pub(super) handover: Option<Index>,
     /// Since when promises of a quorum are missing, after a configuration change.
     pub(super) unprepared_since: Option<Time>,
-    /// The initial configuration, for a mutant.
+    /// The configuration in which this leader began; `None` except under the mutant
+    /// `CountsOldMembers`.
     pub(super) began_with: Option<Members>,
     /// Followers that wait for the end of earlier ballots (see `seal`).
     pub(super) await_seal: BTreeSet<NodeId>,
@@ -99,7 +100,7 @@ impl LeaderState {
         self.waiting.iter().any(|value| matches!(value, Value::Members(_)))
     }
 
-    /// Batches that never had a slot.
+    /// The queued batches, which never had a slot and so cannot be decided.
     pub(super) fn unproposed(self) -> impl Iterator<Item = Batch> {
         self.waiting.into_iter().filter_map(|value| match value {
             Value::Batch(batch) => Some(batch),
@@ -213,8 +214,9 @@ impl MultiPaxos {
         }
     }
 
-    /// Whether the leader knows everything that is decided: all found values are, and a quorum has
-    /// promised that there are no others.
+    /// Whether this replica is a leader that knows every decision: all values found in phase 1 are
+    /// decided, a quorum has promised that there are no others, and the state machine is not ahead
+    /// of the decided slots.
     pub(super) fn is_settled(&self) -> bool {
         let Part::Leader(leading) = &self.part else { return false };
         leading.unprepared_since.is_none()
@@ -368,7 +370,7 @@ impl MultiPaxos {
         for (&id, peer) in &mut peers {
             let decided = leading.decided_for(id, self.slots.members(), self.decided);
             peer.told = decided;
-            // Early: the acceptors have made the ballot durable.
+            // This need not wait for the disk: the ballot has been durable since before phase 1.
             out.send_early(id, Message::Heartbeat { ballot, decided, round: leading.round, sent });
         }
         leading.peers = peers;
@@ -411,7 +413,7 @@ impl MultiPaxos {
         self.confirm_reads(out);
     }
 
-    /// The last slot with a proposal in this ballot.
+    /// The last slot with a proposal in this ballot; zero if this replica is not the leader.
     pub(super) fn last_proposed(&self) -> Index {
         match &self.part {
             Part::Leader(leading) => leading.next.previous(),

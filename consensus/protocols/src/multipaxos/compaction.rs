@@ -1,4 +1,4 @@
-//! Garbage collection of slots that snapshots cover (PMMC 4.2 to 4.4; Made Live 5.4).
+//! Garbage collection of slots that snapshots cover (PMMC 4.2).
 //!
 //! [`crate::flow`] keeps delivered values in memory for lagging peers, and sends the newest
 //! snapshot to those that need slots which are no longer kept. A leader's snapshot replaces the
@@ -17,7 +17,7 @@ use crate::opening::Installed;
 /// The end of a snapshot.
 #[derive(Clone, Hash)]
 pub(crate) struct SnapshotBoundary {
-    /// The last slot that it covers.
+    /// The last slot that the snapshot covers.
     pub(super) at: Index,
     /// The configuration after that slot.
     pub(super) members: Arc<Members>,
@@ -72,12 +72,14 @@ impl MultiPaxos {
         }
         self.slots.rebase(at, members.clone());
         let lsn = out.record(Record::Base { at, members: members.clone() });
+        // The record of the base also records that all slots up to it are decided.
         self.recording.push_back((lsn, at));
         self.decided = self.decided.max(at);
         self.recorded = self.recorded.max(at);
         self.extend_prefix();
         self.snapshots.rebase(at);
-        // After a restart the state may be ahead of the slots: then only they needed the snapshot.
+        // After a restart the state may be ahead of the slots: then only the slots needed the
+        // snapshot.
         if at > self.delivered {
             self.delivered = at;
             self.clients.proposals.covered(self.promised, out);

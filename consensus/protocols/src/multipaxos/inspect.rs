@@ -9,8 +9,8 @@ use crate::ElectionTimer;
 use crate::flow::Requests as _;
 
 impl MultiPaxos {
-    /// The role, and the highest promised ballot. A learner counts as a follower, which avoids a
-    /// look at the members.
+    /// The replica's role, and the highest ballot that it has promised. A learner is reported as a
+    /// follower.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, Ballot) {
         let role = match &self.part {

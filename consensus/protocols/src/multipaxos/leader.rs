@@ -3,9 +3,9 @@
 //! which the papers do not cover.
 //!
 //! A read must see everything decided before it began. The leader knows that position once all
-//! values found in phase 1 are decided: no others can have been decided in an earlier ballot, and
-//! in its own it decides itself. A round of heartbeats that a quorum answers, or a lease, confirms
-//! that no later ballot has begun to decide.
+//! values found in phase 1 are decided: earlier ballots cannot have decided any other values, and
+//! the leader makes the decisions of its own ballot itself. A round of heartbeats that a quorum
+//! answers, or a lease, confirms that no later ballot has begun to decide.
 //!
 //! The Prepare of a replica that was asked to lead names the transfer as its purpose, so that
 //! acceptors do not refuse it in favour of the live leader.
@@ -50,8 +50,8 @@ impl LeaderBased for MultiPaxos {
         self.slots.value(at).map(|value| (value.decided(at), None))
     }
 
-    /// A leader that removed itself delivers that only after the handover, because it may then
-    /// stop.
+    /// A leader may stop as soon as it delivers its own removal. So that delivery waits until a
+    /// quorum of the new voters knows of the change (see `membership`).
     fn deliverable(&self) -> Index {
         match &self.part {
             Part::Leader(leading) => {
@@ -82,6 +82,8 @@ impl LeaderBased for MultiPaxos {
         self.options.lease_reads && self.has_lease()
     }
 
+    /// Values that are kept for the receiver of a snapshot get extra room, so that a slow transfer
+    /// does not block writes.
     fn is_busy(&self) -> bool {
         let waiting = match &self.part {
             Part::Leader(leading) => leading.waiting_bytes(),

@@ -1,4 +1,5 @@
-//! The learner: delivers decided values in slot order (PMMC 2.1).
+//! The learner: marks slots as decided, in slot order (PMMC 2.1). `flow` then delivers their
+//! values.
 //!
 //! A leader reports the position up to which all slots are decided, with the values of *its*
 //! ballot. So a learner considers a value decided only if it was accepted in that ballot. Other

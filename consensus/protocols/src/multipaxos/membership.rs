@@ -1,5 +1,4 @@
-//! Configurations as decided values (PMMC 2.1 and 4.4; Made Simple, section 3; Made Live 5.1), and
-//! learners.
+//! Configurations as decided values (PMMC 2.1; Made Simple, section 3).
 //!
 //! In the papers a configuration takes effect a window of *alpha* slots after its own, so that up
 //! to alpha slots can be proposed while it is unknown whether they contain a change. Here a

@@ -91,7 +91,8 @@ messages! {
             ballot: Ballot,
             /// As in the Prepare.
             from: Index,
-            /// The last slot that this reply covers; later ones must be requested.
+            /// The last slot that this reply covers; later slots must be requested. The last part
+            /// of a promise has the largest valid index here.
             upto: Index,
             /// All values accepted in those slots.
             accepted: Vec<Pvalue>,
@@ -147,7 +148,7 @@ messages! {
             sent: Time,
             /// Slots up to here are accepted in this ballot, or known to be decided: in memory.
             received: Index,
-            /// The same on disk.
+            /// Slots up to here are durably accepted in this ballot, or known to be decided.
             durable: Index,
             /// Slots up to here are durably known to be decided.
             knows: Index,

@@ -5,8 +5,8 @@
 //! # The problem
 //!
 //! Replicas must agree on a sequence of values, although a minority may crash and messages may be
-//! lost. [Basic Paxos](crate::paxos), which is best read first, decides each *slot* of the sequence
-//! in two phases. In phase 1 a proposer gets a quorum to promise that it will refuse lower
+//! lost. Basic Paxos (module `paxos`), which is best read first, decides each *slot* of the
+//! sequence in two phases. In phase 1 a proposer gets a quorum to promise that it will refuse lower
 //! *ballots*, and finds out what that quorum has accepted. In phase 2 it gets a quorum to accept a
 //! value, which decides the slot.
 //!
@@ -15,7 +15,7 @@
 //! alone: half the messages and half the syncs. A new leader first proposes the values found in
 //! phase 1 again, with *no-ops* in the gaps.
 //!
-//! Unlike in [Raft](crate::raft), a replica that lags can be elected, because phase 1 brings it the
+//! Unlike in Raft, a replica that lags can be elected, because phase 1 brings it the
 //! missing values. And an acceptor accepts a slot even if it lacks earlier ones.
 //!
 //! # The messages
@@ -58,10 +58,10 @@
 //! | `scout` | phase 1, elections | PMMC figure 6b; Made Simple 3; Made Live 4.2 |
 //! | `commander`, `progress` | phase 2 for each slot, and decisions | PMMC figure 6a |
 //! | `learner` | decisions in slot order | PMMC 2.1 |
-//! | `membership` | configurations as decided values | PMMC 2.1 and 4.4; Made Live 5.1 |
+//! | `membership` | configurations as decided values | PMMC 2.1 |
 //! | `leader`, `flow` | reads, proposals, transfer of leadership | PMMC 4.5; Made Live 5.2 |
 //! | `seal` | the outcome of proposals for an earlier leader | |
-//! | `compaction`, `recovery` | snapshots; restart | PMMC 4.2 to 4.4; Made Live 5.4 |
+//! | `compaction`, `recovery` | snapshots; restart | PMMC 4.2, 4.3 |
 //! | `repair` | its part in the repair of damaged files | |
 //! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, support for tests | |
 //!
@@ -153,7 +153,8 @@ pub struct MultiPaxos {
     part: Part,
     /// The leader of `promised`, once it has sent a message; itself when it leads.
     leader: Option<NodeId>,
-    /// The time of the last message from a leader, in any ballot.
+    /// The time of the last message from a leader, in any ballot. A restart counts as such a
+    /// message.
     heard_leader: Option<Time>,
     election_due: Time,
     suspicions: Suspicions,
@@ -242,15 +243,15 @@ impl MultiPaxos {
             self.clients.proposals.succeeded(self.promised, self.now);
         }
         self.deliver(out);
-        // These deliveries may have reached the seal.
+        // These deliveries may prove that proposals for an earlier leader are lost (see `seal`).
         self.settle_old_proposals(out);
         self.record_decided(out);
         self.disk.wrote(out.written(), self.prefix, self.now);
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
-        // No correct peer sends these. Only its owner may use a ballot, and a number beyond the
-        // bounds could overflow.
+        // No correct peer sends these. Zero is not a valid ID, only its owner may use a ballot, and
+        // a number beyond the bounds could overflow.
         let is_foreign = message.own_ballot().is_some_and(|ballot| ballot.node != from);
         if from == self.id || from == NodeId(0) || is_foreign || !message.is_bounded() {
             return;

@@ -7,7 +7,8 @@ use synod_core::{Index, Time};
 use super::message::Range;
 use crate::flow::{Contact, Peer, extends};
 
-/// Ranges that are kept for one peer; further ones are dropped, and sent again.
+/// The largest number of ranges of accepted slots that are kept for one peer. Further ranges are
+/// forgotten, so their values may be sent again.
 const RANGES_MAX: usize = 1024;
 
 /// A set of slots as ascending, non-adjacent ranges.
@@ -69,8 +70,8 @@ pub(crate) struct Progress {
     pub(super) beyond: Ranges,
     /// The next slot to send; `None` while the peer's state is unknown.
     pub(super) next: Option<Index>,
-    /// Whether it needs a snapshot that is still being written. `next` has moved on, so it does not
-    /// show that.
+    /// Whether the peer needs a snapshot that could not be sent yet, usually because it is still
+    /// being written. `next` has moved past the missing slots, so it does not show that need.
     pub(super) awaits_snapshot: bool,
     /// The last slot of each Accept in flight.
     inflight: VecDeque<Index>,
@@ -113,7 +114,8 @@ impl Progress {
         }
     }
 
-    /// Whether the peer has accepted `at` on disk.
+    /// Whether the peer counts in the quorum for `at`: it has durably accepted the slot, or knows
+    /// that it is decided.
     pub(super) fn has_accepted(&self, at: Index) -> bool {
         at <= self.matched || self.beyond.contains(at)
     }
@@ -148,8 +150,8 @@ impl Progress {
         self.next = self.next.map(|next| next.max(matched.next()));
     }
 
-    /// The peer answered a heartbeat sent at `sent`, when it had everything up to `received` in
-    /// memory.
+    /// Detects lost Accepts from the reply to a heartbeat that was sent at `sent`. The peer had all
+    /// slots up to `received`, at least in memory.
     ///
     /// An Accept that was sent before the heartbeat and has not arrived is lost, or was overtaken:
     /// in both cases resending costs one message. Values that the peer has accepted after the gap

@@ -26,6 +26,7 @@ struct RecoveredState {
     promised: Ballot,
     slots: Slots,
     decided: Index,
+    /// The number of the last incarnation; zero at the first start.
     life: u64,
 }
 
@@ -47,7 +48,7 @@ impl RecoveredState {
             Record::Promised(ballot) => self.promised = self.promised.max(ballot),
             Record::Accepted(Pvalue { at, ballot, value }) => {
                 self.promised = self.promised.max(ballot);
-                // Slots before the base are older than a snapshot that covers them.
+                // A snapshot covers the slots up to the base.
                 if at > self.slots.base() {
                     self.slots.accept(at, ballot, value);
                 }
@@ -125,8 +126,8 @@ impl MultiPaxos {
         // Everything that was recovered is durable.
         paxos.disk = Disk::new(paxos.prefix);
         paxos.restart_election_timer();
-        // A single voter has no leader to wait for, but may have promised a lease to one that was
-        // removed.
+        // The only voter need not wait for a leader, unless a removed leader may still hold a lease
+        // that this replica confirmed before the restart.
         let may_back_a_lease = start.is_restart && paxos.options.lease_reads;
         if paxos.slots.members().is_only_voter(paxos.id) && !may_back_a_lease {
             paxos.election_due = now + paxos.options.heartbeat;

@@ -17,8 +17,11 @@ pub(super) const REPAIR: Repairable<MultiPaxos> = Repairable {
     fact,
     records,
     holdings,
+    // A leader's log needs extending only after a failover has lost decided values, which never
+    // happens in Multi-Paxos.
     extend: |_, _| {},
     install: |Base { at, members, .. }| Message::Install {
+        // No replica owns the default ballot, so a running replica ignores this message.
         ballot: Ballot::default(),
         at,
         members: members.unwrap_or_default(),
@@ -38,6 +41,8 @@ fn epoch(Ballot { round, node }: Ballot) -> Epoch {
     Epoch { number: round, node }
 }
 
+/// Translates the end of a snapshot for the repair. A snapshot has no ballot, so the epoch is
+/// unused.
 fn base(SnapshotBoundary { at, members }: SnapshotBoundary) -> Base {
     Base { at, epoch: Epoch::default(), members: Some(members) }
 }

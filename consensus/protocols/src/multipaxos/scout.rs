@@ -1,4 +1,4 @@
-//! The scout (PMMC 2.2, figure 6b): phase 1, once for all undecided slots.
+//! The scout (PMMC figure 6b): phase 1, once for all undecided slots.
 //!
 //! A replica without a leader first probes whether a quorum would promise it a ballot: so a
 //! partitioned replica disturbs no working leader, and wastes no ballot (in PMMC the leader only
@@ -95,7 +95,8 @@ impl MultiPaxos {
             return;
         }
         self.leader = None;
-        // A reply to a probe is no commitment, so its own need not wait for the disk.
+        // A reply to a probe is no commitment, so this replica counts itself without waiting for
+        // the disk.
         self.part = Part::Probing(Tally::from([(self.id, true)]));
         let ballot = self.next_ballot();
         let from = self.decided.next();
@@ -136,7 +137,7 @@ impl MultiPaxos {
         }
     }
 
-    /// Starts phase 1 with a ballot of its own.
+    /// Starts phase 1 with a new ballot, if this replica may campaign.
     pub(super) fn scout(&mut self, purpose: Purpose, out: &mut Output<Self>) {
         self.restart_election_timer();
         if !self.may_campaign() {
@@ -182,7 +183,7 @@ impl MultiPaxos {
     }
 
     /// Repeats the Prepare to every voter without a complete promise. A message may have been lost,
-    /// and a voter that refused out of loyalty may agree now.
+    /// and a voter that refused because it still heard from another leader may agree now.
     pub(super) fn ask_again(&mut self, out: &mut Output<Self>) {
         let ballot = self.promised;
         let next = self.decided.next();
@@ -224,7 +225,7 @@ impl MultiPaxos {
             return;
         }
         for pvalue in part.accepted.into_iter().filter(|pvalue| pvalue.at >= first) {
-            // Decided values need no comparison of ballots.
+            // `CHOSEN` is above every real ballot, so no other value replaces a decided value.
             let is_decided = pvalue.at <= part.decided;
             let ballot = if is_decided { CHOSEN } else { pvalue.ballot };
             phase1.find(Pvalue { ballot, ..pvalue }, &self.options);
@@ -262,7 +263,8 @@ impl MultiPaxos {
         }
     }
 
-    /// Steps down if a higher ballot exists; otherwise counts the refusal against phase 1.
+    /// Handles the refusal of the ballot `asked`. A leader steps down if the acceptor has promised
+    /// a higher ballot. In all other cases the refusal counts against phase 1.
     pub(super) fn on_refused(
         &mut self,
         from: NodeId,
@@ -288,7 +290,7 @@ impl MultiPaxos {
         self.count_promises(out);
     }
 
-    /// Ends phase 1 once a quorum has promised.
+    /// Ends phase 1 once a quorum has promised, or too many voters have refused.
     pub(super) fn count_promises(&mut self, out: &mut Output<Self>) {
         if !matches!(self.part, Part::Scout(_)) {
             return;

@@ -6,8 +6,8 @@
 //! what it has decided. Once a later leader has filled that window, every proposal for an earlier
 //! ballot is either decided or permanently lost.
 //!
-//! The leader fills the window with no-ops, on request and at most once in its ballot. All replicas
-//! need the same `window_max`.
+//! The leader fills the window with no-ops, on request and at most once in its ballot. The last
+//! slot of that window is the *seal*. All replicas need the same `window_max`.
 
 use synod_core::{Index, NodeId, Output, Time, empty_batch};
 
@@ -92,7 +92,8 @@ impl MultiPaxos {
 
     /// Queues no-ops up to the last slot that an earlier leader can have used, once in a ballot.
     fn seal_window(&mut self) {
-        // Only a settled leader knows that no earlier leader has decided further than it has.
+        // Until the values found in phase 1 are decided, an earlier leader may have decided more
+        // slots than this leader knows of, and so have had a later window.
         if self.sealed_through().is_some() || !self.is_settled() {
             return;
         }

@@ -85,8 +85,9 @@ impl Slots {
         self.configurations.drop_through(self.base());
     }
 
-    /// A snapshot covers everything up to `at`, after which `members` are in force. Values accepted
-    /// in later slots stay, because an acceptor must not forget them.
+    /// Drops the slots up to `at`, which a snapshot covers, and puts the snapshot's `members` in
+    /// force after it. Values accepted in later slots stay, because an acceptor must not forget
+    /// them.
     pub(super) fn rebase(&mut self, at: Index, members: Arc<Members>) {
         self.drop_through(at);
         self.configurations.rebase(at, members);
@@ -111,8 +112,8 @@ impl Slots {
         (pvalues, None)
     }
 
-    /// The values from `from` to `last`, up to the first gap: at least one, if there is any, and
-    /// none after `bytes_max` is reached.
+    /// The values from `from` to `last`, up to the first gap, that fit into `bytes_max`. The first
+    /// is included whatever its size, or it could never be sent.
     pub(super) fn values(&self, from: Index, last: Index, bytes_max: usize) -> Vec<Value> {
         let mut bytes = 0;
         let mut values = Vec::new();

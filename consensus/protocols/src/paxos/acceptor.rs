@@ -12,7 +12,8 @@ use synod_core::{Index, Lsn, NodeId, Output, mutant};
 use super::message::{Ballot, Message, Proposal, Record, Value};
 use super::{ALPHA, Mutant, Paxos, mutants};
 
-/// The number of slots after the known decided ones in which an acceptor takes part.
+/// How many slots beyond its decided position a replica keeps state for. Messages about later slots
+/// are ignored, which bounds memory.
 pub(super) const AHEAD_MAX: u64 = 4096;
 
 /// A reply of this replica's acceptor to its own proposer. It needs no message, but waits for the
@@ -85,7 +86,7 @@ impl Paxos {
     /// proposer what it needs to know instead, if anything.
     fn admit(&mut self, from: NodeId, slot: Index, ballot: Ballot, out: &mut Output<Self>) -> bool {
         if ballot.node != from || slot == Index::ZERO {
-            return false; // A replica can only send its own ballots.
+            return false; // A replica may send only its own ballots, and slots begin at 1.
         }
         if let Some(value) = self.slots.chosen(slot) {
             let values = vec![value.clone()];

@@ -1,8 +1,8 @@
 //! Compaction of slots: snapshots, and the values kept in memory.
 //!
 //! [`crate::flow`] keeps delivered values in memory for lagging replicas. This module sends the
-//! newest snapshot to replicas that need slots which are no longer kept, and starts its slots after
-//! an installed one.
+//! newest snapshot to replicas that need slots which are no longer kept, and installs the snapshots
+//! of peers.
 //!
 //! An acceptor that has dropped a slot has forgotten its state, and so never promises or accepts
 //! anything there again. That is safe because it only drops decided slots.
@@ -19,7 +19,7 @@ use crate::opening::Installed;
 /// The end of a snapshot.
 #[derive(Clone)]
 pub(crate) struct SnapshotBoundary {
-    /// The last slot that it covers.
+    /// The last slot that the snapshot covers.
     at: Index,
     /// The configurations from there on.
     configurations: Configurations,
@@ -59,8 +59,8 @@ impl Paxos {
             out.send_snapshot(to, Message::InstallSnapshot { at, configurations });
             return;
         }
-        // The lagging replica keeps asking. Request one snapshot, and another only if that one
-        // never arrives.
+        // The lagging replica keeps asking. Request one snapshot, and repeat the request only if
+        // none has been saved after a long time.
         let is_overdue = self.now.since(self.snapshot_wanted_at) >= self.options.patience * 10;
         if !self.snapshots.is_wanted || is_overdue {
             self.snapshots.is_wanted = true;
@@ -92,7 +92,7 @@ impl Paxos {
         self.advance();
         out.record(self.base_record(at));
         self.snapshots.rebase(at);
-        // After a restart the state may be ahead of the known slots: then only they needed the
+        // After a restart the state may be ahead of the known slots: then only the slots needed the
         // snapshot.
         if at > self.delivered {
             self.delivered = at;
@@ -105,7 +105,8 @@ impl Paxos {
     /// The record of a snapshot that covers slots up to `at`.
     fn base_record(&self, at: Index) -> Record {
         let start = self.history.start();
-        // The floor never falls, even with an older snapshot: forgotten promises do not come back.
+        // The floor is the last slot whose promises this acceptor has forgotten. It never falls,
+        // even with an older snapshot, because those promises do not come back.
         let floor = at.max(self.floor()).max(start);
         let known = self.history.as_of(floor.min(self.decided.max(start)));
         let configurations = known.expect("what is decided is known from the start of the list on");

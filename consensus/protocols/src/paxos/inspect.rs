@@ -5,7 +5,8 @@ use synod_core::{Index, NodeId, Role};
 use super::{Ballot, Paxos, Proposal};
 
 impl Paxos {
-    /// The role, and the highest round that it has started.
+    /// The replica's role, which is always proposer, and the highest round that it has started in
+    /// this incarnation.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, u64) {
         (Role::Proposer, self.top_round)
@@ -17,7 +18,7 @@ impl Paxos {
         self.id == node
     }
 
-    /// The acceptor's promised and accepted ballots in the open slots.
+    /// Each undecided slot with any state, with its promised ballot and its accepted proposal.
     pub fn open_slots(&self) -> impl Iterator<Item = (Index, Ballot, Option<&Proposal>)> {
         let open = self.slots.from(self.decided.next()).filter(|(_, slot)| slot.chosen.is_none());
         open.map(|(at, slot)| (at, slot.promised, slot.accepted.as_ref()))
@@ -40,7 +41,8 @@ impl Paxos {
         Some((slot.map_or(Ballot::ZERO, |slot| slot.promised), accepted))
     }
 
-    /// Whether this replica could use this own ballot in a slot once more.
+    /// Whether this replica could still start `ballot` in the slot `at`. For a ballot that it has
+    /// already sent, that would be a bug: the ballot could get two values.
     #[must_use]
     pub fn may_begin_again(&self, at: Index, ballot: Ballot) -> bool {
         let is_open = at > self.floor() && self.slots.chosen(at).is_none();

@@ -32,7 +32,8 @@ pub(super) struct LearnerState {
     gossip_due: Time,
     /// When to start an attempt in an open slot that blocks later ones.
     takeover_due: Option<Time>,
-    /// The number of such attempts without success, each of which doubles the delay.
+    /// The number of takeovers since the decided position last advanced. Each doubles the wait for
+    /// the next, up to `STALLS_MAX` times.
     stalls: u32,
     /// How often this replica has taken over open slots while only no-ops were decided. If that
     /// repeats, it preempts proposers that are slow and not dead.
@@ -89,6 +90,8 @@ impl Paxos {
         ballot: Ballot,
         out: &mut Output<Self>,
     ) {
+        // Below, `Index::ZERO` notes only that the sender is alive. Slots are chosen in any order,
+        // so this message does not show the sender's decided position.
         if slot <= self.floor() || slot.0 > self.decided.0 + AHEAD_MAX {
             self.heard_of(from, Index::ZERO);
             return;
@@ -384,6 +387,7 @@ impl Paxos {
     /// Refuses reads after a timeout, because they get no read barrier without a majority.
     fn refuse_old_reads(&mut self, out: &mut Output<Self>) {
         let patience = self.read_patience();
+        // No read can be that old yet.
         if self.now.since(Time::ZERO) < patience {
             return;
         }
@@ -405,5 +409,6 @@ impl Paxos {
     }
 }
 
-/// The number of non-members that are tracked: future members, and former ones.
+/// The number of tracked peers, members included, from which no further non-member is tracked.
+/// Non-members may be future or former members.
 const STRANGERS_MAX: usize = 64;

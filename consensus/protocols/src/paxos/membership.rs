@@ -137,8 +137,8 @@ pub(super) struct PendingChange {
     after: Index,
     /// The resulting configuration.
     members: Arc<Members>,
-    /// The slot in which its configuration was chosen; whether it is valid is known once all
-    /// earlier slots are decided.
+    /// The slot in which the new configuration was chosen. Whether the change is void is known only
+    /// once all earlier slots are decided.
     pub(super) chosen_in: Option<Index>,
 }
 
@@ -160,7 +160,8 @@ impl Paxos {
         in_force_from(self.history.newest().0) > self.decided.next()
     }
 
-    /// Whether this replica may propose: it is a member in some future slot.
+    /// Whether this replica may propose: it is a member in the next slot, or in the newest
+    /// configuration.
     pub(super) fn takes_part(&self) -> bool {
         let belongs = |members: &Members| members.contains(self.id) && !members.voters.is_empty();
         belongs(self.members_at(self.decided.next())) || belongs(&self.history.newest().1)

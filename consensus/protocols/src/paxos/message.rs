@@ -42,7 +42,7 @@ impl fmt::Debug for Ballot {
     }
 }
 
-/// The rough size of a configuration.
+/// The approximate size of a configuration in memory, in bytes.
 const MEMBERS_BYTES: usize = 256;
 
 /// The value of a slot.
@@ -62,8 +62,8 @@ pub enum Value {
 }
 
 impl Value {
-    /// Whether these, proposed in one slot, are the same value. Batches are identified by their
-    /// first command, whose ID is unique; all empty ones are equal.
+    /// Whether two values that were proposed in one slot are the same. Batches are compared by
+    /// their length and the unique ID of their first command, so all empty batches are equal.
     pub(super) fn is(&self, other: &Value) -> bool {
         match (self, other) {
             (Value::Batch(one), Value::Batch(other)) => {
@@ -75,7 +75,7 @@ impl Value {
         }
     }
 
-    /// Its size in memory.
+    /// The value's approximate size in memory, in bytes.
     pub(super) fn bytes(&self) -> usize {
         match self {
             Value::Batch(batch) => batch_bytes(batch),
@@ -170,7 +170,8 @@ pub enum Message {
         /// The last known slot.
         after: Index,
     },
-    /// The reply: chosen values.
+    /// Chosen values: the reply to a Learn, and to a Prepare or Accept for a slot whose value is
+    /// known.
     Known {
         /// The first value's slot; the others follow without gaps.
         first: Index,
@@ -189,7 +190,8 @@ pub enum Message {
 }
 
 impl Message {
-    /// The largest number in it that is used in calculations.
+    /// The largest slot or ballot number that the receiver calculates with. The receiver drops the
+    /// message if that could overflow.
     pub(super) fn largest(&self) -> u64 {
         match self {
             Message::Prepare { slot, ballot }
@@ -238,7 +240,7 @@ pub enum Record {
         /// The instance.
         slot: Index,
     },
-    /// This value was chosen, and learned from another replica.
+    /// This value was chosen, and is not the value that this replica last accepted in the slot.
     Learned {
         /// The instance.
         slot: Index,

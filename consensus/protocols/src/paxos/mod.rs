@@ -208,16 +208,18 @@ impl Paxos {
         }
     }
 
-    /// Without a leader there is nobody to replace, so only the pace matters.
+    /// Without a leader there is nobody to replace, so only the hint about slow disks matters.
     fn on_hint(&mut self, hint: synod_core::Hint, _: &mut Output<Self>) {
         if let synod_core::Hint::Pace(pace) = hint {
-            // Each of the two phases waits for a sync, after the one in progress.
+            // Allow five syncs. Each of the two phases can take two: the sync in progress, and then
+            // its own.
             self.slack = pace.quorum * 5;
         }
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
-        // No correct peer sends these. The bound keeps sums of slots and rounds from overflowing.
+        // No correct peer sends these: zero is not a valid ID. The bound keeps sums of slots and
+        // rounds from overflowing.
         if from == self.id || from == NodeId(0) || message.largest() > NUMBER_MAX {
             return;
         }

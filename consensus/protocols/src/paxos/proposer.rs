@@ -48,7 +48,7 @@ pub(super) struct Attempt {
     pub(super) reads: Vec<(ReadId, Time)>,
     /// When to repeat requests without a reply.
     retry_at: Time,
-    /// The number of times that it was preempted.
+    /// The number of times that the attempt was preempted.
     losses: u32,
 }
 
@@ -61,7 +61,8 @@ impl Attempt {
         }
     }
 
-    /// Draws the time to wait after a lost ballot, in which the winner can finish the slot.
+    /// Draws the time to wait after a lost ballot, in which the winner can finish the slot. `slack`
+    /// is the time that slow disks add to the two phases.
     fn backoff(&self, options: &Options, slack: Duration, rng: &mut Rng) -> Duration {
         if !options.jitter {
             return Duration::ZERO;
@@ -143,6 +144,7 @@ impl Paxos {
     /// Starts an attempt to get `own` chosen in a slot, or a no-op. All waiting reads join it.
     pub(super) fn begin(&mut self, slot: Index, own: Option<Value>, out: &mut Output<Self>) {
         let attempt = Attempt {
+            // The ballot and the phase are placeholders until `prepare` sets them.
             ballot: Ballot::ZERO,
             phase: Phase::Waiting { until: self.now },
             own,
@@ -181,8 +183,9 @@ impl Paxos {
         }
     }
 
-    /// A ballot of this proposer above `seen`. In a fresh slot the first round rotates among the
-    /// acceptors, so that the same proposer does not win every collision.
+    /// A ballot of this proposer above `seen`. In a fresh slot each voter starts with a different
+    /// round, and the assignment rotates with the slot, so that the same proposer does not win
+    /// every collision.
     fn ballot_above(&self, slot: Index, seen: Ballot) -> Ballot {
         let round = if seen == Ballot::ZERO {
             let voters = &self.members_at(slot).voters;

@@ -15,11 +15,11 @@ pub(super) struct Queue {
     pub(super) reads: Vec<(ReadId, Time)>,
 }
 
-/// The number of commands joined into one value.
+/// The largest number of commands in a value that is joined from several batches.
 const BATCH_COMMANDS_MAX: usize = 8192;
 
 impl Queue {
-    /// The size of the waiting batches.
+    /// The size of the waiting batches, in bytes.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -35,7 +35,8 @@ impl Queue {
         self.batches.push_front(batch);
     }
 
-    /// Takes the first batch, joined with as many later ones as fit into `bytes_max`.
+    /// Takes the first batch, whatever its size, joined with as many later batches as `bytes_max`
+    /// and `BATCH_COMMANDS_MAX` allow.
     pub(super) fn take(&mut self, bytes_max: usize) -> Option<Batch> {
         let first = self.batches.pop_front()?;
         let mut bytes = batch_bytes(&first);

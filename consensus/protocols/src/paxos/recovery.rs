@@ -28,9 +28,11 @@ use crate::opening::{Life, Start};
 struct RecoveredState {
     /// The last slot that the recovered snapshot covers.
     state: Index,
+    /// The last slot whose promises the acceptor has forgotten.
     floor: Index,
     slots: Slots,
     history: ConfigurationHistory,
+    /// The number of the last incarnation; zero at the first start.
     life: u64,
 }
 
@@ -67,7 +69,7 @@ impl RecoveredState {
                     self.history = history;
                 }
             }
-            _ => {} // Older than a snapshot that covers it.
+            _ => {} // A snapshot covers this record's slot.
         }
     }
 

@@ -35,7 +35,7 @@ impl Slot {
     }
 }
 
-/// The rough overhead of a slot, without its value.
+/// The approximate size of a slot without its value, in bytes.
 const SLOT_BYTES: usize = 128;
 
 /// The slots after a base; those without any state are not stored.
@@ -53,7 +53,7 @@ impl Slots {
     }
 
     /// Changes a slot above the base, creates it if necessary, and keeps `seen` at or above
-    /// `promised`. The caller limits `at`.
+    /// `promised`. The caller must bound `at`, or a peer could fill memory with distant slots.
     pub(super) fn change<R>(&mut self, at: Index, change: impl FnOnce(&mut Slot) -> R) -> R {
         self.update(at, |slot| {
             let result = change(slot);

@@ -5,7 +5,8 @@ use synod_core::{WireError, wire_enum, wire_struct};
 
 use super::message::{Ballot, Configurations, Message, Proposal, Record, Value};
 
-/// The number of configurations that can be pending: one may be decided in each slot of a window.
+/// The longest list of configurations that is decoded. A correct list is much shorter: the
+/// configuration in force, and at most one for each slot of the window of `ALPHA` slots.
 const CONFIGURATIONS_MAX: u64 = 256;
 
 fn configurations(from: &mut Reader) -> Result<Configurations, WireError> {

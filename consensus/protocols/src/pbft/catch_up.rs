@@ -1,4 +1,4 @@
-//! Retransmission, and catching up of lagging replicas (5.2; 2002, 5.2).
+//! Retransmission, and catching up of lagging replicas.
 //!
 //! Every replica regularly reports its position. A replica that sees another one stand still
 //! resends its own messages about the next sequence numbers; replicas never speak for others. A
@@ -19,20 +19,21 @@ use super::message::{Content, Message, Progress, Proposal, View};
 use super::quorum::with_votes;
 use super::{Mutant, Pbft, Phase};
 
-/// The number of sequence numbers resent at once.
+/// The largest number of sequence numbers for which votes are resent, or proposals requested, at
+/// once.
 const RESEND_MAX: usize = 32;
-/// The number of decisions in one reply.
+/// The largest number of decisions in one reply.
 const FETCH_MAX: u64 = 64;
 /// The size in bytes at which a reply or a retransmission takes no further proposals.
 const FETCH_BYTES: usize = 1 << 20;
 /// The number of proposals kept from each sender while their digests are unconfirmed: one reply's
 /// worth.
 const FETCHED_MAX: usize = FETCH_MAX as usize;
-/// Digests of decisions that a PBFT replica keeps after it has dropped their contents, for replicas
-/// that catch up.
+/// The number of digests that a replica keeps after it has dropped the decisions' contents. A
+/// lagging replica needs f + 1 matching digests for each decision.
 const DIGESTS_MAX: usize = 1 << 18;
-/// View timeouts for which a PBFT replica that catches up may fall further behind, as over a run of
-/// large decisions, before it asks another peer.
+/// The number of view timeouts for which a replica's lag may fail to shrink, as during a series of
+/// large decisions, before it stops asking the sender of its snapshot and tries other peers.
 const SETBACKS_MAX: u32 = 4;
 
 /// The progress of the others, and what this replica lacks.
@@ -48,7 +49,7 @@ pub(super) struct CatchUp {
     missing: BTreeSet<(Index, Digest)>,
     /// The requested proposals that have arrived.
     found: BTreeMap<(Index, Digest), Arc<Proposal>>,
-    /// Whose turn it is to send contents.
+    /// The number of fetches so far, which selects the peer whose turn it is to send contents.
     turn: usize,
     /// The sender of the last snapshot, who alone may still have the contents that follow it.
     source: Option<Source>,
@@ -117,6 +118,7 @@ impl CatchUp {
 
     /// Makes the sender of an adopted snapshot the source of the decisions after it.
     pub(super) fn continue_with(&mut self, id: NodeId) {
+        // These values make the first check due at once, and let it count as progress.
         self.source = Some(Source {
             id,
             head: Index::ZERO,
@@ -176,7 +178,8 @@ impl CatchUp {
         self.missing = missing;
     }
 
-    /// Drops everything up to here, which was executed.
+    /// Drops the reported digests and fetched proposals up to `at`, which this replica has
+    /// executed.
     pub(super) fn executed(&mut self, at: Index) {
         self.reported = self.reported.split_off(&at.next());
         for given in self.contents.values_mut() {
@@ -267,7 +270,8 @@ impl Pbft {
         }
     }
 
-    /// A reply has arrived: requests the decisions after it.
+    /// Requests the decisions from `from` on, after a useful reply. The wait for a repetition
+    /// becomes twice the measured round trip.
     fn fetch_next(&mut self, from: Index, out: &mut Output<Self>) {
         let CatchUpRequest { at, mut patience, is_repeated } = self.catch_up.asked;
         if !is_repeated {
@@ -300,8 +304,9 @@ impl Pbft {
         });
     }
 
-    /// Requests decided digests from all others from here on, and the contents from the source or
-    /// the next in turn.
+    /// Asks one peer for `content` from the sequence number `from` on, and all other peers for
+    /// digests only. That peer is the sender of the last snapshot while it helps, and otherwise the
+    /// next in turn.
     fn fetch(&mut self, from: Index, content: Content, out: &mut Output<Self>) {
         // Peers take turns, so that a silent or lying one costs only one attempt.
         self.catch_up.turn += 1;

@@ -1,5 +1,6 @@
 //! Checkpoints and watermarks (4.3): once a quorum has executed everything up to a sequence number,
-//! earlier messages can be discarded.
+//! earlier messages can be discarded. Such a checkpoint is *stable*, and is the *low watermark*.
+//! The *high watermark*, the last usable sequence number, lies `window` above it.
 //!
 //! A checkpoint's digest covers the history: the state machine is deterministic, so equal histories
 //! give equal states. It promises that the replica can provide the state, so it is sent once all
@@ -76,7 +77,7 @@ impl Pbft {
         }
     }
 
-    /// Whether a quorum of distinct replicas has signed this.
+    /// Whether a quorum of distinct replicas has signed the certificate's checkpoint.
     pub(super) fn proves(&self, certificate: &Certificate) -> bool {
         let point = certificate.point;
         // All replicas start from the same empty history, so that needs no proof.
@@ -106,8 +107,8 @@ impl Pbft {
 
     /// Records a stable checkpoint, and raises the low watermark to it.
     ///
-    /// Everything up to here is dropped, executed or not: the signers can provide it, as decided
-    /// proposals or as a snapshot.
+    /// The slots up to the checkpoint are dropped, executed or not: the signers can provide their
+    /// decisions, as proposals or as a snapshot.
     pub(super) fn stabilise(&mut self, certificate: Arc<Certificate>, out: &mut Output<Self>) {
         let at = certificate.point.at;
         if at <= self.stable.point.at {

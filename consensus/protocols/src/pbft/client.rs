@@ -16,8 +16,8 @@ use super::dedup::LIFE_SHIFT;
 use super::message::{Message, Request};
 use super::{Pbft, Phase};
 
-/// The number of pending requests that the primary creates for its view alone; each holds
-/// everything of one flush.
+/// The largest number of pending requests that are valid only in the primary's current view (see
+/// `propose_as_primary`). Further batches are refused as busy.
 const BOUND_MAX: usize = 16;
 
 /// The requests of this replica's own clients.
@@ -40,7 +40,7 @@ pub(super) struct LocalRequests {
 #[derive(Debug)]
 struct PendingRequest {
     request: Arc<Request>,
-    /// The reads that it is the barrier of.
+    /// The reads that are served once this request is executed.
     reads: Vec<ReadId>,
     created: Time,
     /// When the request was last sent.
@@ -111,9 +111,10 @@ impl Pbft {
 
     /// Proposes a batch that must be ordered in this primary's view or not at all.
     ///
-    /// The primary keeps the time of leases for all. If a later view ordered its revocation of a
-    /// lease, the next primary might have renewed that lease already. The request is the barrier of
-    /// no reads, so nothing is lost if it is dropped with the view.
+    /// The primary runs the timers of the store's leases, and proposes the revocation of an expired
+    /// lease. If a later view ordered that revocation, the next primary might have renewed the
+    /// lease already. No read waits for this request, so nothing is lost if it is dropped with the
+    /// view.
     pub(super) fn propose_as_primary(&mut self, batch: Batch, out: &mut Output<Self>) {
         if !self.is_primary() {
             out.refuse(batch, Refusal::NotLeader { leader: self.known_primary() });
@@ -156,8 +157,8 @@ impl Pbft {
         }
     }
 
-    /// Sends a message that is numbered within this incarnation, so that it cannot be confused with
-    /// an earlier one's.
+    /// Sends a message that carries this incarnation's number, but not before that number is
+    /// durable. Otherwise a restart could reuse the number for other requests.
     fn send_in_this_life(&self, to: NodeId, message: Message, out: &mut Output<Self>) {
         if self.life.lsn <= self.durable {
             // A request promises nothing, and a crash cannot bring back this incarnation's numbers.

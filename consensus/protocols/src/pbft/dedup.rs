@@ -2,8 +2,9 @@
 //!
 //! The paper stores the timestamp of each client's last request, because a client there has one
 //! request at a time. A replica here has several in flight, which may be ordered differently than
-//! they were created; so the table stores a floor and the numbers above it. It is part of the
-//! replicated state: it depends on executed requests alone, and snapshots contain it.
+//! they were created; so the table stores, for each origin, a *floor* up to which all numbers are
+//! used, and the executed numbers above it. It is part of the replicated state: it depends on
+//! executed requests alone, and snapshots contain it.
 
 use std::collections::BTreeMap;
 
@@ -34,8 +35,8 @@ impl Executed {
     /// Records a request as executed; returns whether it is new.
     pub(super) fn execute(&mut self, (origin, number): (NodeId, u64)) -> bool {
         let taken = self.origins.entry(origin).or_default();
-        // A new incarnation: unexecuted requests of earlier ones are void, because their clients
-        // are gone.
+        // Raise the floor to the start of this request's incarnation. Unexecuted requests of
+        // earlier incarnations are void, because their clients are gone.
         taken.raise(number >> LIFE_SHIFT << LIFE_SHIFT);
         taken.take(number, ABOVE_MAX)
     }

@@ -108,7 +108,8 @@ impl Pbft {
     /// Drops executed proposals that a snapshot covers, beyond those kept for lagging replicas.
     pub(super) fn trim_memory(&mut self) {
         let Some((covered, proven)) = self.snapshots.covered() else { return };
-        // Until the snapshot has a proof and can be sent, more is kept.
+        // A snapshot cannot be sent until f + 1 replicas have signed it. Until then lagging
+        // replicas depend on these proposals, so more are kept.
         let budget = self.options.log_bytes_max.saturating_mul(if proven { 1 } else { 4 });
         while self.decided_bytes > budget {
             let Some(entry) = self.decided.first_entry() else { break };

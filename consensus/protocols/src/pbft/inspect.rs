@@ -1,4 +1,4 @@
-//! Read access for oracles with a global view, never for decisions.
+//! Read access for tests and simulations, which check invariants across all replicas.
 
 use synod_core::{Index, Role};
 
@@ -6,7 +6,7 @@ use super::{Digest, Pbft, View};
 use crate::ElectionTimer;
 
 impl Pbft {
-    /// Role and view.
+    /// The replica's role and view. During a view change every replica is reported as a backup.
     #[must_use]
     pub fn role_and_term(&self) -> (Role, View) {
         let role = if self.is_primary() { Role::Primary } else { Role::Backup };
@@ -20,14 +20,14 @@ impl Pbft {
         Some(ElectionTimer { due: self.view_due? + self.slack, longest: self.patience })
     }
 
-    /// The last stable checkpoint, up to which everything is dropped.
+    /// The sequence number of the last stable checkpoint. The votes up to there have been dropped.
     #[must_use]
     pub fn stable(&self) -> Index {
         self.stable.point.at
     }
 
-    /// At this sequence number: the last view in which this replica accepted a proposal, and the
-    /// last that prepared.
+    /// The last view in which this replica accepted a proposal at `at`, and the view and digest of
+    /// the last proposal that prepared there.
     #[must_use]
     pub fn agreed_at(&self, at: Index) -> (Option<View>, Option<(View, Digest)>) {
         let Some(slot) = self.slots.get(&at) else { return (None, None) };

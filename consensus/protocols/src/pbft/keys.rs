@@ -1,6 +1,6 @@
 //! Authentication: Ed25519 keys, signatures and MACs.
 //!
-//! Messages that must convince a third party are signed (Castro and Liskov 1999, 5.3): requests,
+//! Messages that must convince a third party are signed (Castro and Liskov 1999): requests,
 //! because the primary forwards them; checkpoints and saved snapshots, because their proofs are
 //! forwarded; view changes and new views. Messages that only convince their receiver (pre-prepares,
 //! prepares, commits and the rest) have a MAC under a secret shared by the two replicas, so no
@@ -55,6 +55,7 @@ const PROVEN_MAX: usize = 4096;
 #[derive(Clone)]
 pub struct Keys {
     shared: Arc<ClusterKeys>,
+    /// This replica's ID and secret key; `None` for keys that belong to no replica.
     own: Option<(NodeId, SigningKey)>,
 }
 
@@ -90,7 +91,7 @@ struct Cache {
 /// Why keys cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum KeyError {
-    /// It is not a point on the curve.
+    /// This replica's public key is not a point on the curve, or is a weak point of small order.
     NotAKey(NodeId),
     /// The secret key does not match this replica's public key.
     Mismatch(NodeId),
@@ -136,10 +137,10 @@ impl Keys {
         Keys { shared: Arc::new(shared), own: None }
     }
 
-    /// This replica's secret key, and the public keys of all.
+    /// Creates the keys of replica `id` from its secret key and the public keys of all replicas.
     ///
     /// # Errors
-    /// If a key is invalid, or the secret key does not match the public one.
+    /// If a public key is invalid, `id` has no public key, or the secret key does not match it.
     pub fn new(
         cluster: u64,
         id: NodeId,
@@ -190,7 +191,8 @@ impl Keys {
         SigningKey::from_bytes(&secret).verifying_key().to_bytes()
     }
 
-    /// The same keys for this replica.
+    /// Returns the keys with which replica `id` signs. If there is no secret key yet, it is derived
+    /// from the ID, which is useful only with `from_names`.
     ///
     /// # Panics
     /// If they belong to another replica: each has its own.
@@ -209,7 +211,7 @@ impl Keys {
     /// Checks that there are keys for all these replicas.
     ///
     /// # Errors
-    /// The first missing one.
+    /// `KeyError::Missing` for the first replica without a public key.
     pub fn cover(&self, nodes: impl IntoIterator<Item = NodeId>) -> Result<(), KeyError> {
         let Source::Known(known) = &self.shared.source else { return Ok(()) };
         match nodes.into_iter().find(|node| !known.contains_key(node)) {
@@ -263,7 +265,7 @@ impl Keys {
         holds
     }
 
-    /// The signed bytes: the subject, the cluster, then the digest.
+    /// The signed bytes: a fixed label, the subject, the cluster ID, then the digest.
     fn statement(&self, subject: Subject, what: Digest) -> [u8; 56] {
         let mut bytes = [0; 56];
         bytes[..10].copy_from_slice(b"synod pbft");
@@ -273,7 +275,7 @@ impl Keys {
         bytes
     }
 
-    /// The MAC of a message from this replica to `to`.
+    /// The MAC of a message from this replica to `to`; all zeros if `to` has no public key.
     ///
     /// # Panics
     /// Without a secret key.
@@ -293,7 +295,8 @@ impl Keys {
         right.0.iter().zip(received.0).fold(0, |differs, (a, b)| differs | (a ^ b)) == 0
     }
 
-    /// The shared secret of two replicas, one of them this.
+    /// The shared secret of `a` and `b`, one of which must be this replica; `None` if a key is
+    /// missing.
     fn pair(&self, a: NodeId, b: NodeId) -> Option<[u8; 32]> {
         // Both replicas must hash their IDs in the same order.
         let low = a.min(b);
@@ -376,7 +379,8 @@ fn mac(secret: &[u8; 32], from: NodeId, to: NodeId, what: Digest) -> Mac {
     Mac(short)
 }
 
-/// Hashes parts of fixed length, or parts that carry their length.
+/// Hashes the concatenation of `parts`. Each part must have a fixed length or encode its length, or
+/// different lists could give the same bytes.
 #[must_use]
 pub fn digest(parts: &[&[u8]]) -> Digest {
     let mut hash = Sha256::new();
@@ -398,7 +402,7 @@ impl fmt::Debug for Mac {
     }
 }
 
-/// A signature is not readable.
+/// Omits the bytes, which would only clutter traces.
 impl fmt::Debug for Signature {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str("signed")

@@ -2,12 +2,12 @@
 //!
 //! A replica times the oldest known request that is not executed; each has the full timeout from
 //! the moment at which it became the oldest. So a primary that starves a single client is replaced,
-//! too. The timeout doubles with every view change without progress, and is reset when a request is
-//! executed.
+//! too. The timeout doubles with every view change without progress, up to four times
+//! `view_timeout`, and is reset when a request is executed.
 //!
 //! A replica that is behind f + 1 others first catches up, and does not replace the primary while
-//! it makes progress. But no longer: of those f + 1, f may lie, and the one correct replica alone
-//! cannot prove what it has executed.
+//! it makes progress. Without progress the timer still expires: f of those f + 1 may lie, and the
+//! one correct replica alone cannot prove what it has executed.
 
 use synod_core::{Hint, Output};
 
@@ -16,11 +16,11 @@ use super::{Pbft, Phase};
 /// What is being timed; the timer restarts when it changes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum TimerSubject {
-    /// The request with this number in the pool.
+    /// The oldest request in the pool, identified by its place in the order of arrival.
     Request(u64),
     /// The next sequence number, after this many executed ones.
     Slot(u64),
-    /// Catching up, from here.
+    /// Any progress of a lagging replica, which has executed up to this sequence number.
     Behind(u64),
 }
 
@@ -85,8 +85,8 @@ impl Pbft {
             {
                 self.leave_for(self.view.next(), out);
             }
-            // Each of the three phases waits for a sync, after the one in progress. Liars cannot
-            // slow the fastest quorum.
+            // Allow eight syncs. Each of the three phases can take two: the sync in progress, and
+            // then its own. Liars cannot slow the fastest quorum.
             Hint::Pace(pace) => self.slack = pace.quorum * 8,
             // The primary is not to blame for time in which this process did not run.
             Hint::Paused(duration) => {
@@ -96,7 +96,7 @@ impl Pbft {
         }
     }
 
-    /// Whether enough replicas for a view have reported lately, this one included.
+    /// Whether this replica and the peers that have sent a Status lately make up a quorum.
     fn hears_a_quorum(&self) -> bool {
         let lately = self.options.view_timeout.max(self.options.heartbeat * 4);
         self.catch_up.heard_within(lately, self.now) + 1 >= self.quorums.strong()

@@ -14,7 +14,7 @@ use super::dedup::Executed;
 use super::keys::{Digest, Keys, Mac, Signature, Subject, digest};
 use crate::shown::shown;
 
-/// A configuration with one primary: the replica number `view mod n` (4.1).
+/// A period with one primary: of n replicas in the order of their IDs, the one at `view mod n`.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord, Hash, Default)]
 pub struct View(pub u64);
 
@@ -148,7 +148,8 @@ impl Proposal {
     }
 
     /// The proposal's rough size in memory, in bytes. It determines where snapshots are taken, so
-    /// all replicas must compute it alike.
+    /// all replicas must compute it alike. The constants are the overheads of a request and of the
+    /// proposal.
     pub(super) fn bytes(&self) -> usize {
         self.requests
             .iter()
@@ -192,13 +193,13 @@ pub struct Certificate {
     pub signatures: Vec<(NodeId, Signature)>,
 }
 
-/// A replica's claim that a proposal prepared or pre-prepared there (the sets P and Q of the view
-/// change).
+/// A replica's claim that a proposal prepared or pre-prepared at a sequence number (the sets P and
+/// Q of the view change). The contents of a prepare or commit are passed in this form too.
 #[derive(Clone, Copy, PartialEq, Eq, Debug)]
 pub struct Claim {
     /// The sequence number.
     pub at: Index,
-    /// The latest such view.
+    /// The view of the vote; in a view change, the latest view for which the claim holds.
     pub view: View,
     /// The proposal.
     pub digest: Digest,
@@ -264,7 +265,7 @@ impl NewView {
 /// The protocol's part of a snapshot, next to the state machine's.
 #[derive(Clone, PartialEq, Eq, Debug, Default)]
 pub struct Base {
-    /// Its position, and the history before it.
+    /// The snapshot's position, and the digest of the history up to there.
     pub point: Point,
     /// The executed requests.
     pub executed: Executed,
@@ -283,7 +284,7 @@ impl Base {
 pub struct Sealed {
     /// The message.
     pub message: Message,
-    /// The MAC, under the secret of the two.
+    /// The MAC, under the secret that sender and receiver share.
     pub mac: Mac,
 }
 
@@ -295,7 +296,7 @@ impl Sealed {
         Sealed { message, mac }
     }
 
-    /// Whether it is from `from` to the owner of these keys.
+    /// Whether the MAC shows that `from` sent this message to the owner of `keys`.
     #[must_use]
     pub fn is_from(&self, from: NodeId, keys: &Keys) -> bool {
         keys.checks(from, self.message.digest(), self.mac)
@@ -377,7 +378,7 @@ pub enum Message {
     Fetch {
         /// The first sequence number that it lacks.
         from: Index,
-        /// Whether to include the proposals, or only their digests.
+        /// What the reply should contain: digests, proposals, or a snapshot.
         content: Content,
     },
     /// The reply: decisions, each believed once enough replicas report the same.
@@ -409,7 +410,7 @@ pub enum Message {
         base: Arc<Base>,
         /// The SHA-256 of the state machine's part.
         sum: Digest,
-        /// Signatures of enough replicas that saved the same state.
+        /// The signatures of f + 1 replicas that saved the same state.
         proof: Vec<(NodeId, Signature)>,
     },
 }
@@ -434,18 +435,19 @@ pub struct Progress {
     pub executed: Index,
     /// Its last stable checkpoint.
     pub stable: Index,
-    /// Its last own snapshot with a proof.
+    /// The position of the replica's newest snapshot, if f + 1 replicas have signed it; otherwise
+    /// zero.
     pub proven: Index,
 }
 
 /// A log record.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Record {
-    /// The number of this incarnation. The first record of each.
+    /// The number of this incarnation, which is the first record after each start.
     Life(u64),
     /// The replica has left for this view, and takes no part in earlier ones.
     View(View),
-    /// That view has begun.
+    /// The view in this message has begun.
     NewView(Arc<NewView>),
     /// The replica accepted this proposal.
     PrePrepare {

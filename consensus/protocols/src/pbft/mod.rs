@@ -156,7 +156,7 @@ pub struct Pbft {
 
     view: View,
     phase: Phase,
-    /// The message that began the view; `None` for the first one.
+    /// The message that began the view; `None` in view 0, and during a view change.
     new_view: Option<Arc<NewView>>,
     /// The proposals that this view's primary must repeat, because earlier views may have decided
     /// them.
@@ -188,7 +188,8 @@ pub struct Pbft {
     own: LocalRequests,
     catch_up: CatchUp,
 
-    /// When this replica leaves the view without progress.
+    /// When this replica leaves the view unless there is progress, not counting `slack`; `None`
+    /// while the timer is stopped.
     view_due: Option<Time>,
     /// The current view timeout, which grows while view changes fail.
     patience: Duration,
@@ -325,7 +326,7 @@ impl Pbft {
             }
             Message::FetchProposal { at, digest } => self.on_fetch_proposal(from, at, digest, out),
             Message::Fetched { at, proposal } => self.on_fetched(at, proposal, out),
-            // It refers to a snapshot, and came without one.
+            // A valid InstallSnapshot arrives with its snapshot, in `on_installed`.
             Message::InstallSnapshot { .. } => {}
         }
     }
@@ -348,8 +349,8 @@ impl Pbft {
         Some(self.primary_of(self.view))
     }
 
-    /// The primary that the cluster follows. If this replica alone has left their view, it is still
-    /// theirs: it orders this replica's requests, too.
+    /// The primary that the cluster follows. If this replica has left a view in which a quorum of
+    /// the others remains, that view's primary still orders this replica's requests.
     fn followed_primary(&self) -> Option<NodeId> {
         if let Some(primary) = self.known_primary() {
             return Some(primary);

@@ -33,9 +33,10 @@ options! {
         /// The size of pending batches of one replica's own clients; beyond it proposals are
         /// refused as busy.
         backlog_bytes_max: usize = 64 << 20,
-        /// The number of deliveries between two snapshots, which also need `snapshot_bytes`.
+        /// The smallest number of deliveries between two snapshots. A snapshot is due once both
+        /// this and `snapshot_bytes` are reached.
         snapshot_every: u64 = 10_000,
-        /// See `snapshot_every`.
+        /// The smallest size of the proposals executed between two snapshots, in bytes.
         snapshot_bytes: u64 = 16 << 20,
         /// Executed proposals below the last snapshot stay in memory, for replicas that lag, up to
         /// this many bytes.
@@ -69,11 +70,11 @@ impl Options {
     }
 }
 
-/// The number of claims in a view change.
+/// The largest `window`. It bounds the sequence numbers that one view change reports on.
 pub(super) const WINDOW_MAX: u64 = 4096;
 
 impl OptionValue for Keys {
-    /// Keys come from files.
+    /// Keys come from files, and cannot be set as text.
     fn parse(_: &str) -> Option<Keys> {
         None
     }

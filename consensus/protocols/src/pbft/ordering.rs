@@ -41,7 +41,8 @@ impl Pbft {
         }
     }
 
-    /// The last sequence number that may be used (H).
+    /// The last sequence number that may be used before the next checkpoint is stable (the paper's
+    /// H).
     pub(super) fn high_watermark(&self) -> Index {
         Index(self.stable.point.at.0 + self.options.window)
     }
@@ -98,7 +99,8 @@ impl Pbft {
                 return;
             }
         } else {
-            // The selection covers all sequence numbers up to its end; missing ones were stable.
+            // The selection has no gaps, so a lower number that it lacks is covered by a stable
+            // checkpoint.
             let was_stable = self.selection.last_key_value().is_some_and(|(last, _)| at < *last);
             if was_stable || !self.is_valid(&proposal) {
                 return;

@@ -13,8 +13,8 @@ use synod_core::NodeId;
 use super::dedup::Executed;
 use super::message::{Request, View};
 
-/// Requests of one origin that are kept; beyond it they are ignored until some are executed. A
-/// correct replica has fewer.
+/// The largest number of requests that are kept for one origin. Further requests are ignored until
+/// some are executed. A correct replica has fewer in flight.
 const PER_ORIGIN_MAX: usize = 256;
 
 /// A request's ID: its origin and number.
@@ -63,7 +63,7 @@ impl Pool {
         true
     }
 
-    /// Marks a request as ordered in this view.
+    /// Adds a request if it is new, and marks it as having a sequence number in this view.
     pub(super) fn add_proposed(&mut self, request: &Arc<Request>, executed: &Executed) {
         let is_pooled = self.add(request, executed);
         if is_pooled && let Some(pooled) = self.requests.get_mut(&request.name()) {
@@ -118,13 +118,13 @@ impl Pool {
         });
     }
 
-    /// The number of requests for one view alone.
+    /// The number of requests that are valid in only one view.
     pub(super) fn view_bound_count(&self) -> usize {
         self.requests.values().filter(|pooled| pooled.request.only_in.is_some()).count()
     }
 
-    /// A view begins: no request has a sequence number in it yet, and those for another view are
-    /// void.
+    /// Prepares for `view`: no request has a sequence number in it yet, and requests that are valid
+    /// only in another view are dropped.
     pub(super) fn begin_view(&mut self, view: View) {
         self.retain(|request| request.only_in.is_none_or(|only| only == view));
         for pooled in self.requests.values_mut() {

@@ -84,6 +84,7 @@ impl Pbft {
     /// Repeats the change that a record was written for, without sending anything.
     fn replay(&mut self, record: Record) {
         match record {
+            // `recover` has read these already.
             Record::Life(_) | Record::Base(_) => {}
             Record::View(view) => {
                 self.view = view;

@@ -1,12 +1,12 @@
 //! The selection of a new view (4.4): the proposals that may have been decided, from the view
 //! changes of a quorum.
 //!
-//! The 1999 paper proves that a request prepared by showing 2f signed prepares. Its section 5.3
-//! replaces signatures by MACs, which convince no third party, and refers to the technical report
-//! for the corresponding view change; that one is also in Castro and Liskov, "Practical Byzantine
-//! Fault Tolerance and Proactive Recovery" (2002), section 4.5.2, and implemented here. Replicas
-//! merely *claim* what prepared (P) and what pre-prepared (Q); a choice for a sequence number is
-//! made when the claims leave only one:
+//! The 1999 paper proves that a request prepared by showing 2f signed prepares. Its optimized
+//! version replaces signatures by MACs, which convince no third party, and refers to the technical
+//! report for the corresponding view change; that one is also in Castro and Liskov, "Practical
+//! Byzantine Fault Tolerance and Proactive Recovery" (2002), section 4.5, and implemented here.
+//! Replicas merely *claim* what prepared (P) and what pre-prepared (Q); a choice for a sequence
+//! number is made when the claims leave only one:
 //!
 //! - **A**: a proposal that some replica claims to have prepared in view v is chosen if (A1) a
 //!   quorum claims nothing else in v or later, and (A2) f + 1 claim to have pre-prepared it in v or

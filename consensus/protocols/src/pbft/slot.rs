@@ -11,7 +11,7 @@ use super::message::{Proposal, View};
 use super::quorum::with_votes;
 
 /// The number of proposals of different views kept for one sequence number. Beyond it the oldest
-/// are dropped, which can only delay a view change (2002, 4.5.2).
+/// are dropped, which can only delay a view change.
 const SEEN_MAX: usize = 8;
 
 /// The latest vote of each replica in one phase: its view, and the proposal that it is for.
@@ -53,7 +53,7 @@ impl Slot {
         }
     }
 
-    /// The proposal with this digest, if it was ever accepted here.
+    /// The proposal with this digest, if it is among the last `SEEN_MAX` that were accepted here.
     pub(super) fn proposal(&self, digest: Digest) -> Option<&Arc<Proposal>> {
         self.seen.iter().map(|(_, proposal)| proposal).find(|proposal| proposal.digest() == digest)
     }

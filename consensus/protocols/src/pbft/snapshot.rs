@@ -1,4 +1,4 @@
-//! Snapshots with proofs (4.3; 2002, 5.3): a snapshot is valid if f + 1 replicas have signed its
+//! Snapshots with proofs (4.3): a snapshot is valid if f + 1 replicas have signed its
 //! digest.
 //!
 //! Snapshots are taken at positions that depend on the history alone, so that all correct replicas
@@ -18,13 +18,14 @@ use super::keys::{Digest, Signature, Subject};
 use super::message::{Base, Message, Record, Sealed};
 use super::{Mutant, Options, Pbft};
 
-/// The size of one read when computing the digest of a snapshot.
+/// The size in bytes of one read when computing the digest of a snapshot.
 const READ_BYTES: usize = 1 << 20;
 
-/// The number of positions at which a snapshot may still begin.
+/// The largest number of requested snapshots that the state machine has not begun yet, for which
+/// the protocol's part of the state is kept.
 const POINTS_MAX: usize = 16;
 
-/// The number of positions for which attestations are kept.
+/// The largest number of attestations that are kept from each replica.
 const PLACES_MAX: usize = 8;
 
 /// A snapshot of this replica.
@@ -49,15 +50,15 @@ pub(super) struct Snapshots {
     saved: Option<SavedSnapshot>,
     /// The snapshot found at the start, until the protocol's part of its state is known.
     found: Option<SnapshotRef>,
-    /// What peers need after the snapshots that they were sent.
+    /// The decisions to keep for peers that were sent a snapshot, and will continue after it.
     pub(super) retention: Option<Retention>,
     /// For each position, the digest that each replica has signed for its snapshot there.
     attested: BTreeMap<Index, BTreeMap<NodeId, (Digest, Signature)>>,
 }
 
 impl Snapshots {
-    /// The state of a replica that starts from this snapshot, with what its records contain about
-    /// it.
+    /// The initial state after a start from `snapshot`. `base` is the protocol's part of the state
+    /// according to the records, and belongs to the snapshot only if their positions are equal.
     pub(super) fn found(snapshot: Option<SnapshotRef>, base: &Base) -> Snapshots {
         let mut snapshots = Snapshots::default();
         match snapshot {
@@ -92,7 +93,7 @@ impl Snapshots {
         self.saved.as_ref().map(|saved| (saved.base.point.at, saved.proof.is_some()))
     }
 
-    /// The position of the latest snapshot with a proof.
+    /// The position of the saved snapshot if it has a proof; otherwise zero.
     pub(super) fn proven(&self) -> Index {
         match self.covered() {
             Some((at, true)) => at,
@@ -100,7 +101,7 @@ impl Snapshots {
         }
     }
 
-    /// The base of the log's records.
+    /// The protocol's part of the saved snapshot; the initial state if there is no snapshot.
     pub(super) fn base(&self) -> Base {
         self.saved.as_ref().map(|saved| saved.base.clone()).unwrap_or_default()
     }

@@ -17,8 +17,8 @@ use super::options::WINDOW_MAX;
 use super::selection::{Rules, ViewStart, choose};
 use super::{Mutant, Pbft, Phase};
 
-/// The number of proposals that a view change may claim to have pre-prepared at one sequence
-/// number.
+/// The largest number of pre-prepared proposals that a correct replica reports for one sequence
+/// number (`SEEN_MAX` in `slot`). Only a report's total is checked against it.
 const CLAIMS_AT_ONE_PLACE_MAX: usize = 8;
 
 impl Pbft {
@@ -69,6 +69,7 @@ impl Pbft {
             stable: (*self.stable).clone(),
             prepared,
             pre_prepared,
+            // A placeholder: the signed digest does not cover this field.
             signature: Signature([0; 64]),
         };
         own.signature = self.keys.sign(Subject::ViewChange, own.digest());
@@ -150,9 +151,9 @@ impl Pbft {
             && self.proves(&report.stable)
     }
 
-    /// Starts the timer of the next view once a quorum has left for it or for a later one (4.5.2).
-    /// Later ones count, because their messages about this view may be lost and are not sent again:
-    /// otherwise two views could wait for one another.
+    /// Starts the timer of the next view once a quorum has left for that view or a later view
+    /// (4.5.2). Replicas in later views count, because their reports for this view may be lost and
+    /// are not sent again. Otherwise two groups in different views could wait for each other.
     fn start_view_change_timer(&mut self) {
         if self.phase != Phase::Changing || self.view_due.is_some() {
             return;

@@ -11,10 +11,12 @@ use super::message::{
     Request, Sealed, View, ViewChange,
 };
 
-/// Requests in one proposal, signatures in one proof, claims in one view change: more is malformed.
+/// The longest list that is decoded, such as the requests of a proposal or the claims of a view
+/// change. A longer list is malformed.
 const ELEMENTS_MAX: u64 = 1 << 16;
 
-/// A flag in a request's number: the only view in which the request is valid follows.
+/// A bit in an encoded request number, above all valid numbers. If it is set, the view of `only_in`
+/// follows the number.
 const ONE_VIEW: u64 = 1 << 62;
 
 fn list<T: Wire>(from: &mut Reader) -> Result<Vec<T>, WireError> {
@@ -86,7 +88,7 @@ wire_struct!(NewView { view, view_changes in list, selection in list, signature 
 wire_enum!(Content { 0 Digests, 1 Proposals, 2 Snapshot });
 
 impl ViewChange {
-    /// Everything but the signature.
+    /// Encodes the fields that the signature covers: all but the signature itself.
     pub(super) fn encode_content(&self, out: &mut BytesMut) {
         self.view.encode(out);
         self.replica.encode(out);

@@ -1,11 +1,11 @@
 //! A block: a header and a body, which the header's merkle root covers (sections 2, 5 and 7).
 //!
-//! The body is a batch of the store's commands, and in front of it a *coinbase*, as the one entry
-//! that the miner creates itself: its ID, the block's height (so that all blocks of a chain
-//! differ), and an extra nonce. There is no reward. Leaves are double hashes of the entries'
-//! encodings, the coinbase's first; levels are joined as in Bitcoin, an odd last one with itself.
-//! That form lets a list whose end is doubled have the same root (CVE-2012-2459); a block that
-//! holds a command twice is refused for it.
+//! The body is a *coinbase* followed by a batch of the store's commands. The coinbase is the one
+//! entry that the miner creates itself: the miner's ID, the block's height (so that all blocks of a
+//! chain differ), and an extra nonce. There is no reward. The leaves of the merkle tree are double
+//! hashes of the encoded entries. As in Bitcoin, hashes are joined in pairs, and an odd last hash
+//! with itself. So repeating the last entries can leave the root unchanged (CVE-2012-2459), which
+//! is one reason to reject a block that holds a command twice.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -25,7 +25,8 @@ pub struct Block {
     pub height: u64,
     /// The claimed miner: for operators, never checked.
     pub miner: NodeId,
-    /// The extra nonce, for when all nonces are used up.
+    /// A random extra nonce. It changes the merkle root, so each candidate block has a fresh range
+    /// of hashes to search.
     pub extra: u64,
     /// The commands.
     pub batch: Batch,
@@ -56,7 +57,7 @@ impl Block {
         put_u64(out, self.extra);
     }
 
-    /// Its size in memory, and roughly on the wire.
+    /// The block's approximate size in bytes, in memory and on the wire.
     #[must_use]
     pub fn bytes(&self) -> usize {
         batch_bytes(&self.batch) + OVERHEAD_BYTES
@@ -69,10 +70,10 @@ impl Block {
     }
 }
 
-/// A header and a coinbase.
+/// The approximate size of a header and a coinbase, in bytes.
 const OVERHEAD_BYTES: usize = 112;
 
-/// Joins the leaves in pairs until one is left.
+/// Computes the merkle root of these leaves, of which there must be at least one.
 #[must_use]
 pub fn root_of(mut level: Vec<Hash>) -> Hash {
     assert!(!level.is_empty(), "a merkle tree has a leaf");

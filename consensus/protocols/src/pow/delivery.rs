@@ -2,7 +2,8 @@
 //!
 //! A block on the best chain passes two depths. With `confirmations` it is *delivered*: its clients
 //! are answered, but a branch with more work can still roll it back. At `settled_after` it may
-//! become part of a snapshot, and from then on such a branch is refused.
+//! become part of a snapshot. The snapshot's height is the *floor*: a branch that forks below it is
+//! refused.
 
 use synod_core::{Index, Output, mutant};
 
@@ -107,8 +108,8 @@ impl Pow {
 
     /// Raises the floor as soon as a snapshot is begun, so that its block stays on the best chain.
     pub(super) fn on_freezing(&mut self, at: Index) {
-        // An earlier snapshot that failed is as settled as before, even if a shorter chain with
-        // more work has become the best since.
+        // The floor was raised by an earlier attempt at this snapshot. Do not measure the depth
+        // again: a shorter chain with more work may have become the best since.
         if at.0 <= self.floor {
             return;
         }

@@ -2,11 +2,11 @@
 //!
 //! "New transaction broadcasts do not necessarily need to reach all nodes", and "block broadcasts
 //! are also tolerant of dropped messages. If a node does not receive a block, it will request it
-//! when it receives the next block and realizes it missed one." So there are no retransmissions. A
-//! miner sends its new block to all. A replica that gets a new best block announces its hash to the
-//! others. All regularly announce their best block; a replica with less work requests the blocks
-//! after the last common one; if those are no longer kept, it gets a snapshot and the block that it
-//! belongs to.
+//! when it receives the next block and realizes it missed one." So blocks are resent only on
+//! request. A miner sends its new block to all. A replica that gets a new best block announces its
+//! hash to the others. All regularly announce their best block; a replica with less work requests
+//! the blocks after the last common one; if those are no longer kept, it gets a snapshot and the
+//! block that it belongs to.
 //!
 //! There is no membership: every sender becomes a peer, if there is room. The history of a snapshot
 //! cannot be verified except for its last headers, as with Bitcoin's `assumeutxo`; there is no
@@ -24,13 +24,13 @@ use super::tree::{InsertOutcome, Tree, headers_kept};
 use super::work::U256;
 use super::{Mutant, Pow, Record};
 
-/// The number of replicas to gossip with.
+/// The largest number of peers to gossip with.
 pub(super) const PEERS_MAX: usize = 64;
 
 /// The number of blocks without a known parent that are kept; the oldest is dropped first.
 const ORPHANS_MAX: usize = 64;
 
-/// The size of own commands that are announced again at a time.
+/// The size in bytes of this replica's unmined commands that one round of gossip announces again.
 const RETOLD_BYTES_MAX: usize = 1 << 20;
 
 /// The number of rejected blocks that are logged.
@@ -39,11 +39,12 @@ const NOTES_MAX: u64 = 100;
 /// A replica to gossip with.
 #[derive(Debug, Default)]
 pub(super) struct Peer {
-    /// The height of its best announced block, and its chain's work.
+    /// The height of the best block that the peer has announced.
     pub(super) height: u64,
+    /// The work that the peer claims for its best chain.
     work: U256,
     pub(super) heard_at: Option<Time>,
-    /// When it was asked for blocks, unless its reply is complete.
+    /// When the peer was last asked for blocks; `None` if it may be asked again at once.
     asked_at: Option<Time>,
     /// The peer's last block that is known here: a long reply continues from there, even while its
     /// branch is not the best.
@@ -82,8 +83,8 @@ impl Pow {
     fn request_blocks(&mut self, now: Time, from: NodeId, out: &mut Output<Self>) {
         mutant!(self, NeverAsks => return);
         let Some(peer) = self.peers.get_mut(&from) else { return };
-        // The last reply may still be arriving. Each block of it that comes out of order would
-        // cause another.
+        // The last reply may still be arriving. Without this wait, each of its blocks that arrives
+        // out of order would cause another request.
         if peer.asked_at.is_some_and(|asked| now.since(asked) < self.options.gossip_every) {
             return;
         }
@@ -163,7 +164,8 @@ impl Pow {
         }
     }
 
-    /// Sends a peer the blocks that it lacks, or a snapshot if they are no longer kept.
+    /// Sends a peer the blocks that it lacks, or a snapshot if they are no longer kept. `known` and
+    /// `root_height` are as in `Message::Want`.
     pub(super) fn on_want(
         &mut self,
         from: NodeId,
@@ -243,7 +245,8 @@ impl Pow {
         self.orphans.remove(place)
     }
 
-    /// Announces a best block from another replica to the others.
+    /// Announces a new best block, which came from `from`, to the other peers whose chains are
+    /// shorter.
     fn announce_tip(&mut self, from: NodeId, out: &mut Output<Self>) {
         let height = self.tree.tip_height();
         let others: Vec<NodeId> = self
@@ -341,8 +344,8 @@ impl Pow {
     /// Reports to the operator that a peer's chain forks below what is settled here.
     pub(super) fn on_apart(&mut self, root: Hash, work: U256, out: &mut Output<Self>) {
         let height = self.tree.root.height;
-        // The message is outdated if it names another root, and irrelevant if the peer has less
-        // work.
+        // The message is outdated if it names another root. A fork is irrelevant if the peer's
+        // chain has no more work, but a different genesis block is reported in any case.
         let is_ours = root == self.tree.active_at(height).unwrap_or_default();
         if is_ours && height == 0 && self.refused_fork.is_none() {
             // The root is the genesis block, which all chains with the same rules share.
@@ -386,8 +389,8 @@ impl Pow {
         if !is_sound || root.height <= self.floor {
             return;
         }
-        // The snapshot may end where its sender's chain has less work than this one's has by now,
-        // and continue to more.
+        // A snapshot ends well below its sender's tip, so also count the work that the sender has
+        // announced for its whole chain.
         let claimed_work =
             self.peers.get(&from).map_or(U256::ZERO, |peer| peer.work).max(root.work);
         let is_on_best_chain = self.tree.active_at(root.height) == Some(root.hash());

@@ -35,7 +35,7 @@ pub struct Header {
     pub time: u32,
     /// The target, in compact form.
     pub bits: u32,
-    /// The nonce.
+    /// The number that a miner varies until the header's hash meets the target.
     pub nonce: u32,
 }
 
@@ -89,8 +89,8 @@ impl Header {
         double_sha(&self.to_array())
     }
 
-    /// Checks that the hash is at or below the target, and the target within the limit
-    /// (`CheckProofOfWork`).
+    /// Checks that the hash is at or below the header's target, and that the target is no easier
+    /// than `limit` (Bitcoin's `CheckProofOfWork`).
     ///
     /// # Errors
     /// [`BadWork`] with the reason.

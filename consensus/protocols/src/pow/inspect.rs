@@ -1,4 +1,4 @@
-//! Read access for oracles, traces and operators.
+//! Read access for traces and operators, and checks of the invariants for tests and simulations.
 
 use synod_core::{Index, Members, Peer};
 
@@ -15,9 +15,10 @@ pub struct Counts {
     pub blocks: Blocks,
     /// Changes to another branch.
     pub reorganisations: Reorganisations,
-    /// Installed snapshots of others.
+    /// The snapshots of peers that were installed.
     pub installed: u64,
-    /// Those of them so far ahead that it is unknown whether they contain what was settled here.
+    /// The installed snapshots that were too far ahead to verify that they contain the blocks
+    /// settled here.
     pub unseen: u64,
     /// The smallest number of confirmations with which a block was delivered.
     pub fewest_confirmations: Option<u64>,
@@ -28,26 +29,26 @@ pub struct Counts {
 /// Counters of blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Blocks {
-    /// Those mined here.
+    /// The blocks that this replica has mined.
     pub mined: u64,
-    /// Those found on disk at the start.
+    /// The blocks that were found on disk at the start.
     pub recovered: u64,
-    /// Invalid ones of others.
+    /// The invalid blocks that peers have sent.
     pub rejected: u64,
 }
 
 /// Counters of changes to another branch.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Reorganisations {
-    /// All that happened.
+    /// The reorganisations that took place.
     pub done: u64,
     /// The largest number of blocks that left the best chain at once.
     pub deepest: u64,
-    /// Those that undid deliveries.
+    /// The reorganisations that rolled back delivered blocks.
     pub rewinds: u64,
-    /// Undone deliveries.
+    /// The delivered blocks that were rolled back.
     pub taken_back: u64,
-    /// Those that were refused, because they would undo settled blocks.
+    /// The reorganisations that were refused, because they would undo settled blocks.
     pub refused: u64,
 }
 
@@ -83,9 +84,10 @@ impl Pow {
             .map_while(|height| Some(&**self.tree.body_at(height)?))
     }
 
-    /// Whether an acknowledged command may be lost permanently: the replica was down and has
-    /// forgotten some of the losing branches; or it cannot follow the others, or has caught up from
-    /// so far behind that it cannot tell.
+    /// Whether an acknowledged command may be lost permanently. That is so if this replica has
+    /// refused a reorganisation, or has installed a snapshot that it could not compare with its
+    /// settled blocks. It is also so after a restart if there is a snapshot, which may have dropped
+    /// losing branches.
     #[must_use]
     pub fn admits_loss(&self) -> bool {
         let forgot = self.counts.blocks.recovered > 0 && self.tree.root.height > 0;

@@ -28,18 +28,20 @@ pub enum Message {
         /// The work of its whole chain.
         work: U256,
     },
-    /// Requests the blocks of the receiver's best chain after the first of these that it knows.
+    /// Requests the blocks of the receiver's best chain, after the first block of `known` that is
+    /// on that chain.
     Want {
         /// Blocks of the sender's best chain, newest first, with growing distances; the last is the
-        /// root of its tree.
+        /// root of its tree. The last block that the two replicas are known to share may come
+        /// before them.
         known: Vec<Hash>,
-        /// The height of that last one.
+        /// The height of the root of the sender's tree.
         root_height: u64,
     },
-    /// The receiver's tree begins with a block that is not on the sender's best chain, so the
-    /// sender cannot bring it there.
+    /// The reply to a Want if the root of the receiver's tree is not on the sender's best chain. No
+    /// blocks can then bring the two together.
     Apart {
-        /// That block.
+        /// The receiver's root.
         root: Hash,
         /// The work of the sender's best chain.
         work: U256,
@@ -68,32 +70,34 @@ pub struct Root {
     pub height: u64,
     /// The work of the chain up to it.
     pub work: U256,
-    /// The last headers up to its own, oldest first: for times and targets of later blocks.
+    /// The last headers up to and including the snapshot's block, oldest first. They are needed to
+    /// check the times and targets of later blocks.
     pub headers: Vec<Header>,
-    /// The highest command of each origin.
+    /// The highest command number of each origin on the chain.
     pub highest: Arc<HighestNumbers>,
     /// The commands that may not be mined again.
     pub seen: MinedCommands,
 }
 
 impl Root {
-    /// Its own header.
+    /// The header of the snapshot's block.
     #[must_use]
     pub fn header(&self) -> &Header {
         self.headers.last().expect("a root has its own header")
     }
 
-    /// Its hash.
+    /// The hash of the snapshot's block.
     #[must_use]
     pub fn hash(&self) -> Hash {
         self.header().hash()
     }
 }
 
-/// The number of blocks in a request: distances double, so this covers every height.
+/// The largest number of hashes in a Want. Their distances double, so this is enough for any
+/// height.
 pub(super) const KNOWN_MAX: usize = 129;
 
-/// The number of headers in a root: as many as the longest period between two difficulty
+/// The largest number of headers in a root: the longest allowed period between two difficulty
 /// adjustments.
 pub(super) const HEADERS_MAX: u64 = 1 << 16;
 

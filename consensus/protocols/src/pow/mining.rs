@@ -2,7 +2,7 @@
 //!
 //! Mining must not delay anything else. It works in short slices with their own deadlines, so that
 //! messages, the disk and clients are served in between; and the options limit the hash rate, so a
-//! member uses a known share of a processor. Hashing has no memory: replacing the candidate block,
+//! member uses a known share of CPU time. Hashing has no memory: replacing the candidate block,
 //! for newer commands or a newer time, costs only its creation. So it is replaced when the best
 //! chain grows, when commands came in (but not too often), and when its time is old.
 
@@ -18,13 +18,14 @@ use super::options::Mining;
 use super::rules::unix;
 use super::work::{target_of, work_of};
 
-/// The delay before new commands are added to the candidate block.
+/// The age from which a candidate block is rebuilt if the pool of commands has changed.
 const REMAKE_AFTER: Duration = Duration::from_millis(100);
 
 /// The age at which the candidate block is replaced, because its time is old.
 const STALE_AFTER: Duration = Duration::from_secs(1);
 
-/// The number of nonces tried at a simulated success; then the next one is drawn.
+/// The number of nonces tried when the drawn time of a simulated success arrives. If none meets the
+/// target, another time is drawn.
 const TRIES_MAX: u32 = 1 << 16;
 
 /// The bytes of a block that are reserved for its header and coinbase.
@@ -75,8 +76,8 @@ impl Miner {
 }
 
 impl Pow {
-    /// The best chain has changed: discards the candidate block, and the simulated time of its
-    /// success.
+    /// Discards the candidate block and schedules the next attempt: at the start, after the best
+    /// chain has changed, and after a failed simulated attempt.
     pub(super) fn restart_mining(&mut self, now: Time) {
         self.miner.candidate = None;
         self.miner.due = match self.options.mining {
@@ -108,7 +109,7 @@ impl Pow {
         self.miner.due = again;
         let has_candidate = self.refresh_candidate(now);
         if !has_candidate {
-            // Time must pass before a block can be later than those before it.
+            // The earliest valid timestamp is too far ahead of the local clock, so wait.
             self.miner.due = Some(now + STALE_AFTER);
             return;
         }

@@ -57,9 +57,9 @@
 //! - *Settled blocks*: a snapshot contains blocks at least `settled_after` deep, and a branch that
 //!   forks below it is never adopted. After a longer partition in which both halves took snapshots,
 //!   they cannot merge again: the one with less work reports that, and an operator must decide.
-//!   Only if it is so far behind that a snapshot of the others does not show the fork, it adopts
-//!   that, as after a long downtime, and reports it. Bitcoin keeps everything and has no such
-//!   limit.
+//!   But a replica can be so far behind that the others' snapshot does not show the fork. It then
+//!   adopts the snapshot, as after a long downtime, and logs that. Bitcoin keeps everything and has
+//!   no such limit.
 //! - *Reads* are local; a linearizable one is refused, because finality is a probability.
 //! - *Membership* does not exist: a replica joins by connecting to another one and catching up, and
 //!   leaves by stopping. So configuration changes are refused.
@@ -149,7 +149,8 @@ pub struct Pow {
     pool: Pool,
     miner: Miner,
     peers: BTreeMap<NodeId, Peer>,
-    /// The peers that got the best block's hash since the last round of gossip.
+    /// The lagging peers whose Tip was answered since the last round of gossip. Each gets only one
+    /// answer in a round.
     tip_sent_to: BTreeSet<NodeId>,
     /// When the next round of gossip is due.
     gossip_at: Time,
@@ -159,18 +160,19 @@ pub struct Pow {
     durable: Lsn,
     /// The best chain is durable up to this height.
     durable_to: u64,
+    /// The hashes of the delivered blocks above the height `delivered_from`, lowest first.
     delivered: VecDeque<Hash>,
     delivered_from: u64,
     /// Whether the best chain may have left the delivered one.
     diverged: bool,
-    /// A snapshot contains this height: no reorganisation goes below it.
+    /// The height of the newest snapshot, saved or begun. No reorganisation may fork below it.
     floor: u64,
-    /// The height of the last refused reorganisation, which is logged once.
+    /// The height of the last refused fork, so that the refusal is logged only once.
     refused_fork: Option<u64>,
     /// The number of changes of the best block.
     switches: u64,
     counts: Counts,
-    /// The time of the last flush, for oracles only.
+    /// The time of the last flush, only for the checks in `inspect`.
     now: Time,
 }
 
@@ -251,7 +253,7 @@ impl Pow {
             Message::Want { known, root_height } => self.on_want(from, &known, root_height, out),
             Message::Apart { root, work } => self.on_apart(root, work, out),
             Message::Commands(batch) => self.on_commands(&batch),
-            // Only valid with its snapshot.
+            // A valid Root arrives with its snapshot, as `Input::Installed`.
             Message::Root(_) => {}
         }
     }

@@ -1,5 +1,6 @@
-//! The options of proof of work. All replicas of a chain need equal ones: all but the last group
-//! are part of the genesis block, which identifies a chain.
+//! The options of proof of work. The options from `spacing` to `chain` determine the genesis block,
+//! which identifies a chain, so all replicas need the same values for them. The other options may
+//! differ between replicas.
 
 use std::time::Duration;
 
@@ -13,7 +14,7 @@ use super::work::{U256, bits_of, target_for, target_of};
 /// How blocks are mined.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Mining {
-    /// By hashing, in slices: so the processor load is limited, and everything else comes first.
+    /// By hashing in short slices, which limits the CPU load and lets other work run in between.
     Hashing {
         /// Hashes in a slice.
         hashes: u32,
@@ -48,12 +49,13 @@ pub struct Options {
     pub genesis_time: u32,
     /// How far a block's time may be ahead of the local clock (Bitcoin: two hours).
     pub future_max: Duration,
-    /// Bytes of commands in one block; a larger one is invalid.
+    /// The largest size of a block in bytes. A larger block is invalid, unless it holds a single
+    /// command.
     pub block_bytes_max: usize,
     /// A name that distinguishes chains with the same rules.
     pub chain: String,
 
-    /// The wall clock at the replica's time zero.
+    /// The wall clock, as the time since 1970, when the replica's monotonic time was zero.
     pub unix_at_zero: Duration,
     /// How blocks are mined.
     pub mining: Mining,
@@ -68,7 +70,7 @@ pub struct Options {
     pub tree_bytes_max: usize,
     /// The size of blocks below the last snapshot that are kept for lagging replicas.
     pub past_bytes_max: usize,
-    /// The size of blocks in one reply.
+    /// The size in bytes at which a reply takes no further blocks.
     pub answer_bytes_max: usize,
     /// A rule that is left out, to test the tests.
     #[cfg(feature = "mutants")]
@@ -101,8 +103,8 @@ impl Options {
         }
     }
 
-    /// Options for simulations: the limit is so easy that a search takes a dozen hashes, and one
-    /// miner alone finds a block about every `alone`.
+    /// Options for simulations: the initial target is so easy that a block takes 16 hashes on
+    /// average, and a single miner finds a block about once in the time `alone`.
     #[must_use]
     pub fn drawn(spacing: Duration, alone: Duration) -> Options {
         let work = 16u64;
@@ -199,6 +201,7 @@ impl Options {
             "tree_bytes_max" => self.tree_bytes_max = value.parse().ok()?,
             "past_bytes_max" => self.past_bytes_max = value.parse().ok()?,
             "answer_bytes_max" => self.answer_bytes_max = value.parse().ok()?,
+            // This resets every other option except `spacing`, so it must come before them.
             "drawn" => *self = Options::drawn(self.spacing, Duration::parse(value)?),
             "rate" => self.mining = Mining::Drawn { rate: value.parse().ok()? },
             #[cfg(feature = "mutants")]
@@ -259,6 +262,7 @@ impl Options {
     }
 }
 
+/// Parses a compact target from hexadecimal digits, such as `1d00ffff`.
 fn bits(value: &str) -> Option<u32> {
     u32::from_str_radix(value, 16).ok()
 }

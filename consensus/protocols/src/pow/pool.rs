@@ -1,9 +1,9 @@
 //! The pool of commands that wait to be mined (section 5, steps 1 and 2).
 //!
-//! Commands of a replica's own clients are kept until they are delivered, and announced to all
-//! peers repeatedly until they are in a block: a lost message only costs time. Others' commands are
-//! kept as long as there is room, because their origin announces them again. When a block leaves
-//! the best chain its commands return to the pool.
+//! Commands of a replica's own clients are announced to all peers repeatedly until they are in a
+//! block of the best chain, so a lost message only costs time. Commands of other replicas are taken
+//! only if there is room, because their origin announces them again. When a block leaves the best
+//! chain its commands return to the pool.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ use synod_core::{Batch, Command, CommandId, NodeId};
 use super::seen::{WINDOW, is_too_old};
 use super::tree::Tree;
 
-/// The overhead of a command on top of its payload.
+/// The bytes that a command counts against the pool's limit in addition to its payload.
 const OVERHEAD_BYTES: usize = 64;
 
 /// The commands that wait to be mined.
@@ -40,8 +40,9 @@ fn cost(payload: &Bytes) -> usize {
 impl Pool {
     /// Adds a batch of this replica's clients as a whole; returns false if there is no room.
     ///
-    /// A client's command must stay valid until it is mined. So a new one has to wait while the
-    /// oldest one in the pool is so much older that it could fall out of the chain's window.
+    /// A command can no longer be mined once the chain has a number of its origin that is `WINDOW`
+    /// higher (see `seen`). So the batch is also refused if it is half a window ahead of this
+    /// replica's oldest undelivered command.
     pub(super) fn propose(&mut self, batch: &Batch, bytes_max: usize) -> bool {
         let bytes: usize = batch.iter().map(|command| cost(&command.payload)).sum();
         let newest = batch.iter().map(|command| command.id.number).max().unwrap_or_default();
@@ -159,7 +160,8 @@ impl Pool {
     }
 }
 
-/// Slightly more than `batch_bytes` counts, so that a block is never too large.
+/// The bytes that a command counts against a block's limit in addition to its payload. This is more
+/// than `batch_bytes` counts, so a block is never too large.
 const BLOCK_OVERHEAD_BYTES: usize = 64;
 
 /// Whether the next block of the best chain could contain this command.

@@ -2,12 +2,13 @@
 //! with a real replica.
 //!
 //! A merchant waits until the payment's block has `z` confirmations. Meanwhile the attacker, with a
-//! share `q` of all hashing power, mines another chain in secret. If it ever gets ahead, the
-//! payment is undone. Nakamoto takes the number of blocks that the attacker has when the honest
-//! chain has `z` to be Poisson with mean `z q / p`, as if the honest blocks had taken exactly the
-//! average time. In fact the number is negative binomial (Rosenfeld, "Analysis of hashrate-based
-//! double spending", 2012), and the paper's table is too low. In both, the attacker wins by drawing
-//! level, because it has mined one block before the race begins.
+//! share `q` of all hashing power (the honest miners have `p = 1 - q`), mines another chain in
+//! secret. If it ever gets ahead, the payment is undone. Nakamoto takes the number of blocks that
+//! the attacker has when the honest chain has `z` to be Poisson with mean `z q / p`, as if the
+//! honest blocks had taken exactly the average time. In fact the number is negative binomial
+//! (Rosenfeld, "Analysis of hashrate-based double spending", 2012), and the paper's table is too
+//! low. In both, the attacker wins by drawing level, because it has mined one block before the race
+//! begins.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -25,7 +26,8 @@ use super::options::Mining;
 use super::work::target_of;
 use super::{Options, Pow};
 
-/// Nakamoto's own calculation (the program at the end of section 11).
+/// The attacker's chance of success by Nakamoto's calculation (the program at the end of section
+/// 11).
 #[must_use]
 pub fn nakamoto(q: f64, z: u32) -> f64 {
     let p = 1.0 - q;
@@ -36,15 +38,15 @@ pub fn nakamoto(q: f64, z: u32) -> f64 {
         if k > 0 {
             poisson *= lambda / f64::from(k);
         }
-        // With k blocks the attacker is z - k behind, and catches up with probability (q / p)^(z -
-        // k).
+        // With k blocks the attacker is `z - k` behind, and catches up with probability
+        // `(q / p)^(z - k)`.
         sum -= poisson * (1.0 - (q / p).powi((z - k).cast_signed()));
     }
     sum
 }
 
-/// The exact probability with the negative binomial distribution: 1 - sum over m = 0..=z of C(m +
-/// z - 1, m) (p^z q^m - p^m q^z).
+/// The attacker's exact chance of success, by the negative binomial distribution: 1 minus the sum
+/// over `m` in `0..=z` of `C(m + z - 1, m) (p^z q^m - p^m q^z)`.
 #[must_use]
 pub fn exact(q: f64, z: u32) -> f64 {
     let p = 1.0 - q;
@@ -132,6 +134,7 @@ impl Race {
         let id = CommandId { origin: NodeId(2), number: 1 };
         let payment = Batch::from([Command { id, payload: Bytes::from_static(b"payment") }]);
         let honest = self.found.iter().filter(|side| **side == Side::Honest).count();
+        // `found` lacks the block that the attacker mined before the race.
         let attacker = self.found.len() - honest + 1;
         let mut hear = |miner, count: usize, first: Batch| {
             let mut before = genesis;

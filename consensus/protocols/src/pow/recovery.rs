@@ -1,9 +1,9 @@
 //! Recovery: restart from log records.
 //!
 //! Records are blocks of all branches in the order of their arrival, so parents come before
-//! children; after a checkpoint the root comes first. The blocks determine the best chain. Commands
-//! in blocks of other branches return to the pool, as before. There are no other promises: commands
-//! in no block are lost, and their origins, if they still run, announce them again.
+//! children; after a checkpoint the root comes first. The blocks determine the best chain, and
+//! commands that only other branches have return to the pool. Nothing else is recorded: commands in
+//! no block are lost, and their origins, if they still run, announce them again.
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
@@ -24,7 +24,7 @@ use crate::opening::Start;
     "the log holds a chain with other rules: its genesis block is {found}, but these options give {made}"
 )]
 pub struct WrongChain {
-    /// Its genesis block.
+    /// The genesis block of the chain in the log.
     pub found: Hash,
     /// The genesis block for these options.
     pub made: Hash,
@@ -33,7 +33,7 @@ pub struct WrongChain {
 /// Checks that the log's chain matches these options.
 ///
 /// # Errors
-/// If it is another one.
+/// `WrongChain` if the log's chain has another genesis block.
 pub fn check_chain_of(options: &Options, records: &[Record]) -> Result<(), WrongChain> {
     let made = options.genesis().hash();
     for record in records {
@@ -95,7 +95,8 @@ impl Pow {
             miner: Miner::new(rng.fork()),
             peers,
             tip_sent_to: BTreeSet::new(),
-            // Slightly later: a deadline at zero would mean that there is more to apply.
+            // `now` may be zero, and the replica layer uses a deadline of zero to signal pending
+            // work.
             gossip_at: now + std::time::Duration::from_millis(1),
             orphans: VecDeque::new(),
             durable: Lsn::ZERO,

@@ -66,7 +66,8 @@ pub enum Invalid {
         /// The limit.
         bytes_max: usize,
     },
-    /// A command is on the chain already, or twice in the block.
+    /// A command is on the chain already, or twice in the block. In the second case the ID is that
+    /// of the block's first command, which need not be the repeated command.
     #[error("{0:?} is in the chain already")]
     Repeated(CommandId),
     /// A command's number is too far below others of its origin.
@@ -113,7 +114,7 @@ fn check_work(header: &Header, options: &Options) -> Result<(), BadWork> {
     outcome
 }
 
-/// Checks the rules that depend on the block's parent.
+/// Checks the rules that depend on the block's chain. The block's parent must be in the tree.
 pub(super) fn check_in_chain(
     block: &Block,
     now: Time,
@@ -179,9 +180,10 @@ fn check_commands(block: &Block, tree: &Tree, options: &Options) -> Result<(), I
     Ok(())
 }
 
-/// Checks consecutive headers of a chain, the first of which has this height: links, work, targets
-/// and median times. This is a second, slow implementation of the tree's rules, to compare them.
-/// What depends on headers before the first is not checked.
+/// Checks consecutive headers of a chain, the first of which has the height `lowest`: links, work,
+/// targets and median times. It checks the headers of a peer's snapshot, and serves tests as a
+/// second implementation of the tree's rules. The first header, and whatever depends on earlier
+/// headers, is not checked.
 ///
 /// # Errors
 /// The invalid header, and the rule that it breaks.
@@ -212,6 +214,7 @@ pub fn check_chain(headers: &[Header], lowest: u64, options: &Options) -> Result
         let expected = if !height.is_multiple_of(period) {
             before.bits
         } else {
+            // The genesis block's time is arbitrary, so the first period begins at height 1.
             let first_height = (height - period).max(1);
             let Some(first) =
                 first_height.checked_sub(lowest).and_then(|place| headers.get(place as usize))

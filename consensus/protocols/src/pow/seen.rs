@@ -17,7 +17,7 @@ use synod_core::{CommandId, NodeId, Wire, WireError};
 /// The width of the window below the highest number of an origin.
 pub(super) const WINDOW: u64 = 1 << 16;
 
-/// The number of origins on a chain; a block that would add another one is invalid.
+/// The largest number of origins on a chain; a block that would exceed it is invalid.
 pub(super) const ORIGINS_MAX: usize = 4096;
 
 /// The highest number of each origin on a chain.
@@ -72,7 +72,7 @@ impl MinedCommands {
         ranges.insert(first, last);
     }
 
-    /// Drops numbers below the window.
+    /// Drops the ranges that lie entirely below the window.
     pub(super) fn forget(&mut self, highest: &HighestNumbers) {
         for (origin, ranges) in &mut self.ranges {
             let floor = highest.get(origin).map_or(0, |highest| highest.saturating_sub(WINDOW));
@@ -86,8 +86,9 @@ impl MinedCommands {
     }
 }
 
-/// The number of ranges for one origin: each takes at least two numbers of the window, except for
-/// the first.
+/// The largest number of ranges that are decoded for one origin. Ranges are not adjacent, so each
+/// takes two numbers of the window with its gap. The extra two allow for the ranges at the window's
+/// ends.
 const RANGES_MAX: u64 = WINDOW / 2 + 2;
 
 impl Wire for MinedCommands {

@@ -5,8 +5,9 @@
 //! where difficulties differ only work is safe to compare. Of two branches with equal work the
 //! first one stays.
 //!
-//! The tree begins at its root, the block of the newest snapshot. Of earlier blocks only the last
-//! headers and the set of mined commands are kept. There are no branches below the root.
+//! The tree begins at its root, the block of the newest snapshot. Of earlier blocks it keeps the
+//! last headers and the set of mined commands, and some bodies for lagging replicas. There are no
+//! branches below the root.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
@@ -30,7 +31,7 @@ pub(super) struct TreeBlock {
     highest: Arc<HighestNumbers>,
     /// The order of arrival.
     order: u64,
-    /// Its record.
+    /// The block's log record; zero if the block was recovered, and so is durable.
     pub(super) lsn: Lsn,
 }
 
@@ -93,7 +94,7 @@ impl<'a> Iterator for Ancestors<'a> {
     }
 }
 
-/// The number of blocks for the median time.
+/// The number of preceding blocks whose median time a new block must exceed, as in Bitcoin.
 pub const MEDIAN_OF: usize = 11;
 
 impl Tree {
@@ -174,7 +175,7 @@ impl Tree {
         self.nodes.get(&hash).map_or(&self.root.highest, |node| &node.highest)
     }
 
-    /// The size of all blocks above the root.
+    /// The size in bytes of all blocks above the root.
     pub(super) fn bytes(&self) -> usize {
         self.bytes
     }
@@ -208,9 +209,9 @@ impl Tree {
         if !height.is_multiple_of(options.retarget_blocks) {
             return last.bits;
         }
-        // As in Bitcoin from the period's first block to its last, which is one spacing too few.
-        // The genesis block's time is arbitrary, so the first period begins with the block after
-        // it.
+        // As in Bitcoin, the period is measured from its first block to its last, which is one
+        // spacing too few. The genesis block's time is arbitrary, so the first period begins at
+        // height 1, which is `height - 2` steps below the parent.
         let steps = (options.retarget_blocks - 1).min(height - 2) as usize;
         let first = self.ancestors(parent).nth(steps).expect("a root has a period's headers");
         let target = target_of(last.bits).expect("the bits of a chain's blocks are targets");
@@ -259,8 +260,8 @@ impl Tree {
         }
     }
 
-    /// Adds a block whose parent is known; no branch may fork from the best chain below the height
-    /// `settled`.
+    /// Adds a new block, which the caller has validated and whose parent is known. Its chain
+    /// becomes the best if it has the most work, unless it forks below the height `settled`.
     pub(super) fn insert(
         &mut self,
         block: Arc<Block>,
@@ -427,7 +428,7 @@ impl Tree {
         }
     }
 
-    /// The leaves of the tree, with the work of their chains: for oracles.
+    /// The leaves of the tree, with the work of their chains, for checks of the invariants.
     pub(super) fn tips(&self) -> Vec<(Hash, U256)> {
         let mut tips: BTreeMap<Hash, U256> =
             self.nodes.iter().map(|(hash, node)| (*hash, node.work)).collect();
@@ -437,7 +438,7 @@ impl Tree {
         tips.into_iter().collect()
     }
 
-    /// The known headers of the best chain, lowest first: for oracles.
+    /// The known headers of the best chain, lowest first, for checks of the invariants.
     pub(super) fn headers(&self) -> Vec<Header> {
         let above = self.active.iter().skip(1).map(|hash| self.nodes[hash].block.header);
         self.root.headers.iter().copied().chain(above).collect()

@@ -133,7 +133,7 @@ pub enum BadBits {
 /// The target of a header's bits (`SetCompact` of Bitcoin's arithmetic).
 ///
 /// # Errors
-/// If they are invalid.
+/// `BadBits` if the target is zero, negative or too large.
 pub fn target_of(bits: u32) -> Result<U256, BadBits> {
     // The target has `size` bytes, of which `word` holds the highest three.
     let size = bits >> 24;
@@ -198,7 +198,8 @@ pub fn retarget(target: U256, first: u32, last: u32, timespan: u64, limit: U256)
     target.times_over(clamped(first, last, timespan), timespan).min(limit)
 }
 
-/// The duration of a period, limited to a factor of four.
+/// The seconds from `first` to `last`, limited to between a quarter of `timespan` and four times
+/// `timespan`.
 pub(super) fn clamped(first: u32, last: u32, timespan: u64) -> u64 {
     // Timestamps may run backwards: that counts as the shortest duration.
     u64::from(last.saturating_sub(first)).clamp(timespan / 4, timespan * 4)

@@ -17,7 +17,7 @@ use crate::opening::Installed;
 /// check, and the configuration, whose entry is gone.
 #[derive(Clone, Hash)]
 pub(crate) struct SnapshotBoundary {
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub(super) last: Position,
     /// The configuration at that entry.
     pub(super) members: Arc<Members>,

@@ -170,7 +170,8 @@ impl Raft {
             }
             self.part = Part::Follower;
         }
-        // During an election `campaign_due` adds the slack, so three quarters of it remain.
+        // Wait for at least three quarters of the slack from now. This subtracts a quarter, because
+        // `campaign_due` adds the whole slack during an election.
         self.election_due = self.election_due.max(self.now - slack / 4);
     }
 
@@ -250,8 +251,8 @@ impl Raft {
         self.election_due = self.election_due.min(soon - slack);
     }
 
-    /// Whether an election that a hint has started cannot be won with the reachable voters. It is
-    /// then repeated soon.
+    /// Whether the leader was reported as lost, and this election cannot be won with the reachable
+    /// voters. The election is then repeated soon.
     fn is_split_after_hint(&self, tally: &Tally) -> bool {
         let vote = |node| match tally.get(&node) {
             Some(&granted) => Some(granted),

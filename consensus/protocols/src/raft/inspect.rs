@@ -33,7 +33,7 @@ impl Raft {
         self.log.after(self.log.base().index)
     }
 
-    /// The term of the entry at `index`, for kept entries and the one before them.
+    /// The term of the entry at `index`, if that entry is in memory or is the last one dropped.
     #[must_use]
     pub fn term_at(&self, index: Index) -> Option<Term> {
         self.log.term_at(index)

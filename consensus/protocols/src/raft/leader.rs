@@ -28,6 +28,7 @@ impl LeaderBased for Raft {
         self.term
     }
 
+    /// The leader's ID also serves as its identity for reads.
     fn leader(&self) -> Option<(NodeId, NodeId)> {
         self.leader.map(|leader| (leader, leader))
     }
@@ -65,6 +66,8 @@ impl LeaderBased for Raft {
         self.options.lease_reads && self.has_lease()
     }
 
+    /// Entries that are kept for the receiver of a snapshot get extra room, so that a slow transfer
+    /// does not block writes.
     fn is_busy(&self) -> bool {
         self.log.bytes() >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
     }

@@ -34,7 +34,7 @@ impl Log {
         self.configurations.newest()
     }
 
-    /// Appends an entry.
+    /// Appends an entry, and returns its index.
     pub(super) fn append(&mut self, entry: Entry) -> Index {
         if let Body::Members(members) = &entry.body {
             self.configurations.push(self.last().index.next(), members.clone());
@@ -55,8 +55,8 @@ impl Log {
         self.configurations.drop_through(self.base().index);
     }
 
-    /// Moves the base to that of a snapshot. Later entries stay if the log has the same entry
-    /// there.
+    /// Makes the last position of a snapshot the base, with the snapshot's `members`. Later entries
+    /// stay if the log has the same entry at that position; otherwise the whole log is discarded.
     pub(super) fn rebase(&mut self, base: Position, members: Arc<Members>) {
         if self.term_at(base.index) != Some(base.term) {
             *self = Log::new(base, members);

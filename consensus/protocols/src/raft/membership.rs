@@ -8,10 +8,10 @@
 //! In a joint configuration, every election and commit needs a majority of the old voters and a
 //! majority of the new ones. So there is no moment at which both groups can decide alone.
 //!
-//! When a second voter joins a single one, the single one commits alone up to the entry that adds
-//! it. Otherwise a cluster of one could not grow, because the new voter is started only after it
-//! was added. That is safe: the old quorum and every new one contain the first voter, so a later
-//! leader has its vote, and with it all its entries (5.4.1).
+//! When a cluster grows from one voter to two, the first voter commits alone up to the entry that
+//! adds the second. Otherwise the cluster could not grow, because the new voter is started only
+//! after it was added. That is safe: the old quorum and every new quorum contain the first voter,
+//! so a later leader has the first voter's vote, and therefore its committed entries (5.4.1).
 //!
 //! Left out: waiting for a learner to catch up before it is promoted. The operator can check
 //! `status` before.

@@ -1,9 +1,9 @@
 //! The messages and log records of Raft.
 //!
-//! The paper's two RPCs are split into a message each way, named after the verbs: RequestVote/Vote
-//! and Append/Appended. An empty Append is a Heartbeat here, because it is answered at once, while
-//! Appended waits for the disk. InstallSnapshot contains the log's metadata; the state itself is
-//! sent before it.
+//! Each of the paper's two RPCs is a pair of messages here: RequestVote and Vote, and Append and
+//! Appended (or Rejected). The paper's heartbeat is an empty append. Here it is a message of its
+//! own, because it is answered at once, while Appended waits for the disk. InstallSnapshot contains
+//! the log's metadata; the state itself is sent before it.
 
 use std::fmt;
 use std::sync::Arc;
@@ -82,18 +82,20 @@ messages! {
             /// The leader's commit index.
             commit: Index,
         },
-        /// The follower's durable log matches the leader's up to here.
+        /// The follower's durable log matches the leader's up to here. With index zero it also
+        /// reports a later term to the sender of an outdated heartbeat.
         4 Appended {
             /// The follower's term.
             term: Term,
             /// The last matching index.
             matched: Index,
         },
-        /// The follower has a different entry at the position before the entries, or none.
+        /// The follower refuses an Append: it has a different entry at `previous` or none, or it is
+        /// in a later term.
         5 Rejected {
             /// The follower's term.
             term: Term,
-            /// The checked index.
+            /// The index of `previous` in the refused Append.
             probe: Index,
             /// The last position at which the logs may match, as far as the follower knows.
             hint: Position,
@@ -171,8 +173,8 @@ pub enum Record {
         /// The entry.
         entry: Entry,
     },
-    /// The log begins after a snapshot. Earlier entries after that position stay only if the log
-    /// matched there.
+    /// The log begins after a snapshot. Entries after `last` from earlier records stay only if the
+    /// log has the same entry at `last`.
     SnapshotBase {
         /// The last entry that the snapshot covers.
         last: Position,
@@ -184,7 +186,8 @@ pub enum Record {
 }
 
 impl Message {
-    /// The sender's term, if the message contains it.
+    /// The term in the message, if any. It is the sender's term, except in a pre-vote and its
+    /// grant.
     pub(super) fn term(&self) -> Option<Term> {
         match self {
             Message::RequestVote { term, .. }

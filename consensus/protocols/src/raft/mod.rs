@@ -144,12 +144,14 @@ pub struct Raft {
     term: Term,
     /// The candidate that has this replica's one vote in `term`.
     voted_for: Option<NodeId>,
-    /// The record with `term` and `voted_for`.
+    /// The record that stores `term` and `voted_for`; zero if that record was recovered, and so is
+    /// durable.
     vote_lsn: Lsn,
     part: Part,
     /// The leader of this term, if known; itself when it leads.
     leader: Option<NodeId>,
-    /// The time of the last message from a leader, in any term.
+    /// The time of the last message from a leader, in any term. With leases, a restart counts as
+    /// such a message.
     heard_leader: Option<Time>,
     /// When the election timeout expires. Slow disks add to it: see `campaign_due`.
     election_due: Time,
@@ -204,7 +206,7 @@ impl Protocol for Raft {
     fn awaits_disk(&self) -> bool {
         match &self.part {
             Part::Leader(leading) => self.leader_awaits_disk(leading),
-            // Its own vote counts once it is durable.
+            // A candidate's own vote counts once it is durable.
             Part::Candidate(_) | Part::PreCandidate(_) => true,
             Part::Follower => false,
         }
@@ -248,7 +250,8 @@ impl Raft {
     }
 
     fn on_message(&mut self, from: NodeId, message: Message, out: &mut Output<Self>) {
-        // No correct peer sends these. The bound on the term keeps the next term from overflowing.
+        // No correct peer sends these: zero is not a valid ID. The bound on the term keeps the next
+        // term from overflowing.
         let is_from_peer = from != self.id && from != NodeId(0);
         if !is_from_peer || message.term().is_some_and(|term| term.0 > NUMBER_MAX) {
             return;

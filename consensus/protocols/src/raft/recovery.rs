@@ -26,6 +26,7 @@ struct RecoveredState {
     term: Term,
     voted_for: Option<NodeId>,
     log: Log,
+    /// The number of the last incarnation; zero at the first start.
     life: u64,
 }
 
@@ -59,8 +60,8 @@ impl RecoveredState {
 }
 
 impl Raft {
-    /// The log of a new cluster's member when the cluster begins with a snapshot at `at`: the same
-    /// for all members, as if they had agreed on it in the first term.
+    /// The first records of a new cluster that begins with a snapshot at `at`. All members get the
+    /// same records, as if they had agreed on the snapshot in the first term.
     #[must_use]
     pub fn founding(at: Index, members: Members) -> Vec<Record> {
         let term = Term(1);
@@ -71,9 +72,10 @@ impl Raft {
         ]
     }
 
-    /// The additional records with which a member can continue alone after the loss of the others:
-    /// a configuration without them, in an unused term. Everything in its log is then decided.
-    /// Empty if it is the only member already.
+    /// The records to append to `records`, so that member `me` can continue alone after the loss of
+    /// the others: a configuration without the others, in the next term. The member will then
+    /// commit its whole log. `founders` is the cluster's initial configuration. Returns no records
+    /// if `me` is the only member already.
     #[must_use]
     pub fn alone(me: NodeId, founders: &Members, records: &[Record]) -> Vec<Record> {
         let mut found = RecoveredState::new(founders.clone());
@@ -135,7 +137,8 @@ impl Raft {
     /// Starts the election timer, and shortens it where an early attempt disturbs no leader.
     fn schedule_first_election(&mut self) {
         self.restart_election_timer();
-        // With leases, a replica must not even vote for itself before its promises have expired.
+        // With leases, a replica must not even vote for itself until any lease that it confirmed
+        // before the restart has expired.
         if self.options.eager_start && self.options.pre_vote && !self.options.lease_reads {
             self.eager_until = self.now + self.options.election_timeout;
             let delay = self.rng.span(std::time::Duration::ZERO, self.options.heartbeat);

@@ -17,9 +17,12 @@ pub(super) const REPAIR: Repairable<Raft> = Repairable {
     fact,
     records,
     holdings,
+    // A leader's log needs extending only after a failover has lost committed entries, which never
+    // happens in Raft.
     extend: |_, _| {},
     install: |base| {
         let SnapshotBoundary { last, members } = covered(base);
+        // No leader has term zero, so a running replica ignores this message.
         Message::InstallSnapshot { term: Term(0), last, members }
     },
     installed: |message| match message {
@@ -30,7 +33,7 @@ pub(super) const REPAIR: Repairable<Raft> = Repairable {
     },
 };
 
-/// Decodes promises into the term and the vote in it.
+/// Decodes promises into the term and the vote in it. Empty promises give term zero and no vote.
 fn vote(promises: &Bytes) -> (Term, Option<NodeId>) {
     Wire::decode_all(promises.clone()).unwrap_or_default()
 }
@@ -90,8 +93,9 @@ fn holdings(raft: &Raft, peer: NodeId) -> Holdings<Record> {
     Holdings { records, snapshot, is_leader: raft.leads(), peer_life: raft.life_of(peer) }
 }
 
-/// The current term of a replica, and the earliest term whose leader may repair it. An
-/// acknowledgement counts only for a leader of whose term the log has an entry (5.4.2).
+/// The current term of a replica, and the earliest term whose leader may repair it: the term of its
+/// last entry. A leader commits only with entries of its own term (5.4.2), so the replica cannot
+/// have helped a later leader to commit anything.
 fn terms(outline: &Outline) -> Terms {
     let (term, _) = vote(&outline.promises);
     Terms { current: term.0.into(), leader_min: outline.last().0, ..Terms::default() }
@@ -105,8 +109,9 @@ fn learn(own: &Bytes, peer: &Bytes) -> Bytes {
 
 /// Replaces lost promises by promises that are at least as strict.
 ///
-/// A candidate's term is durable before it asks, so no lost vote is of a later term than all
-/// peers'. In that term, a vote for itself keeps this replica from giving a second one.
+/// A candidate's term is durable before it asks for votes, so no lost vote has a term above the
+/// highest term among the peers. In that term, a vote for itself keeps this replica from voting
+/// twice.
 fn infer(me: NodeId, own: &Bytes, peers: &PeerPromises) -> Result<Inference, &'static str> {
     let term = peers.iter().map(|(_, promises)| vote(promises).0).fold(vote(own).0, Term::max);
     Ok(Inference {

@@ -8,10 +8,10 @@
 //! match and is rejected; the reply to a heartbeat contains the peer's position; or the peer does
 //! not answer at all.
 //!
-//! Repair takes one round trip for each *term* in which the logs differ, not for each entry: a
-//! rejection contains the last position at which the follower's log may match the leader's, and the
-//! leader then finds the last position at which its own log may match that one. Between two such
-//! positions both logs have terms that the other lacks.
+//! Finding the position where two logs match takes one round trip for each *term* in which the logs
+//! differ, not for each entry: a rejection contains the last position at which the follower's log
+//! may match the leader's, and the leader then finds the last position at which its own log may
+//! match that one. Between two such positions both logs have terms that the other lacks.
 
 use synod_core::quorum;
 use synod_core::{Index, NodeId, Output, Time, mutant};
@@ -111,7 +111,7 @@ impl Raft {
                 round: leading.round,
                 sent: self.now,
             };
-            // Early: the voters have made the leader's term durable.
+            // This need not wait for the disk: the term has been durable since the election.
             out.send_early(id, heartbeat);
         }
     }
@@ -269,8 +269,9 @@ impl Raft {
             Index::ZERO
         };
         let received = self.verified;
-        // Early: it reports the state when the heartbeat arrived. An earlier vote for a later
-        // leader would be on this replica's disk; later votes cannot make an earlier read stale.
+        // The reply need not wait for the disk. It confirms that this replica had not voted in a
+        // later term when the heartbeat arrived, and a crash cannot make that false. A later vote
+        // cannot make an earlier read stale.
         out.send_early(
             from,
             Message::HeartbeatAck { term: self.term, round, sent, received, durable },
@@ -350,7 +351,8 @@ impl Raft {
         }
     }
 
-    /// Uses the reply to a heartbeat to confirm reads, and to make up for lost messages.
+    /// Uses the reply to a heartbeat to confirm reads, and to make up for lost messages. The
+    /// arguments are the fields of `Message::HeartbeatAck`.
     pub(super) fn on_heartbeat_ack(
         &mut self,
         from: NodeId,
@@ -414,7 +416,8 @@ impl Raft {
     /// Whether the leader must be notified at once when its own sync completes.
     pub(super) fn leader_awaits_disk(&self, leading: &LeaderState) -> bool {
         mutant!(self, ForgetsItsDisk => return false);
-        // The request of a transfer has no timer of its own: it is repeated with the next input.
+        // A transfer's TimeoutNow has no timer of its own. It is repeated in a flush, and this
+        // notification causes one.
         if leading.transfer.is_some() {
             return true;
         }
