@@ -13,7 +13,7 @@ use std::io;
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{AnyMessage, Index, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Time};
+use synod_core::{AnyMessage, Index, Machine, NodeId, ReadJob, SnapshotRef, Time};
 
 use crate::compression::compress;
 use crate::fetch::Fetch;

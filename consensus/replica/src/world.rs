@@ -4,7 +4,7 @@ use bytes::{Bytes, BytesMut};
 use synod_core::wire::Reader;
 use synod_core::{
     AnyMessage, AnyRecord, Command, CommandId, Encode, Index, Lsn, Machine, Members,
-    MessageDecoder, NodeId, Protocol, ReadId, ReadJob, Refusal, SnapshotRef, Wire, WireError,
+    MessageDecoder, NodeId, ReadId, ReadJob, Refusal, SnapshotRef, Wire, WireError,
 };
 
 use crate::repair::RepairMessage;

@@ -10,7 +10,6 @@ use std::fmt::Write as _;
 use std::time::Duration;
 
 use crate::any_family::AnyFamily;
-use crate::family::Family;
 use crate::oracle::Judged;
 use crate::subject::Subject;
 use crate::swarm::{self, RunOptionsError};

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use synod_core::{AnyOptions, NodeId, Protocol};
+use synod_core::{AnyOptions, NodeId};
 use synod_node::Detection;
 
 use crate::any_family::AnyFamily;

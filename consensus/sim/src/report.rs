@@ -11,7 +11,6 @@ use std::fmt::Write as _;
 use serde::{Deserialize, Serialize};
 
 use crate::any_family::AnyFamily;
-use crate::family::Family;
 use crate::oracle::{Judged, Violation};
 use crate::shrink;
 use crate::subject::Subject;

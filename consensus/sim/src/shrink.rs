@@ -10,7 +10,6 @@ use std::time::Duration;
 use synod_core::Time;
 
 use crate::any_family::AnyFamily;
-use crate::family::Family;
 use crate::oracle::Violation;
 use crate::seed;
 use crate::subject::Subject;

@@ -12,7 +12,7 @@ use bytes::Bytes;
 use synod_core::{CommandId, Machine, NodeId, Rng, Time};
 pub use synod_wal::Disk;
 
-use crate::family::{Consistency, Family};
+use crate::family::Consistency;
 use crate::machine::Auditable;
 use crate::oracle::Judged;
 use crate::oracle::ledger::Broken;

@@ -17,7 +17,7 @@ pub use synod_node::Detection;
 use synod_node::manages_members;
 
 use crate::any_family::AnyFamily;
-use crate::family::{Clocks, Family, Finality};
+use crate::family::{Clocks, Finality};
 use crate::faults::{ACCIDENTS, Cue, FaultKind, FaultSet, Planned};
 use crate::mutants;
 use crate::network::{LinkOrder, Rates};

@@ -7,7 +7,7 @@ use std::path::Path;
 use std::sync::Arc;
 
 use crc32c::{Crc32cReader, Crc32cWriter};
-use synod_core::{Described, Index, Lineage, Members, ProtocolType, Wire};
+use synod_core::{Index, Lineage, Members, ProtocolType, Wire};
 use synod_wal::{Disk, Identity, Log, LogOptions};
 
 use crate::BoxError;

@@ -416,7 +416,7 @@ impl Log {
         let mut header = self.header(number, first);
         header.checkpoint = Some(checkpoint);
         let applied = self.applied;
-        self.appcheck_segment_end(header, |header, file, size| {
+        self.append_segment(header, |header, file, size| {
             let bytes = write_checkpoint(header, file, records, applied)?;
             header.checkpoint = Some(Checkpoint { bytes, ..checkpoint });
             header.capacity = HEADER_BYTES as u64 + bytes + size;
@@ -609,7 +609,7 @@ impl Log {
     pub(crate) fn start_segment(&mut self, needed: u64) -> Result<(), LogError> {
         let number = self.segments.last().map_or(1, |last| last + 1);
         let header = self.header(number, self.next);
-        let old = self.appcheck_segment_end(header, |header, _, size| {
+        let old = self.append_segment(header, |header, _, size| {
             header.capacity = HEADER_BYTES as u64 + size.max(needed + 1);
             Ok(())
         })?;
@@ -627,7 +627,7 @@ impl Log {
     ///
     /// `fill` writes the checkpoint, if any, and sets the capacity. Its last argument is the number
     /// of bytes to reserve for batches.
-    fn appcheck_segment_end(
+    fn append_segment(
         &mut self,
         mut header: Header,
         fill: impl FnOnce(&mut Header, &dyn DiskFile, u64) -> Result<(), CreateError>,

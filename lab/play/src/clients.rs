@@ -6,7 +6,7 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use synod_core::{CommandId, NodeId, Order, Protocol};
+use synod_core::{CommandId, NodeId, Order};
 use synod_sim::script::Cluster;
 
 use crate::excerpt::short;

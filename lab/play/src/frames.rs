@@ -4,10 +4,9 @@
 use std::collections::BTreeMap;
 
 use serde::Serialize;
-use synod_core::{AnyRecord, Machine, NodeId, Order, Protocol, Role, Time};
+use synod_core::{AnyRecord, Machine, NodeId, Order, Role, Time};
 use synod_protocols::ElectionTimer;
 use synod_replica::Replica;
-use synod_sim::family::Family;
 use synod_sim::packet::{kind_of, show_packet};
 use synod_sim::script::{Cluster, Flight, Runner, ScriptError, ToldLie, plain};
 

@@ -4,11 +4,10 @@
 //! again. Only this file runs it for the store; other crates call a [`Simulator`]. All protocols
 //! share that one copy, because the protocol is a value and not a type parameter.
 
-use std::any::Any;
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use synod_core::{Described as _, Order, Protocol, Rng};
+use synod_core::{Described as _, Order, Rng};
 use synod_sim::any_family::{AnyFamily, erase};
 use synod_sim::endurance::{LongRun, LongRunResult};
 use synod_sim::families::{self, Simulated};

@@ -15,9 +15,9 @@ use std::sync::Arc;
 
 use synod_core::{
     Answer, AnyMessage, AnyOptions, AnyProtocol, AnyRecord, Awaiting, Batch, Change, Command,
-    Config, Delivery, Hint, Index, Input, Lsn, Machine, NodeId, Properties, Protocol, ProtocolType,
-    ReadId, Recovered, Refusal, Role, SendCondition, SnapshotRef, Special, Status, Time,
-    batch_bytes, mutant,
+    Config, Delivery, Hint, Index, Input, Lsn, Machine, NodeId, Properties, ProtocolType, ReadId,
+    Recovered, Refusal, Role, SendCondition, SnapshotRef, Special, Status, Time, batch_bytes,
+    mutant,
 };
 
 pub use self::limits::Limits;

@@ -7,7 +7,7 @@ use synod_core::outline::{Base, Entry, Fact, Outline};
 use synod_core::repair::{Condition, Rules, Salvage, is_damage};
 use synod_core::{
     Answer, AnyMessage, AnyOptions, AnyRecord, AnyRepairable, Config, Index, Input, Machine,
-    NodeId, Protocol, ProtocolType, Recovered, Refusal, SnapshotRef, Time,
+    NodeId, ProtocolType, Recovered, Refusal, SnapshotRef, Time,
 };
 
 use super::Replica;

@@ -18,7 +18,7 @@ use std::time::Duration;
 
 use synod_core::repair::LogNeed;
 use synod_core::{
-    AnyMessage, AnyRecord, Delivery, Index, Input, Lsn, Machine, NodeId, Properties, Protocol,
+    AnyMessage, AnyRecord, Delivery, Index, Input, Lsn, Machine, NodeId, Properties,
     SnapshotPlaces, SnapshotRef, SnapshotSource, Special, Time, mutant,
 };
 

@@ -5,8 +5,8 @@ use std::fmt::Write as _;
 
 use bytes::{Bytes, BytesMut};
 use synod_core::{
-    AnyOptions, AnyRecord, CommandId, Config, Described, Frozen, Index, Lsn, Members, NodeId,
-    ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
+    AnyOptions, AnyRecord, CommandId, Config, Frozen, Index, Lsn, Members, NodeId, ProtocolType,
+    ReadId, Recovered, Refusal, SnapshotRef, Time,
 };
 use synod_replica::{CompactionPolicy, Io, Limits, Packet, Piece, Replica, TransferLimits, World};
 

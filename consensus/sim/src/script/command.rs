@@ -5,8 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_core::{
-    Change, Command, Described, Hint, Index, Members, NodeId, Order, Protocol, ProtocolType,
-    Status, Time,
+    Change, Command, Hint, Index, Members, NodeId, Order, ProtocolType, Status, Time,
 };
 
 use super::cluster::Cluster;

@@ -6,7 +6,7 @@
 use std::fmt::Write as _;
 use std::path::Path;
 
-use synod_core::{Order, Protocol, ProtocolType};
+use synod_core::{Order, ProtocolType};
 
 use super::command::Runner;
 use super::line::ScriptError;

@@ -1,10 +1,10 @@
 //! The safety properties that a protocol guarantees with a script's options. The
 //! [oracle](super::oracle) checks only these.
 
-use synod_core::{AnyOptions, AnyProtocol, Described, Order, Role};
+use synod_core::{AnyOptions, AnyProtocol, Order, Role};
 
 use crate::any_family::AnyFamily;
-use crate::family::{Family, Finality};
+use crate::family::Finality;
 
 /// What a protocol guarantees, and how the oracle inspects one of its replicas.
 pub(super) struct Guarantees {

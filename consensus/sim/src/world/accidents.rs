@@ -9,7 +9,7 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use synod_core::{Described, Index, Managed, Members, NodeId, Protocol};
+use synod_core::{Index, Managed, Members, NodeId};
 use synod_node::{
     Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerReport,
     PromisedPosition, Stop, Witnessed, read_witnessed,
@@ -19,7 +19,6 @@ use synod_wal::sim_disk::{Loss, SimDisk};
 use super::node::{Health, JoinMethod, Mount, Volume};
 use super::storage::{AppliedNote, DurableLog};
 use super::{CLUSTER, Event, World};
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};

@@ -11,7 +11,6 @@ use synod_node::{Applicant, MemberRequest};
 
 use super::nemesis::MACHINES_MAX;
 use super::{Event, Health, JoinMethod, Loss, World};
-use crate::family::Family;
 use crate::faults::{Cue, FaultKind};
 use crate::network::NODES_MAX;
 use crate::subject::Subject;

@@ -13,7 +13,7 @@ use synod_node::{MemberReply, MemberRequest};
 use super::outside::Answer;
 use super::{Calling, Event, World};
 use crate::client::{Clients, Ended};
-use crate::family::{Family, Reads, Sessions};
+use crate::family::{Reads, Sessions};
 use crate::machine::Auditable as _;
 use crate::oracle::ledger::Judging;
 use crate::subject::{RecordOf, ReplyOf, Route, Subject};

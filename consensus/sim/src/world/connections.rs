@@ -12,7 +12,6 @@ use synod_core::{Level, NodeId, Time};
 use synod_node::{Caller, Greeting, KnownPeers, LinkEvent, Rejection};
 
 use super::{CLUSTER, Event, Waits, World, turn_after_pause};
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::swarm::Changes;

@@ -15,13 +15,13 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::outline::{Epoch, Fact, Layout};
 use synod_core::repair::Condition;
-use synod_core::{Index, NodeId, Protocol, Rng};
+use synod_core::{Index, NodeId, Rng};
 use synod_wal::{Identity, Log, LogOptions, OnDamage};
 
 use super::node::Mount;
 use super::{CLUSTER, Health, World};
 use crate::disk::{Loss, SimDisk};
-use crate::family::{Family, Finality};
+use crate::family::Finality;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::FaultDuration;

@@ -11,7 +11,6 @@ use synod_node::DiskEvent;
 use synod_node::workers::Step;
 
 use super::{Event, Worker, World};
-use crate::family::Family;
 use crate::faults::Cue;
 use crate::machine::mix;
 use crate::subject::Subject;

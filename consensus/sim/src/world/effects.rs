@@ -13,7 +13,7 @@ use synod_node::Stop;
 use super::node::End;
 use super::outside::OwnedReport;
 use super::{World, foresight};
-use crate::family::{Family, Finality};
+use crate::family::Finality;
 use crate::faults::{Cue, Side};
 use crate::machine::Auditable as _;
 use crate::machine::{Applied, mix};

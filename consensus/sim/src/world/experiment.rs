@@ -9,7 +9,6 @@ use synod_core::{NodeId, Role, Time, Vector};
 
 use super::{Operator, Outcome, ReadLevel, StoredBatch, World};
 use crate::disk::SimDisk;
-use crate::family::Family;
 use crate::oracle::Violation;
 use crate::partition::Shape;
 use crate::subject::{RecordOf, Subject};

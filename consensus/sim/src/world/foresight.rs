@@ -18,7 +18,7 @@ use std::collections::BTreeSet;
 use synod_core::{Index, Members, NodeId, Role};
 
 use super::World;
-use crate::family::{Family, LogEntry};
+use crate::family::LogEntry;
 use crate::subject::Subject;
 
 /// The number of checks after an election or a configuration change. Only the first few decisions

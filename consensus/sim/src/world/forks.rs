@@ -10,11 +10,10 @@
 
 use std::time::Duration;
 
-use synod_core::{Described, NodeId};
+use synod_core::NodeId;
 
 use super::node::Health;
 use super::{LIVENESS_ELECTIONS_MAX, World};
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::oracle::ledger::Judging;
 use crate::subject::Subject;

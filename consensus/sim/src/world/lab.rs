@@ -6,7 +6,6 @@ use synod_core::{CommandId, NodeId, Rng, Role, Time};
 
 use super::{Calling, Event, Health, World};
 use crate::disk::{Loss, SimDisk};
-use crate::family::Family;
 use crate::machine::Auditable as _;
 use crate::oracle::Violation;
 use crate::partition::Shape;

@@ -7,7 +7,6 @@ use synod_replica::Packet;
 
 use super::World;
 use crate::byzantine::{Lie, LieFrequency};
-use crate::family::Family;
 use crate::subject::Subject;
 
 impl<S: Subject> World<S> {

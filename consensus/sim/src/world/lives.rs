@@ -7,7 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Protocol, Time};
+use synod_core::{Config, Level, MemberAttributes, Members, NodeId, Time};
 use synod_node::{
     Detection, DirectoryState, Exclusion, RunError, Settings, StartedRun, first_command_number,
 };
@@ -19,7 +19,6 @@ use super::storage::{AppliedNote, Storage};
 use super::{Event, FrozenOf, World, words};
 use crate::client::Ended;
 use crate::disk::Loss;
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::machine::{Auditable as _, Audited};
 use crate::oracle::ledger::Judging;

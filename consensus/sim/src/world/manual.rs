@@ -10,7 +10,6 @@ use std::collections::{BTreeMap, VecDeque};
 use synod_core::{Index, NodeId, Role, Time};
 
 use super::World;
-use crate::family::Family;
 use crate::machine::Auditable as _;
 use crate::subject::{RecordOf, Route, Subject};
 

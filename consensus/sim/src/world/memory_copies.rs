@@ -9,7 +9,6 @@ use synod_core::NodeId;
 use super::World;
 use super::node::Process;
 use crate::disk::SimDisk;
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::plan::Plan;
 use crate::subject::Subject;

@@ -84,13 +84,13 @@ use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Index, Level, Members, NodeId, Order, Protocol, Rng, Time, Vector};
+use synod_core::{Index, Level, Members, NodeId, Order, Rng, Time, Vector};
 use synod_node::{Envelope, KnownPeers};
 
 use crate::byzantine::{Memory, SharedInbox};
 use crate::client::{Clients, Roaming};
 use crate::disk::{Coverage, Loss, SimDisk};
-use crate::family::{Family, Finality, Sessions};
+use crate::family::{Finality, Sessions};
 use crate::faults::FaultKind;
 use crate::machine::{Applied, mix};
 use crate::network::Network;

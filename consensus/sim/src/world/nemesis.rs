@@ -12,7 +12,6 @@ use super::node::Sends;
 use super::words;
 use super::{Event, Health, JoinMethod, Loss, World};
 use crate::disk::Damage;
-use crate::family::Family;
 use crate::faults::{Cue, Fault, FaultKind, Target, Until};
 use crate::network::NODES_MAX;
 use crate::partition::Shape;

@@ -18,7 +18,6 @@ use synod_core::{Change, NodeId, Time};
 use super::node::Process;
 use super::{Event, Health, Outcome, World};
 use crate::disk::SimDisk;
-use crate::family::Family;
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 

@@ -14,7 +14,7 @@ use synod_core::{CommandId, Described as _, Members, NodeId, Order, Role, Time};
 use super::{Calling, Counts, Event, Health, Loss, World};
 use crate::client::Ended;
 use crate::disk::Coverage;
-use crate::family::{Consistency, Disruption, Family, Finality};
+use crate::family::{Consistency, Disruption, Finality};
 use crate::machine::Auditable as _;
 use crate::machine::Audited;
 use crate::oracle::ledger::Judging;

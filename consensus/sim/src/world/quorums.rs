@@ -11,7 +11,6 @@ use synod_core::{Change, Members, NodeId};
 use synod_replica::may_change;
 
 use super::World;
-use crate::family::Family;
 use crate::machine::mix;
 use crate::subject::Subject;
 

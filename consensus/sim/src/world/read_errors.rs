@@ -7,12 +7,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Index, NodeId, Protocol, Rng};
+use synod_core::{Index, NodeId, Rng};
 use synod_node::Envelope;
 
 use super::decay::files;
 use super::{Event, LIVENESS_ELECTIONS_MAX, World};
-use crate::family::{Family, Finality};
+use crate::family::Finality;
 use crate::faults::FaultKind;
 use crate::machine::Auditable;
 use crate::own_files::OwnFiles;

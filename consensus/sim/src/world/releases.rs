@@ -9,7 +9,6 @@ use std::time::Duration;
 use synod_core::{Level, NodeId};
 
 use super::World;
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};

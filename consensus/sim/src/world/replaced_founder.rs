@@ -20,7 +20,6 @@ use synod_node::{
 
 use super::node::JoinMethod;
 use super::{CLUSTER, World};
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 

@@ -13,7 +13,6 @@ use synod_node::{Application as _, Edit, Guard, MemberChange, MemberRequest};
 use super::nemesis::{MACHINES_MAX, VOTERS_MAX};
 use super::node::JoinMethod;
 use super::{Event, World};
-use crate::family::Family;
 use crate::faults::{Cue, FaultKind};
 use crate::machine::mix;
 use crate::oracle::ledger::Judging;

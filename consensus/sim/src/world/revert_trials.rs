@@ -4,7 +4,7 @@
 //! Unlike the reverts among the other faults, a trial also requires that the member notices, and
 //! returns to work.
 
-use synod_core::{Described, NodeId};
+use synod_core::NodeId;
 use synod_node::Greeting;
 
 use super::World;

@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_core::{Described, Index, NodeId, Time};
+use synod_core::{Index, NodeId, Time};
 use synod_node::{Stop, Witnessed};
 
 use super::accidents::VolumeCopy;
@@ -19,7 +19,7 @@ use super::memory_copies::Moment;
 use super::node::{Connections, Mount, Revert};
 use super::outside::Answer;
 use super::{Event, World};
-use crate::family::{Clocks, Family, Reads};
+use crate::family::{Clocks, Reads};
 use crate::faults::FaultKind;
 use crate::machine::digest;
 use crate::oracle::ledger::Judging;

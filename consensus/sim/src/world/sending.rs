@@ -7,12 +7,11 @@ use std::fmt::{self, Write as _};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{NodeId, Wire};
+use synod_core::NodeId;
 use synod_node::Envelope;
 use synod_replica::Packet;
 
 use super::{Body, Event, Waits, World, turn_after_pause};
-use crate::family::Family;
 use crate::faults::{FaultKind, Packets, Side};
 use crate::network::{Form, Load, NODES_MAX, PacketOutcome};
 use crate::packet::{kind_of, show_envelope};

@@ -9,7 +9,7 @@ use synod_core::{Index, NodeId};
 use synod_replica::Opening;
 
 use super::World;
-use crate::family::{Family, Finality, Reads};
+use crate::family::{Finality, Reads};
 use crate::subject::Subject;
 
 impl<S: Subject> World<S> {

@@ -8,7 +8,6 @@ use synod_core::{Coordinator, Described as _, Level, NodeId, Protocol as _, Time
 use synod_node::Detection;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::TraceKind;

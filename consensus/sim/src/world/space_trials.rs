@@ -15,7 +15,6 @@ use std::time::Duration;
 use synod_core::{Described as _, NodeId};
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
-use crate::family::Family;
 use crate::subject::{FileUsage, SpaceCommand, Subject};
 use crate::trace::TraceKind;
 

@@ -5,14 +5,13 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use synod_core::{AnyRecord, NodeId, ProtocolType, Wire};
+use synod_core::{AnyRecord, NodeId, ProtocolType};
 use synod_node::Envelope;
 use synod_replica::Replica;
 use synod_wal::{Identity, Log};
 
 use super::{Body, CLUSTER, Event, World};
 use crate::disk::SimDisk;
-use crate::family::Family;
 use crate::machine::Audited;
 use crate::subject::Subject;
 

@@ -7,7 +7,7 @@
 use std::collections::VecDeque;
 use std::sync::Arc;
 
-use synod_core::{AnyRecord, Index, Lsn, NodeId, Protocol, ProtocolType, Recovered, SnapshotRef};
+use synod_core::{AnyRecord, Index, Lsn, NodeId, ProtocolType, Recovered, SnapshotRef};
 use synod_node::DiskEvent;
 pub(crate) use synod_node::workers::AppliedNote;
 use synod_node::workers::{

@@ -11,7 +11,6 @@ use synod_core::{Described as _, NodeId};
 use synod_node::Detection;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
-use crate::family::Family;
 use crate::faults::FaultKind;
 use crate::oracle::ledger::Judging;
 use crate::subject::Subject;

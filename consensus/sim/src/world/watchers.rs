@@ -6,7 +6,6 @@ use std::time::Duration;
 use synod_core::NodeId;
 
 use super::{Event, World};
-use crate::family::Family;
 use crate::subject::{Subject, Watchers};
 
 /// The most timers that one watcher may have. Each cancelled watch adds a timer that then repeats,

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
 use send_wrapper::SendWrapper;
-use synod_core::{Described, Members, NodeId, Peer, Time};
+use synod_core::{Members, NodeId, Peer, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
 use synod_node::{Caller, Credentials, Greeting, LinkEvent, Node, Rejection};
 use tokio::sync::{oneshot, watch};

@@ -6,9 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::time::Instant;
 
-use synod_core::{
-    AnyMessage, AnyRecord, Index, Lsn, Machine, NodeId, Protocol, ReadJob, SnapshotRef, Wire,
-};
+use synod_core::{AnyMessage, AnyRecord, Index, Lsn, Machine, NodeId, ReadJob, SnapshotRef};
 use synod_net::{Address, Channel, Transport};
 use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
 use synod_replica::{Io, Packet, Piece};

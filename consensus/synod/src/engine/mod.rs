@@ -32,7 +32,7 @@ pub use synod_core::{
     AnyOptions, AnyRecord, Frozen, LeaseKeeper, Machine, Managed, Merging, ProtocolType, ReadJob,
     Tuning,
 };
-use synod_core::{Index, Protocol, Recovered, Time, WireError};
+use synod_core::{Index, Recovered, Time, WireError};
 use synod_net::{FRAME_BYTES_MAX, Identity, PageFuture, PeerListener};
 pub use synod_node::workers::{FileGuard, Intake};
 pub use synod_node::{

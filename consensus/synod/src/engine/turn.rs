@@ -13,7 +13,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use std::time::{Duration, Instant};
 
 use bytes::Bytes;
-use synod_core::{Coordinator, NodeId, Time, Wire};
+use synod_core::{Coordinator, NodeId, Time};
 use synod_node::{Envelope, Node};
 
 use super::host::EngineHost;

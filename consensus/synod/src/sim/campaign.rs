@@ -7,7 +7,6 @@ use std::time::{Duration, Instant};
 use std::{env, fs, io, thread};
 
 use synod_sim::any_family::AnyFamily;
-use synod_sim::family::Family;
 use synod_sim::oracle::Violation;
 use synod_sim::swarm::{self, RunOptions};
 use synod_sim::trace::{Filter, Recorder, TraceEvent, TraceKind};

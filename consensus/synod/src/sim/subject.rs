@@ -7,7 +7,7 @@ use std::rc::Rc;
 use bytes::Bytes;
 use synod_core::Rng;
 use synod_sim::client::Ended;
-use synod_sim::family::{Consistency, Family};
+use synod_sim::family::Consistency;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
 use synod_sim::subject::{RecordOf, Route, Start, Subject};

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 
 use anyhow::{Context as _, Result, bail};
 use synod_chart::{Color, Delivery, Sequence};
-use synod_core::{Command, Index, NodeId, Protocol};
+use synod_core::{Command, Index, NodeId};
 use synod_replica::{Packet, Replica};
 use synod_sim::Tally;
 use synod_sim::family::Family;

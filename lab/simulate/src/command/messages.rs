@@ -10,9 +10,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use synod_chart::text::{self, paragraph};
-use synod_core::{
-    Command, Described as _, Members, NodeId, Protocol, ProtocolType, Role, Time, Wire,
-};
+use synod_core::{Command, Described as _, Members, NodeId, ProtocolType, Role, Time};
 use synod_sim::families::{MultiPaxosFamily, PaxosFamily};
 use synod_sim::family::Family;
 use synod_sim::script::Cluster;

@@ -20,7 +20,7 @@ use bytes::Bytes;
 use synod_core::{CommandId, NodeId, Order, Rng, Time};
 use synod_kv::auth::AuthOp;
 use synod_kv::op::{Alarm, AlarmAction, AlarmKind, DeleteRange, Op, Put};
-use synod_sim::family::{Consistency, Family};
+use synod_sim::family::Consistency;
 use synod_sim::mutants::Mutant;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use synod_core::{Order, Rng};
-use synod_sim::family::{Family, Finality};
+use synod_sim::family::Finality;
 use synod_sim::swarm::WORKLOADS;
 use synod_sim::world::Plan;
 
