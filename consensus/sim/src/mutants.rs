@@ -5,8 +5,6 @@
 
 use std::marker::PhantomData;
 
-use synod_core::Described as _;
-
 use crate::any_family::AnyFamily;
 pub use crate::subject::Mutant;
 use crate::subject::Subject;

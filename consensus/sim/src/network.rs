@@ -147,7 +147,8 @@ impl Network {
     }
 
     fn link(&mut self, from: NodeId, to: NodeId) -> &mut Link {
-        let (from, to) = (from.0 as usize, to.0 as usize);
+        let from = from.0 as usize;
+        let to = to.0 as usize;
         assert!(from < NODES_MAX && to < NODES_MAX, "a world has fewer replicas than that");
         if self.links.len() <= from {
             self.links.resize(from + 1, Vec::new());

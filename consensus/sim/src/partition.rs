@@ -85,7 +85,8 @@ impl Shape {
         let cuts_outgoing = rng.below(2) == 0;
         let minority = 1 + rng.below((n as u64 / 2).max(1)) as usize;
         let is_cut = |from: NodeId, to: NodeId| {
-            let (a, b) = (place(from), place(to));
+            let a = place(from);
+            let b = place(to);
             match self {
                 Shape::OneAlone | Shape::Flapping => a == 0 || b == 0,
                 Shape::Halves => (a < minority) != (b < minority),

@@ -11,7 +11,7 @@
 
 use std::time::Duration;
 
-use synod_core::{AnyOptions, Described as _, NodeId, Order, Rng, Time};
+use synod_core::{AnyOptions, NodeId, Order, Rng, Time};
 
 pub use synod_node::Detection;
 use synod_node::manages_members;
@@ -107,7 +107,8 @@ pub fn draw<S: Subject>(
     let nodes = match wishes.nodes {
         Some(nodes) if possible.contains(&nodes) => nodes,
         Some(nodes) => {
-            let (low, high) = (*possible.start(), *possible.end());
+            let low = *possible.start();
+            let high = *possible.end();
             return Err(RunOptionsError::Nodes { protocol: family.name(), nodes, low, high });
         }
         None => usual_nodes(&mut rng, *possible.start(), *possible.end()),

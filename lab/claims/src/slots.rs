@@ -15,7 +15,7 @@ use std::time::Duration;
 use anyhow::{Context as _, Result, anyhow, ensure};
 use bytes::Bytes;
 use serde::Serialize;
-use synod_core::{Command, Members, NodeId, ProtocolType, Rng, Time, Wire as _};
+use synod_core::{Command, Members, NodeId, ProtocolType, Rng, Time};
 use synod_protocols::multipaxos::MultiPaxos;
 use synod_protocols::raft::Raft;
 use synod_sim::network::{LinkOrder, Load, Network, PacketOutcome, Rates};

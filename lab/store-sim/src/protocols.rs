@@ -7,7 +7,7 @@
 use std::ops::RangeInclusive;
 use std::time::Duration;
 
-use synod_core::{Described as _, Order, Rng};
+use synod_core::{Order, Rng};
 use synod_sim::any_family::{AnyFamily, erase};
 use synod_sim::endurance::{LongRun, LongRunResult};
 use synod_sim::families::{self, Simulated};

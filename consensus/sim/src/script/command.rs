@@ -266,7 +266,8 @@ impl CommandLine<'_> {
                 cluster.cut.insert((from, to));
             }
             "heal" if self.words.len() > 1 => {
-                let (a, b) = (self.node(1, cluster)?, self.node(2, cluster)?);
+                let a = self.node(1, cluster)?;
+                let b = self.node(2, cluster)?;
                 cluster.cut.retain(|link| *link != (a, b) && *link != (b, a));
             }
             "heal" => cluster.cut.clear(),

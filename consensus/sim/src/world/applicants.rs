@@ -6,7 +6,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Members, NodeId, Protocol as _};
+use synod_core::{Members, NodeId};
 use synod_node::{Applicant, MemberRequest};
 
 use super::nemesis::MACHINES_MAX;

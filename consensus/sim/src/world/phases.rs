@@ -9,7 +9,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use synod_core::{CommandId, Described as _, Members, NodeId, Order, Role, Time};
+use synod_core::{CommandId, Members, NodeId, Order, Role, Time};
 
 use super::{Calling, Counts, Event, Health, Loss, World};
 use crate::client::Ended;

@@ -12,7 +12,7 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use synod_core::{Described as _, NodeId};
+use synod_core::NodeId;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
 use crate::subject::{FileUsage, SpaceCommand, Subject};

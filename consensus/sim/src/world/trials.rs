@@ -7,7 +7,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Described as _, NodeId};
+use synod_core::NodeId;
 use synod_node::Detection;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
@@ -70,7 +70,8 @@ impl<S: Subject> World<S> {
         else {
             return;
         };
-        let (status, (written, durable)) = (replica.status(), replica.log_marks());
+        let status = replica.status();
+        let (written, durable) = replica.log_marks();
         let mut voters = status.peers.iter().filter(|peer| status.members.is_voter(peer.id));
         if written > durable
             || voters.any(|peer| peer.silent.is_none_or(|silent| silent > heartbeat * 5 / 4))

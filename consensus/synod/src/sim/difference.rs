@@ -10,7 +10,8 @@ const WIDTH_MAX: usize = 160;
 
 /// The fields in which two named values differ, one on each line.
 pub(super) fn between(one: (&str, &dyn Debug), other: (&str, &dyn Debug)) -> String {
-    let (left, right) = (leaves(one.1), leaves(other.1));
+    let left = leaves(one.1);
+    let right = leaves(other.1);
     // The order is ignored first, because equal hash maps print in different orders.
     let mut surplus = [surplus(&left, &right), surplus(&right, &left)];
     if surplus.iter().all(Vec::is_empty) {

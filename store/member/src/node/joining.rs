@@ -143,7 +143,8 @@ async fn forbid_amnesia(
 ) -> Result<(), MemberError> {
     let mut asking = tokio::task::JoinSet::new();
     for address in others {
-        let (address, security) = ((*address).clone(), security.clone());
+        let address = (*address).clone();
+        let security = security.clone();
         asking.spawn(async move {
             let answer = ask(&address, &security).await;
             (address, answer)

@@ -226,7 +226,8 @@ impl Process<'_> {
         let Some((leader, page)) = survey.leaders().next() else {
             return self.without_leader(survey);
         };
-        let (name, token) = (&self.settings.name, &self.settings.founding.cluster.token);
+        let name = &self.settings.name;
+        let token = &self.settings.founding.cluster.token;
         let peer_urls: Vec<_> = self.urls.iter().map(Address::to_string).collect();
         let urls = peer_urls.join(",");
         let applicant =
