@@ -58,7 +58,10 @@ impl Pipe {
         let (socket, ahead) = socket.into_parts();
         let mut ahead = &ahead[..];
         while !ahead.is_empty() {
-            session.read_tls(&mut ahead)?;
+            // After the peer's `close_notify`, rustls consumes nothing, so the rest is dropped.
+            if session.read_tls(&mut ahead)? == 0 {
+                break;
+            }
             session.process_new_packets().map_err(|error| io::Error::other(sentence(&error)))?;
         }
         Ok(Pipe { socket, session: Mutex::new(session) })
@@ -151,7 +154,11 @@ impl Pipe {
             if arrived.is_empty() {
                 return Ok(out.len() - before);
             }
-            session.read_tls(&mut arrived)?;
+            // After the peer's `close_notify`, rustls consumes nothing. The rest must be ignored
+            // (RFC 8446, section 6.1).
+            if session.read_tls(&mut arrived)? == 0 {
+                return Ok(out.len() - before);
+            }
         }
     }
 }

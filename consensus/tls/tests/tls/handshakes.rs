@@ -143,3 +143,33 @@ async fn strangers_are_refused() {
     let (_, client) = pair(&open, &sides.client(false), "localhost").await;
     client.expect("the client trusts the new one");
 }
+
+/// rustls does not consume such bytes, so a loop that waits for that never ends.
+#[tokio::test]
+async fn a_pipe_ignores_bytes_after_close_notify() {
+    let sides = Sides::new();
+    let (server, from_server) = tokio::net::UnixStream::pair().expect("sockets");
+    let (client, from_client) = tokio::net::UnixStream::pair().expect("sockets");
+    let (mut from_server, mut to_server) = from_server.into_split();
+    let (mut from_client, mut to_client) = from_client.into_split();
+    tokio::spawn(async move { tokio::io::copy(&mut from_client, &mut to_server).await });
+    let relay = tokio::spawn(async move {
+        tokio::io::copy(&mut from_server, &mut to_client).await.expect("relayed");
+        // This is more than rustls reads together with the alert.
+        to_client.write_all(&[0; 10_000]).await.expect("written");
+    });
+    let (server_side, client_side) = (sides.server(false), sides.client(false));
+    let (server, client) = tokio::join!(
+        handshake::accept(Socket::from(server), server_side.current(), PATIENCE),
+        handshake::connect(Socket::from(client), client_side.current(), "localhost", PATIENCE),
+    );
+    let mut server = server.expect("accepted");
+    let pipe = Pipe::new(client.expect("connected")).expect("a pipe");
+    say(&mut server, b"bye").await;
+    server.shutdown().await.expect("closed");
+
+    let mut heard = BytesMut::new();
+    while pipe.read(&mut heard).await.expect("read") > 0 {}
+    assert_eq!(&heard[..], b"bye");
+    relay.await.expect("no panic");
+}
