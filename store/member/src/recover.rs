@@ -420,7 +420,7 @@ fn replay(replica: &mut Replica<SharedMachine>, until: Opening) -> Result<(), Ha
         let has_more = replica.deadline() == Some(Time::ZERO);
         let has_reached_goal = until == Opening::Alone || replica.opening() == until;
         if !has_more && has_reached_goal {
-            break;
+            return Ok(());
         }
         replica.durable(now, nowhere.written);
         if !has_more {
@@ -428,6 +428,8 @@ fn replay(replica: &mut Replica<SharedMachine>, until: Opening) -> Result<(), Ha
             replica.tick(now);
         }
     }
+    // An error would deny the operator the state that was reached, which may be the only copy.
+    tracing::warn!("the replay of the log did not finish; the state may lack its last entries");
     Ok(())
 }
 
