@@ -559,9 +559,9 @@ async fn shut_down(
         tracer.flush(TRACES_MAX).await;
     }
     node.engine().stop();
-    let outcome = flatten(event_loop.await);
+    flatten(event_loop.await)?;
     tracing::info!(name = settings.name, "the member has stopped cleanly");
-    outcome
+    Ok(())
 }
 
 /// Converts the end of the event loop's task, by an error or a panic, into the member's result.
