@@ -45,7 +45,9 @@ enum Fingerprint {
 impl Fingerprint {
     fn of(path: &Path) -> Fingerprint {
         let Ok(found) = fs::metadata(path) else { return Fingerprint::Unsettled };
-        let changed = UNIX_EPOCH + Duration::from_secs(found.ctime().max(0).unsigned_abs());
+        let changed = UNIX_EPOCH
+            + Duration::from_secs(found.ctime().max(0).unsigned_abs())
+            + Duration::from_nanos(found.ctime_nsec().unsigned_abs());
         match SystemTime::now().duration_since(changed) {
             Ok(age) if age > SETTLED_AFTER => Fingerprint::File {
                 device: found.dev(),
