@@ -2,7 +2,8 @@
 //!
 //! All have the same timeout, so a queue in order of arrival is enough. A command that a protocol
 //! refused, and so certainly did not commit, is proposed again while its client waits: an election
-//! costs latency, not an error. A wait that is set aside for such a retry is *parked*.
+//! costs latency, not an error. A wait that is set aside for such a retry is *parked*. Commands and
+//! barriers are parked only if `Settings::waits_for_leader` is set.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -47,7 +48,7 @@ pub(crate) enum BarrierPurpose {
     /// A command that not every release knows waits for the list of members. The number is its key
     /// in `GatedCommands`.
     Gate(u64),
-    /// The first mark of the history, with its number.
+    /// The first *mark*, a command whose random number identifies the history, with that number.
     FirstMark(u64),
     /// The publication of this member's attributes.
     Publish,
@@ -165,7 +166,8 @@ impl<C: Callers> Waiters<C> {
     }
 
     /// Whether somebody waits for a command with the same number as this one, but with another
-    /// payload.
+    /// payload. Then the number was used twice, because this member's machine was reverted or
+    /// cloned, and the waiting client must not get the reply.
     pub(crate) fn awaits_other_command(&self, applied: &synod_core::Command) -> bool {
         let Some(waiting) = self.commands.get(applied.id.number) else { return false };
         // On the leader both share their memory, which saves comparing the bytes.
@@ -363,7 +365,8 @@ impl<C: Callers> Waiters<C> {
         self.commands.is_empty() && self.barriers.is_empty()
     }
 
-    /// Whether exactly one reader waits for a barrier, and nobody waits for a command.
+    /// Whether exactly one reader waits for a barrier, and nobody waits for a command. The host may
+    /// then poll instead of sleeping, to answer sooner.
     pub(crate) fn is_one_read(&self) -> bool {
         self.commands.is_empty()
             && self.barriers.len() == 1

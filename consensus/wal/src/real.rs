@@ -22,7 +22,7 @@ const LARGEST_PAGE_BYTES: u64 = 64 << 10;
 #[cfg(target_os = "linux")]
 const PIECE_BYTES: u64 = 512 << 10;
 
-/// A directory of the operating system. Only one process can open it at a time.
+/// A directory of the operating system. Either one writer or several readers can have it open.
 #[derive(Debug)]
 pub struct RealDisk {
     folder: PathBuf,
@@ -88,7 +88,8 @@ impl RealDisk {
     /// Opens a directory only for reading, so it may be on a read-only file system.
     ///
     /// # Errors
-    /// [`LogError::InUse`] if another process has it open; [`LogError::Io`] if it cannot be opened.
+    /// [`LogError::InUse`] if another process has it open for writing; [`LogError::Io`] if it
+    /// cannot be opened.
     pub fn read_only(folder: impl Into<PathBuf>) -> Result<RealDisk, LogError> {
         let folder = folder.into();
         let shown = folder.display().to_string();
@@ -284,6 +285,8 @@ impl Disk for RealDisk {
         fs::remove_file(self.place(name))
     }
 
+    /// Holds a file open before it is removed or replaced, so that its space can be freed in steps.
+    /// Freeing a large file at once would delay every sync on the disk.
     fn retire(&self, name: &str) -> Option<Retired> {
         // Not a copy of `handle`: a failed sync is reported once for all copies, and the log must
         // see it.
@@ -433,6 +436,8 @@ impl DiskFile for RealFile {
         self.file.sync_all()
     }
 
+    /// Syncs, and on Linux drops the page cache from the offset `from` on: after a failed sync, the
+    /// cache may hold bytes that the disk does not have.
     #[cfg_attr(not(target_os = "linux"), allow(unused_variables))]
     fn settle(&self, from: u64) -> io::Result<()> {
         // A read-only file system may refuse a sync, and its page cache may have the last copy.

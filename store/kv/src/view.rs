@@ -112,7 +112,8 @@ impl View {
                 let record = self.arena.record(at);
                 if let Some(before) = before {
                     // A version is needed until its successor is compacted, but a tombstone for at
-                    // most one revision after its own.
+                    // most one revision after its own. It survives the compaction of its own
+                    // revision, so that a watch from there still reports the deletion.
                     let end = if before.tombstone {
                         record.main().min(before.main() + 1)
                     } else {

@@ -57,6 +57,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Fails, naming the member, if any member may not know commands of this level.
     fn check_all_know(&self, needed: Level) -> Result<(), Failure> {
         mutant!(IgnoresOlderMembers => return Ok(()));
+        // A *barred* member is one that this member has disconnected for its older release. It
+        // counts too, because a lagging peer may not bar it yet, and may send it the command.
         match self.roster.member_below(needed).or_else(|| self.roster.barred_below(needed)) {
             Some(member) => Err(Failure::OlderMember(member)),
             None => Ok(()),

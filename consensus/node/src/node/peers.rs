@@ -18,7 +18,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             .unwrap_or(Ok(()))?;
         let Greeting { from, credentials, .. } = greeting;
         let admission = self.roster.admit(now, greeting, self.context());
-        // A refusal can change the peers too: the host must disconnect a peer that is now barred.
+        // A refusal can change the peers too: the host must disconnect a peer that is now *barred*,
+        // because it could be sent a command that its release does not know.
         self.update_peers(now);
         admission?;
         self.drive_history(now, |guard, view, out| guard.on_admitted(view, from, credentials, out));

@@ -188,8 +188,8 @@ impl<E: LogEntry> Log<E> {
     }
 
     /// Returns the next entries for a peer and the position before them, and counts them as sent.
-    /// Returns `None` if the peer has been sent everything. The caller must send a snapshot instead
-    /// if the peer's next entry is no longer kept.
+    /// Returns `None` if the peer has been sent everything and its log is known to match. The
+    /// caller must send a snapshot instead if the peer's next entry is no longer kept.
     pub(crate) fn next_append(
         &self,
         peer: &mut Progress,

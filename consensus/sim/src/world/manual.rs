@@ -20,7 +20,8 @@ pub enum ReadLevel {
     Linearizable,
     /// Everything that this client has written and read before: its session token.
     Session,
-    /// Only the replica's present state.
+    /// Only the replica's present state. But a read that finds the replica paused also waits for
+    /// the session token.
     Local,
 }
 

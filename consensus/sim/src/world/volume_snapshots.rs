@@ -21,6 +21,7 @@ impl<S: Subject> World<S> {
     /// Copies the volumes one after the other while a client writes, and starts all members on the
     /// copies.
     pub(super) fn put_all_volumes_back(&mut self, voters: &[NodeId]) {
+        // Without repair, a member on an older copy is excluded, and cannot reach the newest copy.
         if !self.plan.properties().is_repairable {
             return;
         }

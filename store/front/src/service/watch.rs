@@ -216,6 +216,8 @@ impl Service {
     ) -> Result<(), Status> {
         if let Some(RequestUnion::CreateRequest(create)) = &request.request_union {
             let call = if create.start_revision > 0 { Call::WatchFrom } else { Call::Watch };
+            // A protocol may support watches, but not from a given revision. This refusal ends the
+            // whole stream. The level is ignored for watches.
             self.allow(call, Level::Linearizable)?;
         }
         // Each request identifies the user again, which also keeps a simple token alive.

@@ -90,7 +90,8 @@ impl Account {
             self.quota.keys.checked_sub(deleted.keys as u64).expect("deleted keys were counted");
         self.quota.bytes += deleted.tombstone_bytes;
         *self.freed_at(main) += deleted.bytes;
-        // A tombstone survives the compaction of its own revision.
+        // A tombstone survives the compaction of its own revision, so that a watch from there still
+        // reports the deletion.
         *self.freed_at(main + 1) += deleted.tombstone_bytes;
     }
 

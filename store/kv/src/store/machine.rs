@@ -65,10 +65,13 @@ impl Machine for Store {
         self.become_state(State::read(source, self.files())?)
     }
 
+    /// Makes a snapshot self-contained. A *linked* snapshot only names the files of long values,
+    /// and a peer does not have those files.
     fn for_peer(&self, snapshot: &SnapshotRef) -> io::Result<SnapshotRef> {
         crate::linked::whole(snapshot, self.files())
     }
 
+    /// Returns the work of `for_peer` as a job, because it reads the disk.
     fn for_peer_job(&self, snapshot: &SnapshotRef) -> ReadJob<io::Result<SnapshotRef>> {
         let snapshot = snapshot.clone();
         let files = self.files().cloned();
@@ -109,6 +112,8 @@ impl Tuning for Store {
     }
 }
 
+/// For a *convergent* store, whose protocol has no total order. `stamped` announces the stamp of
+/// each delivery, even one without commands; the commands follow through `apply_stamped`.
 impl Merging<Reply, FrozenStore> for Store {
     fn stamped(&mut self, stamp: &Stamp) {
         self.take_stamp(stamp);
@@ -166,6 +171,8 @@ impl Store {
         self.scrub = Scrub::default();
         self.upkeep = Upkeep {
             is_reclaim_due: true,
+            // If the snapshot holds long values that are now in this member's files too, a linked
+            // snapshot should replace it.
             wants_snapshot: state.can_be_linked,
             ..Upkeep::default()
         };
@@ -181,9 +188,10 @@ impl Store {
         Ok(())
     }
 
-    /// Takes over the marks of a snapshot. If the snapshot is this replica's own, from before a
-    /// restart, its history continues. Otherwise the local history has ended, and watchers cannot
-    /// continue in the other one.
+    /// Takes over the *marks* of a snapshot: the clock and origin of the last writes, which decide
+    /// between concurrent writes. If the snapshot is this replica's own, from before a restart, its
+    /// history continues. Otherwise the local history has ended, and watchers cannot continue in
+    /// the other one.
     fn take_over(&mut self, mut theirs: Convergent) {
         let own = self.convergent.take().expect("the caller compared the kinds");
         // After a restart, the store has applied no delivery when it restores its own snapshot.

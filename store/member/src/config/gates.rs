@@ -15,10 +15,11 @@ const GATES: &[(&str, &str)] = &[
 ];
 
 /// Gates for internals of etcd that Synod does not have. They are accepted, with a warning if they
-/// are turned on.
+/// are turned on: all set the flag `experimental-inner-gates`, which has no other effect.
 const INNER: &[&str] = &["AllAlpha", "AllBeta", "FastLeaseKeepAlive", "PriorityRequest"];
 
-/// The flags that the value sets, each with its own value.
+/// The flags that the value sets, each with its own value. The caller must check that the values
+/// are booleans; a gate without `=` has an empty value.
 ///
 /// # Errors
 /// If a gate does not exist.
