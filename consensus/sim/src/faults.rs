@@ -144,8 +144,8 @@ impl FaultSet {
     }
 
     /// Parses a list that is separated by commas, from left to right. A name adds its kind, and
-    /// `-name` removes it. `all` and `none` replace the set so far, and an empty item counts as
-    /// `none`. A list that begins with `-name` starts from all kinds.
+    /// `-name` removes it. `all` and `none` replace the set so far, `-all` empties it, and an empty
+    /// item is ignored. A list that begins with `-name` starts from all kinds.
     ///
     /// # Errors
     /// The unknown name, with its column.
@@ -158,8 +158,10 @@ impl FaultSet {
                 None => (word, false),
             };
             set = match (name, FaultKind::ALL.iter().find(|kind| kind.name() == name)) {
+                ("", _) => set,
+                ("all", _) if removes => FaultSet::NONE,
                 ("all", _) => FaultSet::all(),
-                ("none" | "", _) => FaultSet::NONE,
+                ("none", _) => FaultSet::NONE,
                 (_, Some(kind)) if removes => set.without(*kind),
                 (_, Some(kind)) => set.with(*kind),
                 (_, None) => return Err(UnknownFault { name: name.to_owned(), column }),
@@ -376,5 +378,13 @@ mod tests {
         assert!(!FaultSet::parse("-rot").expect("rot exists").has(FaultKind::Rot));
         let wrong = FaultSet::parse("loss,lss").expect_err("there is no lss");
         assert_eq!((wrong.name.as_str(), wrong.column), ("lss", 6));
+    }
+
+    /// A stray comma must not turn a campaign into one without faults.
+    #[test]
+    fn empty_items_are_ignored_and_all_can_be_removed() {
+        assert_eq!(FaultSet::parse("loss,"), FaultSet::parse("loss"));
+        assert_eq!(FaultSet::parse(""), Ok(FaultSet::NONE));
+        assert_eq!(FaultSet::parse("-all"), Ok(FaultSet::NONE));
     }
 }
