@@ -90,11 +90,12 @@ impl Runner {
         text: &str,
         effects: &mut String,
     ) -> Result<(), ScriptError> {
-        let (quiet, rest) = match text.strip_prefix("quietly ") {
-            Some(rest) => (true, rest),
-            None => (false, text),
-        };
-        let line = CommandLine::new(number, rest);
+        let quiet = text.starts_with("quietly ");
+        let mut line = CommandLine::new(number, text);
+        if quiet {
+            // The other words keep their columns in the whole line.
+            line.words.remove(0);
+        }
         if let Some(cluster) = &mut self.cluster {
             cluster.lost.clear();
         }
