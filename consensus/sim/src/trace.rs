@@ -213,7 +213,7 @@ impl Recorder {
     pub fn take(&self) -> Vec<TraceEvent> {
         self.recording
             .as_ref()
-            .map(|recording| std::mem::take(&mut recording.borrow_mut().happenings))
+            .map(|recording| std::mem::take(&mut *recording.borrow_mut()).happenings)
             .unwrap_or_default()
     }
 }
