@@ -13,8 +13,8 @@ synod_core::mutants! {
     /// Delivers a cast before what it depends on, in the order of its origin alone (causal order
     /// becomes FIFO).
     IgnoresDependencies,
-    /// Lists only dependencies that its last cast did not, and so forgets what it read from others
-    /// since a restart.
+    /// Lists only the older half of each other origin's accepted casts as dependencies, and so
+    /// forgets what it read recently.
     ForgetsWhatItRead,
     /// Its clock does not advance on accepting a later cast: its next write may lose against a
     /// value it had read.
