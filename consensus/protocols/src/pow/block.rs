@@ -12,7 +12,7 @@ use std::fmt;
 
 use bytes::BytesMut;
 use synod_core::wire::{Reader, put_u64};
-use synod_core::{Batch, NodeId, Wire, WireError, batch_bytes};
+use synod_core::{Batch, CommandId, NodeId, Wire, WireError, batch_bytes};
 
 use super::header::{Hash, Header, double_sha};
 
@@ -63,10 +63,10 @@ impl Block {
         batch_bytes(&self.batch) + OVERHEAD_BYTES
     }
 
-    /// Whether it contains a command twice.
-    pub(super) fn repeats(&self) -> bool {
+    /// The first command that repeats an earlier command of this block, if any.
+    pub(super) fn repeated(&self) -> Option<CommandId> {
         let mut seen = BTreeSet::new();
-        !self.batch.iter().all(|command| seen.insert(command.id))
+        self.batch.iter().map(|command| command.id).find(|id| !seen.insert(*id))
     }
 }
 
@@ -207,7 +207,8 @@ mod tests {
             ..two.clone()
         };
         assert_eq!(doubled.merkle_root(), two.merkle_root(), "CVE-2012-2459");
-        assert!(doubled.repeats() && !two.repeats());
+        assert_eq!(doubled.repeated(), Some(two.batch[1].id));
+        assert_eq!(two.repeated(), None);
     }
 
     /// Blocks come back from their encoding as they were.

@@ -66,8 +66,7 @@ pub enum Invalid {
         /// The limit.
         bytes_max: usize,
     },
-    /// A command is on the chain already, or twice in the block. In the second case the ID is that
-    /// of the block's first command, which need not be the repeated command.
+    /// A command is on the chain already, or twice in the block.
     #[error("{0:?} is in the chain already")]
     Repeated(CommandId),
     /// A command's number is too far below others of its origin.
@@ -92,10 +91,10 @@ pub(super) fn check_alone(block: &Block, options: &Options) -> Result<(), Invali
         return Err(Invalid::TooLarge { bytes, bytes_max: options.block_bytes_max });
     }
     // The merkle root does not rule this out: repeating the last commands can leave it unchanged.
-    let repeats = block.repeats();
-    mutant!(options, MinedTwice => let repeats = false);
-    if repeats {
-        return Err(Invalid::Repeated(block.batch[0].id));
+    let repeated = block.repeated();
+    mutant!(options, MinedTwice => let repeated = None);
+    if let Some(id) = repeated {
+        return Err(Invalid::Repeated(id));
     }
     // The work covers only the header. Anyone could otherwise attach other commands to it.
     mutant!(options, NoMerkle => return Ok(()));
