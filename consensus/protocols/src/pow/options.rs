@@ -201,8 +201,15 @@ impl Options {
             "tree_bytes_max" => self.tree_bytes_max = value.parse().ok()?,
             "past_bytes_max" => self.past_bytes_max = value.parse().ok()?,
             "answer_bytes_max" => self.answer_bytes_max = value.parse().ok()?,
-            // This resets every other option except `spacing`, so it must come before them.
-            "drawn" => *self = Options::drawn(self.spacing, Duration::parse(value)?),
+            // This resets every other option except `spacing` and `mutant`, so it must come before
+            // them.
+            "drawn" => {
+                *self = Options {
+                    #[cfg(feature = "mutants")]
+                    mutant: self.mutant,
+                    ..Options::drawn(self.spacing, Duration::parse(value)?)
+                };
+            }
             "rate" => self.mining = Mining::Drawn { rate: value.parse().ok()? },
             #[cfg(feature = "mutants")]
             "mutant" => {
