@@ -251,9 +251,13 @@ impl Service {
             failure: vec![TxnOp::Range(get)],
         });
         let op = self.sign(who, &op).await?;
+        if self.would_raise_alarm(&op) {
+            Box::pin(self.refuse_without_alarm(&op)).await?;
+        }
+        let client = who.client;
         let backend = self.backend.clone();
         let creating = async move {
-            let Reply { revision, result } = backend.propose(op).await?;
+            let Reply { revision, result } = backend.propose_for(client, op).await?;
             let reply = result?;
             let OpReply::Txn(txn) = reply else { return Err(status::mismatched(&reply)) };
             let mut ticket = Ticket {
