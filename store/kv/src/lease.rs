@@ -82,6 +82,16 @@ impl Leases {
         self.leases.range((Bound::Excluded(id), Bound::Unbounded)).map(|(id, lease)| (*id, lease))
     }
 
+    /// Up to `count` lease IDs in ascending order: those after `last`, or the first ones if it is
+    /// `None`.
+    #[must_use]
+    pub fn next_ids(&self, last: Option<i64>, count: usize) -> Vec<i64> {
+        match last {
+            Some(last) => self.after(last).map(|(id, _)| id).take(count).collect(),
+            None => self.iter().map(|(id, _)| id).take(count).collect(),
+        }
+    }
+
     /// The ID, TTL and remaining seconds of each lease: what a snapshot stores.
     pub(crate) fn saved(&self) -> Vec<(i64, i64, i64)> {
         self.iter().map(|(id, lease)| (id, lease.ttl, lease.remaining)).collect()

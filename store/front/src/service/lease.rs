@@ -149,22 +149,21 @@ impl Service {
     /// Checks that a user may list the leases. As in etcd, it must be allowed to read all their
     /// keys.
     async fn check_leases(&self, who: &Requester) -> Result<(), Status> {
-        let mut last = i64::MIN;
+        let mut last = None;
         while self.is_auth_enabled() {
             {
                 let store = self.backend.store().read();
                 if who.check(&store, |auth, caller| auth.administer(caller)).is_ok() {
                     return Ok(());
                 }
-                let ids: Vec<i64> =
-                    store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
+                let ids: Vec<i64> = store.leases().next_ids(last, AT_A_TIME);
                 for id in &ids {
                     who.check(&store, |auth, caller| {
                         auth.lease(caller, Touch::Read, store.leases(), *id)
                     })?;
                 }
                 match ids.last() {
-                    Some(id) if ids.len() == AT_A_TIME => last = *id,
+                    Some(id) if ids.len() == AT_A_TIME => last = Some(*id),
                     _ => return Ok(()),
                 }
             }

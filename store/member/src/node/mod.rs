@@ -192,19 +192,18 @@ impl Backend for Handle {
             // The leases are collected in portions, because the event loop shares this thread. They
             // are returned in the order of their remaining time.
             let mut timed = Vec::new();
-            let mut last = i64::MIN;
+            let mut last = None;
             loop {
                 let before = timed.len();
                 {
                     let mut store = self.0.store.write();
-                    let ids: Vec<i64> =
-                        store.leases().after(last).map(|(id, _)| id).take(AT_A_TIME).collect();
+                    let ids: Vec<i64> = store.leases().next_ids(last, AT_A_TIME);
                     timed.extend(ids.into_iter().map(|id| (store.lessor().remaining(id, now), id)));
                 }
                 if timed.len() < before + AT_A_TIME {
                     break;
                 }
-                last = timed.last().map_or(last, |(_, id)| *id);
+                last = timed.last().map(|(_, id)| *id);
                 tokio::task::yield_now().await;
             }
             let timed_bytes = size_of_val(&timed[..]);
