@@ -261,7 +261,13 @@ fn run_for(
     if pair.value.len() <= VARIABLE_MAX {
         command.env("ETCD_WATCH_VALUE", quoted(&pair.value));
     }
-    let mut child = command.stdin(Stdio::piped()).spawn()?;
+    let mut child = match command.stdin(Stdio::piped()).spawn() {
+        // Quoting can make a value several times longer, and so too long for a variable.
+        Err(error) if error.kind() == std::io::ErrorKind::ArgumentListTooLong => {
+            command.env_remove("ETCD_WATCH_VALUE").spawn()?
+        }
+        spawned => spawned?,
+    };
     if let Some(mut input) = child.stdin.take() {
         // The command need not read its input.
         let _ = input.write_all(&pair.value);
