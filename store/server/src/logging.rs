@@ -26,6 +26,7 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: impl Into<LogOutput
     let level_max = filter.level_max();
     let filter = filter_fn(move |event| filter.enables(event)).with_max_level_hint(level_max);
     let outputs = Outputs::open(outputs.into());
+    let has_colour = wants_colour(&outputs);
     let writer = move || outputs.clone();
     let builder = tracing_subscriber::fmt()
         .with_max_level(level_max)
@@ -37,7 +38,7 @@ pub(crate) fn start(level: &str, format: LogFormat, outputs: impl Into<LogOutput
     // A second start in one process (in tests) keeps the first logger.
     let _ = match format {
         LogFormat::Json => builder.event_format(EtcdJson).finish().with(filter).try_init(),
-        LogFormat::Console => builder.with_ansi(wants_colour()).finish().with(filter).try_init(),
+        LogFormat::Console => builder.with_ansi(has_colour).finish().with(filter).try_init(),
     };
 }
 
@@ -90,10 +91,17 @@ impl io::Write for Outputs {
     }
 }
 
-/// Whether to use colours: only on a terminal, and not with `NO_COLOR` (<https://no-color.org>).
-fn wants_colour() -> bool {
+/// Whether to use colours: only if every destination is a terminal, and not with `NO_COLOR`
+/// (<https://no-color.org>).
+fn wants_colour(outputs: &Outputs) -> bool {
     use std::io::IsTerminal;
-    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty()) && io::stderr().is_terminal()
+    let is_terminal = |output: &Output| match output {
+        Output::Stderr => io::stderr().is_terminal(),
+        Output::Stdout => io::stdout().is_terminal(),
+        Output::File(_) => false,
+    };
+    std::env::var_os("NO_COLOR").is_none_or(|value| value.is_empty())
+        && outputs.0.iter().all(is_terminal)
 }
 
 /// One flat JSON object per line, with etcd's field names.
