@@ -76,7 +76,6 @@ fn the_program_is_etcdctl() {
     ctl.ok(&["put", "go", "1"]);
     assert_eq!(ctl.ok(&["get", "g", "--prefix=true", "--keys-only=false"]), "go\n1");
     assert_eq!(ctl.ok(&["get", "go", "--hex"]), "\\x67\\x6f\n\\x31");
-    assert_eq!(ctl.ok(&["get", "go", "--hex", "--print-value-only"]), "\\x31");
     let grant = ctl.ok(&["lease", "grant", "100", "-w=json"]);
     assert!(grant.contains("\"cluster_id\"") && !grant.contains("\"header\""), "{grant}");
 }

@@ -136,7 +136,7 @@ pub(super) fn pair(pair: &KeyValue) {
 
 /// Prints a value alone.
 pub(super) fn value(value: &[u8]) {
-    if Style::get().hex {
+    if Style::get().hex && Style::get().is_etcdctl {
         line(response::hexadecimal(value).as_bytes());
     } else {
         plain(value);
