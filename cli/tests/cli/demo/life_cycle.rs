@@ -4,7 +4,7 @@ use std::process::Stdio;
 
 use super::{assert_has, demo, every_protocol};
 use crate::common::shell::{Shell, after};
-use crate::common::{Process, Signal, ended, installed_or_skip, skip};
+use crate::common::{Cluster, Process, Signal, ended, installed_or_skip, skip};
 
 /// Under every protocol each line of the greeting works, and the data survives a restart.
 #[test]
@@ -129,4 +129,16 @@ fn common_mistakes_get_a_hint_and_the_help_begins_with_the_tour() {
     let help = shell.run("synod --help");
     let commands = help.lines().filter_map(|line| line.strip_prefix("  ")?.split(' ').next());
     assert_eq!(commands.take(3).collect::<Vec<_>>(), ["tour", "demo", "play"]);
+}
+
+/// Nobody takes the speed of the README's first build for Synod's, and a release build is silent.
+#[test]
+fn only_a_development_build_warns_of_itself() {
+    let (shell, greeting) = demo("");
+    let benchmark = shell.run("synod bench load put --warmup=0.1 --seconds=0.4 2>&1");
+    let log = Cluster::start(1, &[]).members[0].log();
+    for output in [greeting.join("\n"), benchmark, log] {
+        let has_warning = output.contains("not for production or measurements");
+        assert_eq!(has_warning, cfg!(debug_assertions), "{output}");
+    }
 }

@@ -115,7 +115,7 @@ async fn open(demo: &Demo, options: &Options) -> Result<()> {
     demo.cluster.start_all().await?;
     drop(starting);
     if let Some(warning) = crate::BUILD_WARNING {
-        eprintln!("Note: {warning}.\n");
+        println!("Note: {warning}.\n");
     }
     println!("{}", Greeting::new(&demo.cluster).await);
     if options.lose {
