@@ -6,8 +6,7 @@ use std::io;
 use bytes::Bytes;
 use synod_core::{
     AnyMessage, AnyOptions, AnyRecord, Audience, Command, CommandId, Config, Frozen, Index, Lsn,
-    Machine, Members, NodeId, Protocol, ProtocolType, ReadId, Recovered, Refusal, SnapshotRef,
-    Time, Vector,
+    Machine, Members, NodeId, ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time, Vector,
 };
 use synod_protocols::causal::{Causal, Membership, Message, Options};
 use synod_replica::{Chunk, CompactionPolicy, Io, Limits, Packet, Piece, Replica, World};

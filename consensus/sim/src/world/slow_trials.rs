@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use synod_core::{Coordinator, Level, NodeId, Protocol as _, Time};
+use synod_core::{Coordinator, Level, NodeId, Time};
 use synod_node::Detection;
 
 use super::{LIVENESS_ELECTIONS_MAX, World};
