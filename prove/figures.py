@@ -161,8 +161,8 @@ class Figures:
             ["a client's longest wait when the leader is paused", *(self.wait("pause", store) for store in STORES)],
         ]
 
-    def build_minutes(self, step: str) -> str:
-        runs = self.records.get("build-times", [])
+    def build_minutes(self, part: str, step: str) -> str:
+        runs = self.records.get(part, [])
         return figure([math.ceil(run.data[step] / 60) for run in runs if step in run.data])
 
     def tables(self) -> dict[str, Table]:
@@ -181,8 +181,8 @@ class Figures:
         """The generated figures within sentences of the README, by the name in their markers."""
         return {
             "memory": f"{self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB",
-            "build-minutes": self.build_minutes("first"),
-            "test-minutes": self.build_minutes("test"),
+            "build-minutes": self.build_minutes("first-build", "first"),
+            "test-minutes": self.build_minutes("build-times", "test"),
         }
 
     def results(self) -> dict[str, str]:
