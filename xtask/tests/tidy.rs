@@ -281,8 +281,14 @@ fn unsafe_has_its_reason() {
             let code = line.split("//").next().unwrap_or_default();
             let opens = code.contains(&["unsafe", " {"].concat())
                 || code.contains(&["unsafe", " impl"].concat());
-            let explained =
-                lines[number.saturating_sub(3)..=number].iter().any(|line| line.contains("SAFETY"));
+            // The reason may be a long comment, and a statement may begin between it and `unsafe`.
+            let near = number.saturating_sub(3);
+            let comment_lines =
+                lines[..number].iter().rev().take_while(|line| line.trim().starts_with("//"));
+            let explained = lines[near..=number]
+                .iter()
+                .chain(comment_lines)
+                .any(|line| line.contains("SAFETY"));
             if opens && !explained {
                 problems.push(format!("{}:{}", path.display(), number + 1));
             }
