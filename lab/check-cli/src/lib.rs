@@ -72,8 +72,8 @@ pub struct Args {
     /// Initial value of every register: a number, a text, or nil
     #[arg(long, value_name = "VALUE", value_parser = parse_datum, allow_hyphen_values = true)]
     initial: Option<Datum>,
-    /// The sum of a bank's balances [default: that of the reads before the first transfer, or else
-    /// of most reads]
+    /// The sum of a bank's balances [default: the sum that was read before the first transfer, or
+    /// else the most frequent sum]
     #[arg(long, alias = "total-amount", value_name = "AMOUNT", allow_negative_numbers = true)]
     total: Option<i64>,
     /// Your own names for operations, for example fetch=read,store=write; NAME=ignore skips an

@@ -29,12 +29,12 @@ pub struct Common {
     pub concurrency: Option<Concurrency>,
 
     /// Faults to inject, separated by commas: partition, kill, pause, loss, duplicate, reorder,
-    /// leader, power, slow-disk, disk-error, members, those of the server file, or all. Only by
-    /// name: wipe, corrupt, disk-full, startup-power, clock
+    /// leader, power, slow-disk, disk-error, members, a fault that the server file defines, or all.
+    /// These are not part of all: wipe, corrupt, disk-full, startup-power, clock
     #[arg(long, value_name = "FAULTS", value_delimiter = ',', value_parser = nemesis, help_heading = "Faults")]
     pub nemesis: Vec<Nemesis>,
-    /// Average time from the start of a fault to its end, and from there to the next one of its
-    /// kind [default: a fifth of the time limit, at most 10]
+    /// Average duration of a fault, and of the pause before the next fault of its kind [default: a
+    /// fifth of the time limit, at most 10]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Faults")]
     pub nemesis_interval: Option<Duration>,
     /// Inject exactly these faults instead of random ones, for example
@@ -60,7 +60,8 @@ pub struct Common {
     /// Run the remaining seeds after one has failed
     #[arg(long, help_heading = "Runs")]
     pub keep_going: bool,
-    /// Reduce a failing schedule to the fewest faults, and count how often that one fails
+    /// Reduce a failing schedule to the fewest faults, and count how often the reduced schedule
+    /// fails
     #[arg(long, help_heading = "Runs")]
     pub shrink: bool,
 

@@ -47,7 +47,7 @@ pub struct Load {
     /// Prefix of the keys; they are deleted at the end
     #[arg(long, default_value = DEFAULT_PREFIX)]
     prefix: String,
-    /// Compact the history at the end
+    /// Discard old revisions at the end
     #[arg(long)]
     auto_compact: bool,
     /// Defragment at the end

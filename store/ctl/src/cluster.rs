@@ -193,13 +193,13 @@ pub enum Member {
     },
     /// Remove a member
     Remove {
-        /// Member id, in hexadecimal
+        /// Member ID, in hexadecimal
         #[arg(value_parser = print::parse_hex)]
         id: u64,
     },
     /// Change the peer URLs of a member
     Update {
-        /// Member id, in hexadecimal
+        /// Member ID, in hexadecimal
         #[arg(value_parser = print::parse_hex)]
         id: u64,
         /// New peer URLs
@@ -208,7 +208,7 @@ pub enum Member {
     },
     /// Promote a learner to a voting member
     Promote {
-        /// Member id, in hexadecimal
+        /// Member ID, in hexadecimal
         #[arg(value_parser = print::parse_hex)]
         id: u64,
     },

@@ -26,7 +26,7 @@ pub enum EndpointCommand {
     Status(StatusArgs),
     /// Check whether each endpoint can commit
     Health(StatusArgs),
-    /// Print the hash of the history of each endpoint
+    /// Print a hash of each endpoint's keys and their old revisions
     Hashkv(HashKv),
 }
 

@@ -88,13 +88,14 @@ pub(super) fn prefix_end(prefix: &[u8]) -> Vec<u8> {
 pub struct Put {
     /// The key
     key: OsString,
-    /// The value; read from standard input if omitted, and under the name synod if '-'
+    /// The value; read from standard input if omitted. '-' means the same, unless the program is
+    /// run as etcdctl
     #[arg(allow_negative_numbers = true)]
     value: Option<OsString>,
     /// Attach the key to this lease (hexadecimal)
     #[arg(long, value_parser = print::parse_hex, default_value = "0")]
     lease: u64,
-    /// Print the previous pair
+    /// Print the previous key and value
     #[arg(long)]
     prev_kv: bool,
     /// Keep the value, change the lease
@@ -177,12 +178,12 @@ enum Order {
 
 #[derive(Clone, Copy, ValueEnum)]
 enum Level {
-    /// Includes everything acknowledged before
+    /// Sees every write that was acknowledged before the read began
     #[value(alias = "l")]
     Linearizable,
-    /// Includes everything that this session has read and written, in one order for all
+    /// Never older than this session's reads and writes; all clients see one order
     Sequential,
-    /// Includes everything that this session has read, and what it depends on
+    /// Sees all that this session has read or written, and the writes that led to it
     Causal,
     /// The member's current state, possibly stale
     #[value(aliases = ["serializable", "s"])]
@@ -367,7 +368,7 @@ pub struct Del {
     /// Confirm that the second argument is the end of a range to delete
     #[arg(long, requires = "range_end")]
     range: bool,
-    /// Print the deleted pairs
+    /// Print the deleted keys and their values
     #[arg(long)]
     prev_kv: bool,
 }

@@ -26,13 +26,13 @@ pub enum Lease {
     },
     /// Revoke a lease and delete its keys
     Revoke {
-        /// Lease id, in hexadecimal
+        /// Lease ID, in hexadecimal
         #[arg(value_parser = print::parse_hex)]
         id: u64,
     },
     /// Print the remaining time of a lease
     Timetolive {
-        /// Lease id, in hexadecimal
+        /// Lease ID, in hexadecimal
         #[arg(value_parser = print::parse_hex)]
         id: u64,
         /// Print its keys, too
@@ -43,7 +43,7 @@ pub enum Lease {
     List,
     /// Renew a lease continuously
     KeepAlive {
-        /// Lease id, in hexadecimal
+        /// Lease ID, in hexadecimal
         #[arg(value_parser = print::parse_hex)]
         id: u64,
         /// Renew once

@@ -96,7 +96,7 @@ pub enum Command {
     /// Grant, revoke, renew and list leases
     #[command(subcommand)]
     Lease(lease::Lease),
-    /// Discard the history before a revision
+    /// Discard the revisions before a given one, to free their space
     #[command(alias = "compaction")]
     Compact(cluster::Compact),
     /// Acquire a lock, and optionally run a command under it

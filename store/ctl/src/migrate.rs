@@ -27,7 +27,8 @@ use super::{change_over, command_line};
 /// `synod migrate`
 #[derive(Args)]
 #[command(after_help = "Examples:\n  \
-        synod migrate --from 10.0.0.1:2379 --now -- --name m1 --data-dir /var/lib/synod && synod serve --name m1 --data-dir /var/lib/synod\n  \
+        synod migrate --from 10.0.0.1:2379 --now -- --name m1 --data-dir /var/lib/synod &&\n    \
+        synod serve --name m1 --data-dir /var/lib/synod\n  \
         synod migrate --from-dir /var/lib/etcd --into backup.db")]
 pub struct Migrate {
     /// The running etcd cluster to copy and to follow
@@ -41,14 +42,14 @@ pub struct Migrate {
     /// The data directory of a stopped member of etcd
     #[arg(long, value_name = "DIR", conflicts_with = "from")]
     from_dir: Option<PathBuf>,
-    /// The directory of its log, if it is a separate one (etcd's --wal-dir)
+    /// The directory of etcd's log, if etcd ran with --wal-dir
     #[arg(long, value_name = "DIR", requires = "from_dir")]
     wal_dir: Option<PathBuf>,
-    /// Use all entries of its log, even if they may never have been committed: for a cluster that
-    /// has lost its majority
+    /// Use all entries of etcd's log, including those that may not be committed. This is for a
+    /// cluster that has lost its majority
     #[arg(long, requires = "from_dir")]
     uncommitted: bool,
-    /// Change over as soon as the copy is up to date, without a prompt
+    /// Switch over as soon as the copy is up to date, without a prompt
     #[arg(long, requires = "from")]
     now: bool,
     /// Allow a new cluster that keeps some members of the source and leaves out the others
@@ -57,8 +58,8 @@ pub struct Migrate {
     /// Save the contents as a snapshot, for `synod snapshot restore` or `etcdutl snapshot restore`
     #[arg(long, value_name = "FILE")]
     into: Option<PathBuf>,
-    /// Prepare the data directory of a member of the new cluster: the flags that it will be served
-    /// with
+    /// The flags of a member of the new cluster, as for `synod serve`. The command prepares that
+    /// member's data directory
     #[arg(last = true, value_name = "FLAGS")]
     flags: Vec<String>,
 }

@@ -71,7 +71,7 @@ pub struct Mirror {
     /// Plain text to the destination, unless another flag or https:// asks for TLS
     #[arg(long, num_args = 0..=1, require_equals = true, default_value_t = true, default_missing_value = "true", action = ArgAction::Set)]
     dest_insecure_transport: bool,
-    /// User at the destination, as NAME or NAME:PASSWORD [default: that of the source]
+    /// User at the destination, as NAME or NAME:PASSWORD [default: the user at the source]
     #[arg(long, value_name = "NAME[:PASSWORD]")]
     dest_user: Option<String>,
     /// Password of --dest-user

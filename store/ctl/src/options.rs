@@ -34,7 +34,7 @@ pub(super) struct Options {
     /// Domain whose SRV records are the endpoints
     #[arg(short, long, global = true, env = "ETCDCTL_DISCOVERY_SRV", value_name = "DOMAIN")]
     discovery_srv: Option<String>,
-    /// Suffix of the service name in these records
+    /// Suffix of the service name in the SRV records
     #[arg(
         long,
         global = true,

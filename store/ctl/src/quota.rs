@@ -25,7 +25,7 @@ pub enum Quota {
     Set {
         /// The prefix, such as /registry/events/
         prefix: OsString,
-        /// Live data plus history that is not compacted, such as 500MB or 1GiB
+        /// Maximum size of the current values and their old revisions, such as 500MB or 1GiB
         #[arg(long, group = "limit", value_name = "SIZE", value_parser = size, allow_negative_numbers = true)]
         bytes: Option<i64>,
         /// The number of keys

@@ -31,23 +31,24 @@ pub enum Snapshot {
         /// The file to write
         file: PathBuf,
     },
-    /// Print what a saved snapshot contains, of Synod or of etcd
+    /// Print what a snapshot file of Synod or etcd contains
     Status {
         /// The file
         file: PathBuf,
     },
     /// Create a new cluster from a saved snapshot: prepares the data directory of one member
     ///
-    /// Run it once for each member, with the same file and the flags that the member will be served
-    /// with; then serve them. Keys, revisions, leases and users are kept; the members of the old
-    /// cluster are not. Snapshots of etcd can be restored, too. A storage file that was copied from
-    /// a data directory has no hash: `--skip-hash-check`.
+    /// Run it once for each member, with the same file and the flags that you will give to that
+    /// member's `synod serve`. Then start the members. Keys, revisions, leases and users are kept;
+    /// the members of the old cluster are not. Snapshots of etcd can be restored, too. A storage
+    /// file that was copied from a data directory has no hash, so it needs `--skip-hash-check`.
     ///
     /// If clients have continued since the snapshot was saved, raise the revision above what they
     /// have seen, by the same number on every member: `--bump-revision N --mark-compacted`. Their
     /// watches then end as compacted, and they read the state again.
     #[command(
-        after_help = "Example:\n  synod snapshot restore backup.db --name m1 --data-dir /var/lib/synod --initial-cluster m1=http://10.0.0.1:2380 \\\n    \
+        after_help = "Example:\n  synod snapshot restore backup.db --name m1 --data-dir /var/lib/synod \\\n    \
+        --initial-cluster m1=http://10.0.0.1:2380 \\\n    \
         --initial-advertise-peer-urls http://10.0.0.1:2380 --bump-revision 1000000000 --mark-compacted"
     )]
     Restore {

@@ -46,10 +46,10 @@ const ETCDCTL_PARTS: [&str; 3] =
 /// `synod txn`
 #[derive(Args)]
 #[command(
-    after_help = "Reads three parts from standard input, with an empty line between them: comparisons, what is done when all \
-    hold, what is done otherwise. Example:\n\n  value(\"key\") = \"old\"\n\n  put key new\n\n  get key\n\nComparisons are \
+    after_help = "Reads three parts from standard input, with an empty line between them: comparisons, the operations to run if all \
+    of them hold, and the operations to run otherwise. Example:\n\n  value(\"key\") = \"old\"\n\n  put key new\n\n  get key\n\nComparisons are \
     value(\"k\"), create(\"k\"), mod(\"k\"), version(\"k\") or lease(\"k\"), then = != < or >, then a quoted value. Operations are put, get \
-    and del, with the words and flags that these commands have."
+    and del, with the arguments and flags of those commands."
 )]
 pub struct Txn {
     /// Prompt for each part; the default on a terminal

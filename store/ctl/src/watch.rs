@@ -48,7 +48,7 @@ pub struct Watch {
     /// Start at this revision; 0: now
     #[arg(long, default_value_t = 0, value_parser = value_parser!(i64).range(0..), allow_negative_numbers = true)]
     rev: i64,
-    /// Print the previous pair, too
+    /// Also print the previous key and value
     #[arg(long)]
     prev_kv: bool,
     /// Ask the server for progress notifications

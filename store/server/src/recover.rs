@@ -12,13 +12,15 @@ use synod_ctl::print::plain;
 
 /// Inspect a stopped member's data directory, and save its state
 ///
-/// For a cluster that has lost its majority permanently. The directory is not changed. Compare the
-/// directories of all remaining members, and continue with the most complete one. Of damaged files
-/// it saves all that is readable, and lists the rest. The directory may be read-only.
+/// Use this command when a cluster has lost its majority permanently. The directory is not changed.
+/// Compare the directories of all remaining members, and continue with the most complete one. If
+/// files are damaged, the command saves what is readable, and lists what is lost. The directory may
+/// be read-only.
 #[derive(Args)]
 #[command(
     after_help = "Example:\n  synod recover /var/lib/synod\n  synod recover /var/lib/synod --save last.db\n  \
-    synod snapshot restore last.db --name m1 --data-dir /var/lib/synod-new --initial-cluster m1=http://10.0.0.1:2380"
+    synod snapshot restore last.db --name m1 --data-dir /var/lib/synod-new \\\n    \
+    --initial-cluster m1=http://10.0.0.1:2380"
 )]
 pub struct Options {
     /// The data directory, or its member/ directory
@@ -29,7 +31,7 @@ pub struct Options {
     /// Save the state as a snapshot, from which `synod snapshot restore` creates a new cluster
     #[arg(long, value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Save only entries known to be committed, and none after a lost one
+    /// Save only entries that are known to be committed, and stop at the first lost entry
     #[arg(long, requires = "save")]
     decided: bool,
     /// Print one JSON object

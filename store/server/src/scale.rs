@@ -33,7 +33,7 @@ pub struct Options {
     /// A certificate that the peer ports accept
     #[arg(long, value_name = "FILE", requires = "peer_key_file")]
     peer_cert_file: Option<PathBuf>,
-    /// Its key
+    /// The key of --peer-cert-file
     #[arg(long, value_name = "FILE", requires = "peer_cert_file")]
     peer_key_file: Option<PathBuf>,
     /// The CA of the members' peer certificates
@@ -42,7 +42,8 @@ pub struct Options {
     /// Give up after this many seconds
     #[arg(long, value_name = "SECONDS", default_value_t = 120)]
     wait: u64,
-    /// Succeed without a leader's confirmation, unless a member is known that must be removed
+    /// Succeed even if no leader confirms the list, as when the cluster is not running. Still fail
+    /// if an unlisted member was found and could not be removed
     #[arg(long)]
     if_running: bool,
 }

@@ -25,7 +25,7 @@ pub struct Options {
     #[command(flatten)]
     pub(super) common: Common,
 
-    /// Number of times to repeat each loop
+    /// Number of times to repeat the cycle of each endless schedule
     #[arg(long, default_value_t = 1_000)]
     laps: usize,
 

@@ -30,7 +30,7 @@ pub struct Options {
     #[arg(long)]
     way: Option<String>,
 
-    /// Number of seats in the large show
+    /// Number of seats in the large show, the one long sale that each way of selling runs
     #[arg(long, default_value_t = 10_000)]
     seats: u64,
 
@@ -38,8 +38,8 @@ pub struct Options {
     #[arg(long, default_value_t = 3)]
     sellers: usize,
 
-    /// Number of small shows, each with its own seed and faults; incorrect ways run up to 1000 and
-    /// stop at the first seat sold twice
+    /// Number of small shows, which are short sales with their own seeds and faults; incorrect ways
+    /// run up to 1000 and stop at the first seat sold twice
     #[arg(long, default_value_t = 150)]
     seeds: u64,
 }

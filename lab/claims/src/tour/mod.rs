@@ -53,7 +53,7 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     html: Option<PathBuf>,
 
-    /// Link the page to the playground at this address [default: that of `synod play`]
+    /// Link the page to the playground at this address [default: the address of `synod play`]
     #[arg(long, value_name = "URL", requires = "html")]
     playground: Option<String>,
 }

@@ -36,8 +36,8 @@ pub(crate) struct Args {
     /// least the node count]
     #[arg(long, value_name = "SECONDS", value_parser = positive_seconds, help_heading = "Program")]
     pub(super) init_timeout: Option<Duration>,
-    /// Time without faults in which nodes must serve again, and then the wait before the final
-    /// reads [default: 10]
+    /// How long nodes may take to serve again after the faults end. The final reads of sets,
+    /// counters and logs wait this long again [default: 10]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) recovery_time: Option<Duration>,
     /// With --server, how much longer the final reads wait while the replicas of a set or counter
@@ -54,7 +54,7 @@ pub(crate) struct Args {
     /// Writes to a key before a new key replaces it [default: 16]
     #[arg(long, value_name = "N", value_parser = count::<1_000_000_000>, help_heading = "Workload")]
     pub(super) max_writes_per_key: Option<usize>,
-    /// Most reads and writes in a transaction [default: 4]
+    /// Maximum number of reads and writes in a transaction [default: 4]
     #[arg(long, value_name = "N", value_parser = count::<1_000>, help_heading = "Workload")]
     pub(super) max_txn_length: Option<usize>,
     /// What transactions or lin-kv must satisfy, separated by commas [default: strict-serializable]

@@ -19,7 +19,7 @@ pub(super) struct Options {
     /// An etcd executable; may be repeated, and the best result is compared with Synod's
     #[arg(long, value_name = "PROGRAM")]
     etcd: Vec<PathBuf>,
-    /// Another executable of Synod, to compare this one with an earlier one; may be repeated
+    /// Another build of Synod to compare with; may be repeated
     #[arg(long, value_name = "PROGRAM")]
     synod: Vec<PathBuf>,
     /// Run only experiments whose names begin with one of these; `--list` shows them

@@ -18,7 +18,7 @@ use crate::kube::{self, Plan, Report};
 
 /// The least quota of the members: the history of a period can be far larger than the objects.
 const QUOTA_MIN: u64 = 64 << 30;
-const OWN: &str = "Members of its own";
+const OWN: &str = "Local cluster";
 
 #[derive(Args)]
 pub(super) struct Options {
@@ -47,8 +47,8 @@ pub(super) struct Options {
     /// this long
     #[arg(long, default_value_t = 0.0, value_name = "SECONDS")]
     finish_list: f64,
-    /// Compact the cluster at --endpoints, which permanently discards the history of all its keys.
-    /// Members of its own are always compacted
+    /// Compact the cluster at --endpoints, which permanently discards the old revisions of all its
+    /// keys. A cluster started with --members is always compacted
     #[arg(long)]
     compact: bool,
     /// Incompressible values, as with encryption at rest

@@ -40,8 +40,8 @@ pub(super) struct Options {
     /// Maximum number of requests in flight per connection
     #[arg(long, default_value_t = 50)]
     streams: usize,
-    /// Requests per second in an open loop, with latency from the intended start; a closed loop if
-    /// not given
+    /// Send this many requests per second (an open loop); latency counts from when a request was
+    /// due. Without this flag, each stream sends its next request when it gets a reply
     #[arg(long)]
     rate: Option<f64>,
     /// Stop after this many requests, or at the time limit
@@ -59,8 +59,8 @@ pub(super) struct Options {
     /// Length of a value, in bytes; a range such as 16..4096 for uniformly distributed lengths
     #[arg(long, default_value = "256", value_name = "LENGTH", value_parser = lengths)]
     value_bytes: (Option<usize>, usize),
-    /// Distribution of keys: uniform, sequential, zipf:EXPONENT, or hot:KEYS (nine in ten requests
-    /// use one of this many)
+    /// Distribution of keys: uniform, sequential, zipf:EXPONENT, or hot:KEYS (90 % of the requests
+    /// go to that number of hot keys)
     #[arg(long, default_value = "uniform")]
     choice: String,
     /// Percentage of reads, for mixed
@@ -72,8 +72,8 @@ pub(super) struct Options {
     /// The deadline that each request carries, as those of real clients do; 0 for none
     #[arg(long, default_value_t = 60.0, value_name = "SECONDS")]
     deadline: f64,
-    /// Compact this often, as production clusters do. Permanently discards the history of all keys
-    /// in the cluster, so it is off by default
+    /// Compact this often, as production clusters do. Permanently discards the old revisions of all
+    /// keys in the cluster, so it is off by default
     #[arg(long, default_value_t = 0.0, value_name = "SECONDS")]
     compact_every: f64,
     /// Write all keys first

@@ -25,16 +25,16 @@ pub struct Options {
 
 #[derive(Subcommand)]
 enum What {
-    /// Puts, reads, transactions, ranges or leases, in a closed or an open loop
+    /// Measure puts, reads, transactions, ranges or leases, at full speed or at a fixed rate
     #[command(allow_negative_numbers = true)]
     Load(load::Options),
-    /// Many watchers: events per second, and their latency
+    /// Measure the rate and latency of events with many watchers
     #[command(allow_negative_numbers = true)]
     Watch(watch::Options),
-    /// The load of Kubernetes: guarded updates of pods and leases, watchers, lists and compaction
+    /// Imitate Kubernetes: conditional updates of pods and leases, watches, lists and compaction
     #[command(allow_negative_numbers = true)]
     Kube(kube::Options),
-    /// Compare with etcd: local clusters of both in turn, with ratios
+    /// Compare Synod with etcd, by running the same loads on a local cluster of each
     Compare(compare::Options),
     /// Compare Synod's protocols: throughput, latency, messages, CPU, recovery, by cluster size
     Family(family::Options),

@@ -19,8 +19,8 @@ pub(super) struct Options {
     /// Number of watchers, each with its own stream
     #[arg(long, default_value_t = 1000)]
     watchers: usize,
-    /// Puts per second in an open loop, with latency from the intended start; one at a time if not
-    /// given
+    /// Send this many puts per second (an open loop); latency counts from when a put was due.
+    /// Without this flag, puts are sent one at a time
     #[arg(long)]
     rate: Option<f64>,
     /// Length of a value, in bytes; at least 20, because it contains the time of the put

@@ -26,14 +26,14 @@ pub struct Options {
     #[arg(long, default_value_t = 2400)]
     port: u16,
 
-    /// Print a page that needs no server, with this WebAssembly build of the playground in it
-    /// (`just site` does that)
+    /// Print the playground as one page that needs no server. FILE is its WebAssembly build, which
+    /// `just site` creates
     #[arg(long, value_name = "FILE", conflicts_with_all = ["port", "RunArgs"])]
     embed: Option<PathBuf>,
 
     #[command(
         flatten,
-        next_help_heading = "Simulated run: with any of these the page opens shortly before its end"
+        next_help_heading = "Watch the last steps of a simulated run (flags of `synod simulate`)"
     )]
     run: Option<RunArgs>,
 }

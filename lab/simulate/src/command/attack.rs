@@ -277,7 +277,7 @@ fn as_page(rows: &[Row], options: &Options) -> String {
             row.replays
         );
     }
-    page += "\nSo many confirmations bring the attacker's chance below one in a thousand:\n\n";
+    page += "\nThe confirmations needed to bring the attacker's chance below 1 in 1000:\n\n";
     page += &markdown::header(&["q", "exact", "the paper's"], &[]);
     let shown = |fewest: Option<u32>| fewest.map_or("over 1000".to_owned(), |z| z.to_string());
     for q in LAST_TABLE {

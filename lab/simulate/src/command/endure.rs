@@ -55,7 +55,7 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
             let speed = day as f64 * 86_400.0 / began.elapsed().as_secs_f64();
             let end = if shows { '\r' } else { '\n' };
             eprint!(
-                "day {day} of {}, {decided} decided, {speed:.0} times as fast as time {end}",
+                "day {day} of {}, {decided} committed, {speed:.0} times real time {end}",
                 options.days
             );
             let _ = std::io::stderr().flush();

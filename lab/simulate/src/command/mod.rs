@@ -75,8 +75,9 @@ pub struct Options {
     #[arg(long, value_name = "FILE")]
     history: Option<PathBuf>,
 
-    /// Show only these parts of a recorded run: n2, a kind (sent, arrived, lost, synced, stands,
-    /// applied, client, fault, note), or a word
+    /// Show only some events of a recorded run. Give a member such as n2, a word to search for, or
+    /// a kind: sent, arrived, lost, synced, stands (a change of role), applied, client, fault or
+    /// note
     #[arg(long, value_name = "WORD")]
     only: Vec<String>,
 
@@ -108,14 +109,15 @@ enum Action {
         /// The protocol
         #[arg(long, default_value = "raft")]
         protocol: String,
-        /// The script (the module documentation of `synod-sim`'s script runner lists the commands)
+        /// The script, such as a game saved in `synod play`; `consensus/sim/src/script/mod.rs`
+        /// lists the commands
         file: PathBuf,
     },
     /// Run one cluster for a long time with recurring faults, and replace lost members
     Endure(endure::Options),
     /// Run the continuous backup and its restore against a bucket with faults
     Backup(backup::Options),
-    /// Race an attacker with a share of all hashing power against the honest chain of proof of work
+    /// Measure how often an attacker undoes a confirmed payment under proof of work
     Attack(attack::Options),
     /// Run the Byzantine generals' algorithms: OM(m) with oral messages, SM(m) with signed ones
     Generals(generals::Options),

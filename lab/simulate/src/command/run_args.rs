@@ -16,7 +16,7 @@ pub struct RunArgs {
     #[arg(long, default_value = "raft")]
     pub protocol: String,
 
-    /// Number of replicas [default: drawn from the seed]
+    /// Number of members [default: chosen by the seed]
     #[arg(long)]
     pub nodes: Option<u64>,
 
@@ -38,11 +38,12 @@ pub struct RunArgs {
     #[arg(long = "option", value_name = "NAME=VALUE")]
     set: Vec<String>,
 
-    /// Inject only the seed's faults with these numbers (printed for a minimized failure)
+    /// Inject only these of the seed's faults. The command that replays a shrunk failure has their
+    /// numbers
     #[arg(long, value_name = "N,N")]
     keep: Option<Vec<Numbers>>,
 
-    /// Number of Byzantine replicas, even if the protocol does not tolerate it
+    /// Number of Byzantine members; may be more than the protocol tolerates
     #[arg(long)]
     liars: Option<usize>,
 }

@@ -36,7 +36,7 @@ const HONOURED: &[Flag] = honoured! {
     /// Read all settings from a YAML file whose keys are the flag names; other flags and variables
     /// are ignored
     "config-file" = "",
-    /// Data directory [default: NAME.etcd; under the name synod: NAME.synod]
+    /// Data directory [default: NAME.synod, or NAME.etcd if the program is run as etcd]
     "data-dir" = "",
     /// Where to listen for the other members
     "listen-peer-urls" = "http://localhost:2380",
@@ -50,8 +50,9 @@ const HONOURED: &[Flag] = honoured! {
     "initial-cluster" = "",
     /// new, or existing to join a running cluster after `member add`
     "initial-cluster-state" = "new",
-    /// Synod: a member without data waits for the member of this name, and joins its cluster if
-    /// that was created with another --initial-cluster
+    /// Synod: name of the member that creates the cluster. A member without data waits for this
+    /// founder, and joins the founder's cluster if it was created with a different
+    /// --initial-cluster
     "initial-cluster-founder" = "",
     /// Part of the cluster ID; distinguishes clusters
     "initial-cluster-token" = "etcd-cluster",
@@ -69,8 +70,8 @@ const HONOURED: &[Flag] = honoured! {
     "max-snapshots" = "5",
     /// Size of the store that raises the NOSPACE alarm (0: 2 GiB, below 0: never)
     "quota-backend-bytes" = "0",
-    /// Synod: memory for long values that were read or written last [default: 32 MiB, at most 1/16
-    /// of the container's limit]
+    /// Synod: memory for caching recently used long values [default: 32 MiB, at most 1/16 of the
+    /// container's limit]
     "value-cache-bytes" = "",
     /// Synod: how fast the scrub reads this member's files to find damage; 0 turns it off [default:
     /// 8 MiB]
@@ -85,8 +86,8 @@ const HONOURED: &[Flag] = honoured! {
     "max-concurrent-streams" = "4294967295",
     /// periodic or revision
     "auto-compaction-mode" = "periodic",
-    /// History to keep: a duration (periodic; a bare number means hours) or a number of revisions;
-    /// 0: off
+    /// Old revisions to keep: a duration (periodic; a bare number means hours) or a number of
+    /// revisions; 0: off
     "auto-compaction-retention" = "0",
     /// Interval of progress notifications to idle watches
     "watch-progress-notify-interval" = "10m",
@@ -137,14 +138,14 @@ const HONOURED: &[Flag] = honoured! {
     /// Synod: admit new members that have the cluster token, and obey `synod scale`; needs
     /// --auto-replace
     "auto-scale" = "false",
-    /// Synod: let ETCD_* variables override the command line, instead of refusing to start; for the
-    /// defaults of an image
+    /// Synod: let ETCD_* variables override the command line, instead of refusing to start; useful
+    /// if a container image sets default flags
     "prefer-environment" = "false",
     /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or
     /// https://; the same on all members
     "backup-url" = "",
-    /// Synod: the least time between two uploads of changes, 100ms to 1h; a longer one costs less,
-    /// and can lose more
+    /// Synod: minimum time between two uploads, 100ms to 1h. A longer interval costs less, but the
+    /// backup then lacks more recent writes
     "backup-interval" = "400ms",
     /// Synod: how far back `synod backup restore` can go, such as 36h or 30d (0: delete nothing)
     "backup-retention" = "7d",
@@ -161,8 +162,8 @@ const HONOURED: &[Flag] = honoured! {
     "restore-cluster" = "",
     /// Synod: which branch to restore, if `synod backup list` shows several
     "restore-branch" = "",
-    /// Synod: the key of the backup to restore, if it is not that of --backup-key-file; `none` if
-    /// it has no key
+    /// Synod: key file of the backup to restore, if it differs from --backup-key-file; `none` for
+    /// an unencrypted backup
     "restore-key-file" = "",
     /// Synod: raise the restored revision by this much and compact there, for clients that have
     /// seen later revisions
@@ -187,31 +188,32 @@ const HONOURED: &[Flag] = honoured! {
     "distributed-tracing-instance-id" = "",
     /// Calls to sample per million; calls from traced clients follow the client's sampling decision
     "distributed-tracing-sampling-rate" = "0",
-    /// Domain whose SRV records are the members of a new cluster
+    /// Domain whose SRV records list the members of a new cluster
     "discovery-srv" = "",
-    /// Suffix of the service name in these records
+    /// Suffix of the service name in the SRV records
     "discovery-srv-name" = "",
-    /// Token under which a new cluster's members find one another at another cluster
+    /// Token under which a new cluster's members register at a discovery cluster, to find one
+    /// another
     "discovery-token" = "",
-    /// Endpoints of that other cluster
+    /// Endpoints of the discovery cluster
     "discovery-endpoints" = "",
-    /// Timeout for connecting to that cluster
+    /// Timeout for connecting to the discovery cluster
     "discovery-dial-timeout" = "2s",
-    /// Timeout of a request to that cluster
+    /// Timeout of a request to the discovery cluster
     "discovery-request-timeout" = "5s",
-    /// User of that cluster, as NAME or NAME:PASSWORD
+    /// User at the discovery cluster, as NAME or NAME:PASSWORD
     "discovery-user" = "",
     /// Password of --discovery-user
     "discovery-password" = "",
-    /// TLS with that cluster: trusted CAs
+    /// TLS with the discovery cluster: trusted CAs
     "discovery-cacert" = "",
-    /// TLS with that cluster: the certificate to present
+    /// TLS with the discovery cluster: the certificate to present
     "discovery-cert" = "",
-    /// TLS with that cluster: the key of --discovery-cert
+    /// TLS with the discovery cluster: the key of --discovery-cert
     "discovery-key" = "",
-    /// Plain text, unless the endpoints begin with https://
+    /// Connect to the discovery cluster without TLS, unless its endpoints begin with https://
     "discovery-insecure-transport" = "true",
-    /// TLS with that cluster: do not check its certificate
+    /// TLS with the discovery cluster: do not check its certificate
     "discovery-insecure-skip-tls-verify" = "false",
     /// Dial members from the first IP address of --initial-advertise-peer-urls
     "set-member-localaddr" = "false",

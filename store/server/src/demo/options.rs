@@ -68,7 +68,7 @@ impl Args for ProtocolFlags {
                 continue;
             }
             seen.push(flag.name);
-            let help = format!("{} [of {}]", flag.help, protocol::owners(flag.name).join(", "));
+            let help = format!("{} [for {}]", flag.help, protocol::owners(flag.name).join(", "));
             let argument = Arg::new(flag.name).long(flag.name).value_name("VALUE").help(help);
             command = command.arg(argument.help_heading("Protocol-specific flags"));
         }
