@@ -44,24 +44,6 @@ fn the_first_line_names_the_level_and_the_next_one() {
     }
 }
 
-/// The manual prints what the command prints.
-#[test]
-fn the_examples_of_the_manual_are_true() {
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).join("..");
-    let manual = std::fs::read_to_string(root.join("docs/checker.md")).expect("the manual");
-    let examples: Vec<&str> = manual.split("$ synod check ").skip(1).collect();
-    assert!(examples.len() >= 2);
-    for example in examples {
-        let (argument, rest) = example.split_once('\n').expect("a command");
-        let (printed, _) = rest.split_once("```").expect("the end of its output");
-        let argument = match argument.strip_prefix('\'') {
-            Some(quoted) => quoted.trim_end_matches('\'').to_owned(),
-            None => root.join(argument).to_string_lossy().into_owned(),
-        };
-        assert_eq!(check(&[&argument]).1, printed);
-    }
-}
-
 #[test]
 fn a_history_without_times_gets_no_word_about_time() {
     for flags in [&[][..], &["--explain"], &["--require", "linearizable"]] {

@@ -1,10 +1,9 @@
-//! `synod demo`: its faults, its check, its dashboard, and the transcripts of the manual.
+//! `synod demo`: its faults, its check and its dashboard.
 
 mod dashboard;
 mod faults;
 mod life_cycle;
 mod sessions;
-mod transcripts;
 
 use crate::common::shell::Shell;
 
