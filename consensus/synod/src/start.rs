@@ -19,13 +19,14 @@ use synod_wal::{Log, RealDisk};
 use crate::directory::NodeFile;
 use crate::disk_machine::Storage;
 use crate::engine::{
-    self, ArrivalPort, Directory, DirectoryError, DirectoryState, Exclusion, OpenedDirectory,
-    Pages, Parts, Settings,
+    self, ArrivalPort, Directory, DirectoryError, DirectoryState, OpenedDirectory, Pages, Parts,
+    Settings,
 };
+use crate::failures::{data_lost, describe_stop, unusable, with_remedy};
 use crate::running::service::Library;
 use crate::running::shared::Shared;
 use crate::state::replicated::{Replicated, SharedState};
-use crate::{Config, Error, Position, backup};
+use crate::{Config, Error, ErrorKind, Position, backup};
 
 /// The page of the peer port that says whether a node has run before. Nodes of other releases
 /// request it with the query `cluster=C&id=N` and compare the body with `true`, so path, query and
@@ -65,13 +66,14 @@ pub(crate) async fn open(
     }
     let members = Members::of(founders.keys().copied().map(NodeId));
     let security = Arc::new(
-        PeerSecurity::open(&config.tls.clone().unwrap_or_default()).map_err(Error::start)?,
+        PeerSecurity::open(&config.tls.clone().unwrap_or_default())
+            .map_err(|error| Error::Start(ErrorKind::Never.caused_by("cannot use TLS", error)))?,
     );
     let id = NodeId(config.id);
     let directory = &config.data_dir;
     let cluster = cluster_id(&config.cluster_name, &founders);
 
-    let disk = Arc::new(RealDisk::open(directory).map_err(Error::start)?);
+    let disk = Arc::new(RealDisk::open(directory).map_err(Error::of_log)?);
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
     }
@@ -90,7 +92,7 @@ pub(crate) async fn open(
         addresses: vec![own.clone()],
         security,
     };
-    let has_log = synod_wal::has_log(&*disk).map_err(Error::start)?;
+    let has_log = synod_wal::has_log(&*disk).map_err(|error| unusable(directory, error))?;
     match stored_file {
         Some(_) if !has_log => return Err(data_lost(config)),
         Some(_) => {}
@@ -106,7 +108,10 @@ pub(crate) async fn open(
     match (state, &config.backup) {
         (DirectoryState::Restored, Some(path)) => {
             backup::restore(protocol, path, disk.clone(), log_identity, &members).map_err(
-                |error| Error::start(format!("cannot restore {}: {error}", path.display())),
+                |error| {
+                    let what = format!("cannot restore {}", path.display());
+                    Error::Start(ErrorKind::Never.caused_by(what, error))
+                },
             )?
         }
         (DirectoryState::Forced, _) => check_forced(protocol, &identity, &members, &file).await?,
@@ -123,15 +128,17 @@ pub(crate) async fn open(
         locked.open(protocol, |_| ()).map_err(|error| match error {
             DirectoryError::LostLog => data_lost(config),
             DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
-            error => Error::start(error),
+            DirectoryError::Log(error) => Error::of_log(error),
+            DirectoryError::Io(_, source) | DirectoryError::Run(RunError::Io { source, .. }) => {
+                unusable(directory, source)
+            }
+            DirectoryError::Record(error) => Error::Start(describe_stop(error)),
         })?;
     settings.run = Some(run);
 
     // The number is saved before any command uses it, so that the next run chooses higher ones.
     file.first_number = engine::first_command_number(file.first_number);
-    let unwritable =
-        |error| Error::start(format!("cannot write to {}: {error}", directory.display()));
-    file.save(directory).map_err(unwritable)?;
+    file.save(directory).map_err(|error| unusable(directory, error))?;
 
     let urls = vec![own.to_string()];
     settings.attributes = Some(MemberAttributes {
@@ -172,7 +179,7 @@ pub(crate) async fn open(
         service: Library::new(shared.clone(), file),
         slow_apply: SLOW_APPLY,
     };
-    engine.start(parts).map_err(Error::start)
+    engine.start(parts).map_err(|error| Error::Start(describe_stop(error)))
 }
 
 /// Refuses protocols under which nodes may apply commands in different orders, or must distrust
@@ -215,15 +222,6 @@ async fn check_first_start(
         return Err(data_lost(config));
     }
     Ok(())
-}
-
-fn data_lost(config: &Config) -> Error {
-    Error::start(format!(
-        "node {} has run before, but its data in {} is gone, so it must not vote; remove it from \
-         the cluster, and add a node with a new ID",
-        config.id,
-        config.data_dir.display()
-    ))
 }
 
 /// Decides what kind of start this is, or refuses a configuration that contradicts the directory.
@@ -302,7 +300,7 @@ fn continue_alone(
              `force_new_cluster`, use `backup_stale`, and restore that",
         ));
     }
-    engine::continue_alone(protocol, config, log, found).map_err(Error::start)?;
+    engine::continue_alone(protocol, config, log, found).map_err(Error::of_log)?;
     tracing::warn!(
         "this node continues alone; add nodes with new IDs, and do not use `force_new_cluster` \
          again"
@@ -322,14 +320,6 @@ fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
 fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
     let addresses: Vec<String> = founders.values().map(Address::authority).collect();
     crc32c::crc32c(addresses.join(",").as_bytes()).into()
-}
-
-/// Why a node has stopped permanently, and what to do.
-pub(crate) fn with_remedy(why: Exclusion) -> String {
-    format!(
-        "{why}. Its files are kept. Put its newest data directory back; or remove it from the \
-         cluster, and add a node with a new ID"
-    )
 }
 
 /// Derives the protocol's options from the node's timing. An option that the protocol lacks is

@@ -365,7 +365,7 @@ impl<F, W> LogHost for LogKeeper<F, W> {
 /// Logs a disk error, and has the event loop stop with it.
 fn report_failure<W>(inbox: &Inbox<W>, error: &LogError) {
     tracing::error!(%error, "the log has failed: no further writes will be acknowledged");
-    let _ = inbox.push(Event::DiskFailed(error.to_string()));
+    let _ = inbox.push(Event::DiskFailed(crate::error::describe_log_error(error)));
 }
 
 /// The snapshot thread.

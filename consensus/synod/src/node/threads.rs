@@ -11,15 +11,15 @@ use std::time::{Duration, Instant};
 use parking_lot::Mutex;
 use synod_core::ProtocolType;
 
-use crate::engine::{self, Stop};
 use crate::error::panic_message;
+use crate::failures::describe_stop;
 use crate::running::application::Application;
 use crate::running::host::RealHost;
 use crate::running::shared::Shared;
 use crate::state::applier::Applier;
 use crate::state::machine_lock::MachineLock;
 use crate::state::replicated::Replicated;
-use crate::{BoxError, Config, DiskStateMachine, Error, start};
+use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, start};
 
 /// How long dropping a library node waits for its state machine to end the present batch.
 const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -75,7 +75,7 @@ fn run<S: DiskStateMachine>(
     shared: &Arc<Shared>,
     machine: Arc<MachineLock<S>>,
 ) -> Result<(), BoxError> {
-    let applier = Applier::new(machine)?;
+    let applier = Applier::new(machine).map_err(|error| ErrorKind::Application.label(error))?;
     let position = applier.position();
     // While the node opens, this thread uses the applier to restore the snapshot.
     let starting = Arc::new(Mutex::new(Some(applier)));
@@ -99,7 +99,7 @@ fn run<S: DiskStateMachine>(
             // The node cannot continue without its applier.
             theirs.state.jobs.close();
             theirs.engine.stop();
-            outcome
+            outcome.map_err(|why| ErrorKind::Application.label(why))
         })?;
     // As a task, so that it takes turns with the connections.
     let ended = runtime.block_on(runtime.spawn(event_loop));
@@ -107,10 +107,7 @@ fn run<S: DiskStateMachine>(
     drop(runtime);
     // A failed applier stops the event loop, so its error is the cause, and comes first.
     applying.join().map_err(panic_text)??;
-    match ended? {
-        Err(engine::Error::Stop(Stop::Excluded(why))) => Err(start::with_remedy(why).into()),
-        ended => Ok(ended?),
-    }
+    Ok(ended?.map_err(describe_stop)?)
 }
 
 /// The body of the applier's thread. It does jobs until the queue is closed.

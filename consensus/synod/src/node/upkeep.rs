@@ -8,10 +8,11 @@ use std::time::Instant;
 use tokio::sync::oneshot;
 
 use super::handle::Node;
+use crate::failures::kind_of;
 use crate::state::jobs::{Job, Purpose};
 use crate::state::payload::{GroupBuilder, Header};
 use crate::state::replicated::SnapshotAttempts;
-use crate::{DiskStateMachine, Error, backup};
+use crate::{BoxError, DiskStateMachine, Error, ErrorKind, backup};
 
 /// The result of [`Node::compare_states`].
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -62,11 +63,14 @@ impl<S: DiskStateMachine> Node<S> {
             if !has_failed || shared.is_stopping() {
                 return None;
             }
-            let known = shared.state.snapshots.lock().last_error.clone();
+            let attempts = shared.state.snapshots.lock();
+            // Only a failure of the state machine pauses snapshots.
+            let kind = if attempts.is_paused { ErrorKind::Application } else { ErrorKind::Disk };
+            let known = attempts.last_error.clone();
             let directory = shared.config.data_dir.display();
             let why = known
                 .unwrap_or(format!("cannot write to {directory}; check that its disk has room"));
-            Some(Err(Error::Snapshot(why)))
+            Some(Err(Error::Snapshot(kind.label(why))))
         };
         shared.while_running(outcome).await?
     }
@@ -89,25 +93,32 @@ impl<S: DiskStateMachine> Node<S> {
     pub async fn backup_stale(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
         let shared = self.shared();
         let path = path.into();
-        let failed = {
-            let shown = path.display().to_string();
-            move |why: String| Error::Snapshot(format!("cannot write the backup {shown}: {why}"))
-        };
+        let what = format!("cannot write the backup {}", path.display());
+        let failed =
+            |kind: ErrorKind, why: &str| Error::Snapshot(kind.label(format!("{what}: {why}")));
         if shared.engine.status().is_repairing {
-            return Err(failed("this node's files are damaged".to_owned()));
+            return Err(failed(ErrorKind::Retry, "this node's files are damaged"));
         }
         let (sender, captured) = oneshot::channel();
         let state = shared.state.clone();
         let job = Job::Capture(Purpose::Copy, Box::new(|capture| drop(sender.send(capture))));
         // Only the protocol's thread may push jobs.
         shared.engine.between_batches(move || state.jobs.push(job));
-        let capture = shared.or_stopped(captured.await.ok()).await?.map_err(&failed)?;
+        let capture = shared.or_stopped(captured.await.ok()).await?;
+        let capture = capture.map_err(|why| failed(ErrorKind::Application, &why))?;
         let state = shared.state.clone();
         let written = shared
             .runtime()
             .spawn_blocking(move || backup::write(&path, capture, &state.jobs))
             .await;
-        written.unwrap_or_else(|error| Err(error.into())).map_err(|error| failed(error.to_string()))
+        let Err(error) = written.unwrap_or_else(|panic| Err(panic.into())) else { return Ok(()) };
+        let kind = kind_of(&error);
+        // A wrapped error is the view's own, which the application may want to downcast.
+        let source: BoxError = match error.get_ref() {
+            Some(_) => error.into_inner().expect("it was just seen"),
+            None => error.into(),
+        };
+        Err(Error::Snapshot(kind.caused_by(&what, source)))
     }
 
     /// Has every node compute a digest of its whole state at one position of the log. Different

@@ -1,0 +1,57 @@
+//! The messages and kinds of the failures that stop a node, or keep it from starting.
+
+use std::io;
+use std::path::Path;
+
+use synod_replica::Halt;
+
+use crate::engine::{self, Exclusion, Stop};
+use crate::{Config, Error, ErrorKind};
+
+/// Says why the engine has stopped, or has not started.
+pub(crate) fn describe_stop(error: engine::Error) -> String {
+    let kind = match &error {
+        engine::Error::Stop(Stop::Excluded(why)) => return with_remedy(*why),
+        engine::Error::Stop(Stop::Removed) => ErrorKind::Removed,
+        engine::Error::Stop(Stop::Reverted) | engine::Error::Thread(_) => ErrorKind::Retry,
+        engine::Error::Stop(Stop::Halted(Halt::Restore { source, .. })) => kind_of(source),
+        engine::Error::Disk(_) | engine::Error::Record { .. } => ErrorKind::Disk,
+        engine::Error::Stop(_) => ErrorKind::Never,
+    };
+    kind.label(error)
+}
+
+/// Classifies a failure to read or write a snapshot. The node wraps the state machine's errors in
+/// `io::Error::other`, and the state machine may pass on an error of the node's own file.
+pub(crate) fn kind_of(error: &io::Error) -> ErrorKind {
+    if let Some(inner) = error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        return kind_of(inner);
+    }
+    match error.kind() {
+        io::ErrorKind::Other => ErrorKind::Application,
+        io::ErrorKind::Unsupported => ErrorKind::Never,
+        _ => ErrorKind::Disk,
+    }
+}
+
+/// Why a node has stopped permanently, and what to do.
+pub(crate) fn with_remedy(why: Exclusion) -> String {
+    ErrorKind::Removed.label(format!(
+        "{why}. Its files are kept. Put its newest data directory back; or remove it from the \
+         cluster, and add a node with a new ID"
+    ))
+}
+
+pub(crate) fn data_lost(config: &Config) -> Error {
+    Error::Start(ErrorKind::Removed.label(format!(
+        "node {} has run before, but its data in {} is gone, so it must not vote; remove it from \
+         the cluster, and add a node with a new ID",
+        config.id,
+        config.data_dir.display()
+    )))
+}
+
+/// The error of a start that cannot read or write its data directory.
+pub(crate) fn unusable(directory: &Path, error: io::Error) -> Error {
+    Error::Start(ErrorKind::Disk.caused_by(format!("cannot use {}", directory.display()), error))
+}
