@@ -13,7 +13,8 @@ use super::message::{Body, Message, Position, Replication, ViewNumber};
 use super::primary::BackupProgress;
 use super::{Mutant, Options, Part, PrimaryBackup};
 use crate::flow::{
-    InstallsSnapshots, LeaderBased, Requests, TakesHints, leader_based, request_messages,
+    InstallsSnapshots, LeaderBased, Requests, TakesHints, UNSPACED_ROUNDS_MAX, leader_based,
+    request_messages,
 };
 
 impl LeaderBased for PrimaryBackup {
@@ -83,6 +84,10 @@ impl LeaderBased for PrimaryBackup {
         self.log.bytes() >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
     }
 
+    fn send_round(&mut self, out: &mut Output<Self>) {
+        self.send_heartbeats(out);
+    }
+
     fn order(&mut self, batch: Batch, out: &mut Output<Self>) {
         self.append_own(Body::Batch(batch), out);
     }
@@ -114,6 +119,10 @@ impl TakesHints for PrimaryBackup {
 }
 
 impl Requests for PrimaryBackup {
+    // The argument for counting the asker is about terms, and does not cover a change of views.
+    const COUNTS_ASKER: bool = false;
+    const ROUNDS_IN_FLIGHT: usize = UNSPACED_ROUNDS_MAX;
+
     request_messages!(view, reads { view });
 }
 

@@ -6,14 +6,34 @@
 //! heard of. So the leader notes the index, and then confirms that it still leads: with a round of
 //! heartbeats that a quorum answers, or with a lease (Ongaro's thesis, 6.4). The read is served
 //! once the state machine has reached the index.
+//!
+//! # A follower's request is its answer to the round
+//!
+//! A round shows that each member of a quorum, at some time after the read began, had not entered a
+//! later term than the leader's. So no later leader was elected before the read began. A follower's
+//! request shows the same about that follower, for the reads in that request:
+//!
+//! 1. The request is sent after these reads began ([`super::reads`]).
+//! 2. A follower asks only the leader of its own term, and that replica's term never decreases. So
+//!    the follower's term was not above the term in which the receiver now leads.
+//!
+//! Of three voters, the leader and the asker are a quorum, and the leader answers at once. Of five,
+//! the round needs one answer less. The request carries no term, and followers of all releases keep
+//! both rules. It proves nothing for other reads, which may have begun after it was sent.
 
 use synod_core::{Batch, Index, NodeId, Output, ReadId, Refusal, Time, mutant};
 
-use super::reads::{ReadOrigin, answer};
+use super::mutants::count_as_answers;
+use super::reads::{NextStart, ROUNDS_MAX, ReadOrigin, answer};
 use super::{Mutant, TakesHints};
 
 /// The requests of clients at a replica of a protocol with a leader.
 pub(crate) trait Requests: TakesHints {
+    /// Whether a follower's request for a read index counts as its answer to the round.
+    const COUNTS_ASKER: bool = true;
+    /// How many rounds, or requests for a read index, may be in flight.
+    const ROUNDS_IN_FLIGHT: usize = ROUNDS_MAX;
+
     /// The message that returns a read index to a follower. Here and below, `life` is the
     /// follower's incarnation, and `number` identifies its request or batch within that
     /// incarnation.
@@ -115,7 +135,10 @@ pub(crate) trait Requests: TakesHints {
             self.answer_reads(askers, index, out);
             return;
         }
-        if !self.clients().reads.may_begin_round() {
+        mutant!(self, RequestConfirmsAllReads => self.confirm_all_by_requests(out));
+        self.answer_without_round(index, out);
+        let now = self.now();
+        if !self.clients().reads.next_start(Self::ROUNDS_IN_FLIGHT).is_due(now) {
             return;
         }
         let Some((leadership, _)) = self.leadership_mut() else { return };
@@ -123,9 +146,30 @@ pub(crate) trait Requests: TakesHints {
         // leader before the reads arrived.
         leadership.round += 1;
         let round = leadership.round;
-        self.clients_mut().reads.begin_round(round, leader, index);
+        self.clients_mut().reads.begin_round(round, leader, index, now);
         self.send_round(out);
         // A quorum of one has answered already.
+        self.confirm_reads(out);
+    }
+
+    /// Answers the waiting requests of the followers that are a quorum together with this leader.
+    fn answer_without_round(&mut self, index: Index, out: &mut Output<Self>) {
+        if !Self::COUNTS_ASKER {
+            return;
+        }
+        let mut followers = self.clients().reads.waiting_followers();
+        followers.retain(|follower| self.is_quorum_with(*follower));
+        let reads = &mut self.clients_mut().reads;
+        let askers = reads.take_waiting_of(|follower| followers.contains(&follower));
+        self.answer_reads(askers, index, out);
+    }
+
+    /// Lets the waiting requests confirm the rounds in flight. Only a mutant does that.
+    fn confirm_all_by_requests(&mut self, out: &mut Output<Self>) {
+        let followers = self.clients().reads.waiting_followers();
+        if let Some((leadership, _)) = self.leadership_mut() {
+            count_as_answers(leadership, &followers);
+        }
         self.confirm_reads(out);
     }
 
@@ -135,10 +179,20 @@ pub(crate) trait Requests: TakesHints {
             return;
         }
         let Some((_, leader)) = self.leader() else { return };
-        let Some(confirmed) = self.confirmed_round() else { return };
+        let Some(confirmed) = self.confirmed_round(None) else { return };
         while let Some((askers, index)) = self.clients_mut().reads.next_confirmed(confirmed, leader)
         {
             self.answer_reads(askers, index, out);
+        }
+        if !Self::COUNTS_ASKER {
+            return;
+        }
+        // A round that lacks only a follower's answer is complete for that follower's requests.
+        for follower in self.clients().reads.followers_in_rounds() {
+            let Some(confirmed) = self.confirmed_round(Some(follower)) else { continue };
+            for (askers, index) in self.clients_mut().reads.take_confirmed_of(follower, confirmed) {
+                self.answer_reads(askers, index, out);
+            }
         }
     }
 
@@ -149,7 +203,7 @@ pub(crate) trait Requests: TakesHints {
     }
 
     /// Serves the reads of a request at the leader's index. It does not matter whether the sender
-    /// still leads: it was confirmed after the request, and so after the reads began.
+    /// still leads: a quorum has confirmed it since the reads began.
     fn on_read_index(&mut self, life: u64, number: u64, index: Index, out: &mut Output<Self>) {
         // Numbers start over at a restart. An answer from before it would give a stale index.
         if life != self.clients().life.number {
@@ -198,7 +252,19 @@ pub(crate) trait Requests: TakesHints {
             Some(leadership) => Some(leadership.heartbeat_due),
             None => self.may_ever_campaign().then_some(self.campaign_due()),
         };
-        [own, self.reads_deadline(), self.forward_deadline()].into_iter().flatten().min()
+        let deadlines =
+            [own, self.reads_deadline(), self.spacing_deadline(), self.forward_deadline()];
+        deadlines.into_iter().flatten().min()
+    }
+
+    /// When the pause before the next round or request ends. The flush after the timeout starts it.
+    fn spacing_deadline(&self) -> Option<Time> {
+        let NextStart::At(time) = self.clients().reads.next_start(Self::ROUNDS_IN_FLIGHT) else {
+            return None;
+        };
+        let can_start =
+            if self.leads() { self.knows_what_is_decided() } else { self.leader().is_some() };
+        can_start.then_some(time)
     }
 
     /// Resends the oldest forwarded batch after a timeout. Also reports an unknown outcome for
@@ -234,7 +300,10 @@ pub(crate) trait Requests: TakesHints {
     fn forward_reads(&mut self, out: &mut Output<Self>) {
         let Some((to, leader)) = self.leader() else { return };
         let now = self.now();
-        let numbers = self.clients_mut().reads.requests_to(leader, now);
+        mutant!(self, ReadJoinsSentRequest => self.clients_mut().reads.join_sent_request());
+        let numbers = self.clients_mut().reads.requests_to(leader, now, Self::ROUNDS_IN_FLIGHT);
+        // Ask no other replica: a deposed leader would take the request as a confirmation.
+        mutant!(self, AsksEveryMember => return self.ask_every_member(&numbers, out));
         self.ask_for_indices(to, &numbers, out);
     }
 
@@ -268,6 +337,13 @@ pub(crate) trait Requests: TakesHints {
         let life = self.clients().life.number;
         for &number in numbers {
             self.send_in_this_life(leader, Self::asking_for_index(self.term(), life, number), out);
+        }
+    }
+
+    /// Sends the requests to all other members. Only a mutant does that.
+    fn ask_every_member(&self, numbers: &[u64], out: &mut Output<Self>) {
+        for member in self.configuration().all().filter(|member| *member != self.id()) {
+            self.ask_for_indices(member, numbers, out);
         }
     }
 

@@ -52,8 +52,6 @@ pub(crate) trait LeaderBased: Compacting {
     fn set_delivered(&mut self, at: Index);
     /// Whether this replica runs with that mutant.
     fn has(&self, mutant: Mutant) -> bool;
-    /// Sends the heartbeats of the latest round.
-    fn send_round(&mut self, out: &mut Output<Self>);
     /// Does a leader's periodic work.
     fn on_heartbeat_due(&mut self, out: &mut Output<Self>);
     /// Seeks an election, because the leader seems to be gone.
@@ -89,6 +87,8 @@ pub(crate) trait LeaderBased: Compacting {
     /// Whether the log takes so much memory that new proposals must be refused.
     fn is_busy(&self) -> bool;
 
+    /// Sends the heartbeats of a new round of reads.
+    fn send_round(&mut self, out: &mut Output<Self>);
     /// Gives a batch its place in the log. Only a leader calls this.
     fn order(&mut self, batch: Batch, out: &mut Output<Self>);
     /// Checks the timers that only this protocol has. It is called at every timeout.
@@ -122,13 +122,32 @@ pub(crate) trait LeaderBased: Compacting {
         Some(peer)
     }
 
-    /// The latest round of heartbeats that a quorum has answered.
-    fn confirmed_round(&self) -> Option<u64> {
+    /// The greatest value that a quorum has reached, for confirming reads.
+    fn read_quorum_reached<T: Ord + Copy + Default>(
+        &self,
+        value: impl Fn(NodeId) -> T,
+    ) -> Option<T> {
+        let members = self.configuration();
+        // Until a joint configuration is committed, the outgoing voters can elect a leader alone.
+        mutant!(self, ReadIgnoresOutgoing => return quorum::majority_reached(&members.voters, value));
+        quorum::joint_reached(members, value)
+    }
+
+    /// Whether this leader and one follower are enough to confirm a read.
+    fn is_quorum_with(&self, follower: NodeId) -> bool {
+        mutant!(self, AnyAskerIsQuorum => return true);
+        self.read_quorum_reached(|node| node == self.id() || node == follower) == Some(true)
+    }
+
+    /// The latest round of heartbeats that a quorum has answered. An `asker` counts without an
+    /// answer, and the result then holds only for that follower's own requests.
+    fn confirmed_round(&self, asker: Option<NodeId>) -> Option<u64> {
         let leadership = self.leadership()?;
         // The one member that is not among the peers is the leader, which confirms itself.
-        let answered =
-            |node| leadership.peers.get(&node).map_or(leadership.round, |peer| peer.presence.round);
-        quorum::joint_reached(self.configuration(), answered)
+        self.read_quorum_reached(|node| match leadership.peers.get(&node) {
+            Some(peer) if Some(node) != asker => peer.presence.round,
+            _ => leadership.round,
+        })
     }
 
     /// Whether this leader holds a lease: no other leader can exist now, if clocks drift by no more
@@ -338,10 +357,6 @@ macro_rules! leader_based {
 
         fn has(&self, mutant: $crate::flow::Mutant) -> bool {
             $((mutant == $crate::flow::Mutant::$rule && self.options.has(super::Mutant::$rule)))||+
-        }
-
-        fn send_round(&mut self, out: &mut Output<Self>) {
-            self.send_heartbeats(out);
         }
 
         fn on_heartbeat_due(&mut self, out: &mut Output<Self>) {

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::ops::DerefMut;
 use std::time::Duration;
 
-use synod_core::{Index, NodeId, Time};
+use synod_core::{Index, Members, NodeId, Output, Protocol, Time};
 
 /// The state of a leader. `P` is the replication state of one peer.
 #[derive(Clone, Hash)]
@@ -126,6 +126,38 @@ impl Presence {
     pub(crate) fn confirm(&mut self, round: u64, sent: Time, now: Time) {
         self.round = self.round.max(round);
         self.confirmed = self.confirmed.max(Some(sent.min(now)));
+    }
+}
+
+/// Sends a leader's entries without waiting for its disk. No decision waits for a learner, so the
+/// messages to voters and the leader's own write go first.
+pub(crate) fn send_entries<P: Protocol>(
+    to: NodeId,
+    message: P::Message,
+    members: &Members,
+    out: &mut Output<P>,
+) {
+    if members.learners.contains(&to) {
+        out.send_low_priority(to, message);
+    } else {
+        out.send_early(to, message);
+    }
+}
+
+/// The peers that get a heartbeat.
+#[derive(Clone, Copy)]
+pub(crate) enum Recipients {
+    All,
+    /// For a round of reads, in which no other answer counts.
+    Voters,
+}
+
+impl Recipients {
+    pub(crate) fn include(self, peer: NodeId, members: &Members) -> bool {
+        match self {
+            Recipients::All => true,
+            Recipients::Voters => members.is_voter(peer),
+        }
     }
 }
 

@@ -56,12 +56,15 @@ pub(crate) use disk::Disk;
 pub(crate) use hints::{Suspicions, TakesHints};
 pub(crate) use install::InstallsSnapshots;
 pub(crate) use leader::{Clients, LeaderBased, LeaderParts, Timing, leader_based};
-pub(crate) use leadership::{Contact, Heartbeat, Leadership, Peer, Transfer, extends, reads_as};
+pub(crate) use leadership::{
+    Contact, Heartbeat, Leadership, Peer, Recipients, Transfer, extends, reads_as, send_entries,
+};
 pub(crate) use log::{Log, LogEntry, LogPosition, Sent, epoch, log_entries};
 pub(crate) use messages::messages;
 pub(crate) use mutants::Mutant;
 pub(crate) use progress::{Flow, Progress};
 pub(crate) use proposals::Proposals;
+pub(crate) use reads::UNSPACED_ROUNDS_MAX;
 pub(crate) use slots::{Slot, Slots};
 pub(crate) use snapshots::{SnapshotEnd, Snapshots};
 pub use synod_core::Value;

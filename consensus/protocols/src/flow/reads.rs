@@ -6,14 +6,22 @@
 //! *requests* to the leader. Either way a read gets a *read index*: the position that the state
 //! machine must reach before it serves the read.
 
-use std::collections::VecDeque;
+use std::collections::{BTreeSet, VecDeque};
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, Output, Protocol, ReadId, Refusal, Time};
 
-/// The largest number of a leader's rounds, or of a follower's requests, in flight at once. With
-/// one, reads would wait longer; with many, each round would confirm only a few reads.
-const ROUNDS_MAX: usize = 2;
+/// This many of a leader's rounds, or of a follower's requests, may be in flight without a pause
+/// between them. On a fast network, more would each confirm only a few reads.
+pub(crate) const UNSPACED_ROUNDS_MAX: usize = 2;
+
+/// The pause before each further round or request. On a slow network a read waits for this long at
+/// most, and not for the round trip of the reads before it.
+const ROUND_SPACING: Duration = Duration::from_millis(4);
+
+/// The largest number of a leader's rounds, or of a follower's requests, in flight at once. They
+/// are 4 ms apart, so this is enough for a round trip of half a second.
+pub(super) const ROUNDS_MAX: usize = 128;
 
 /// The largest number of reads that wait for a round or a request. Further reads of clients are
 /// refused as busy. Further requests of followers are dropped, and the followers repeat them.
@@ -54,6 +62,7 @@ struct Round<L> {
     leader: L,
     /// The decided position when the round began.
     index: Index,
+    began: Time,
     askers: Vec<ReadOrigin>,
 }
 
@@ -67,6 +76,25 @@ struct Request<L> {
     /// The leader that was last asked, and when.
     leader: L,
     sent: Time,
+}
+
+/// When the next round or request begins.
+#[derive(Clone, Copy)]
+pub(super) enum NextStart {
+    Now,
+    At(Time),
+    /// No read waits, or an answer must come first.
+    NotDue,
+}
+
+impl NextStart {
+    pub(super) fn is_due(self, now: Time) -> bool {
+        match self {
+            NextStart::Now => true,
+            NextStart::At(time) => time <= now,
+            NextStart::NotDue => false,
+        }
+    }
 }
 
 impl<L> Default for Reads<L> {
@@ -131,15 +159,67 @@ impl<L: Copy + PartialEq> Reads<L> {
         self.take_waiting().into_iter().filter_map(ReadOrigin::here).collect()
     }
 
-    /// Whether another round may begin.
-    pub(crate) fn may_begin_round(&self) -> bool {
-        self.rounds.len() < ROUNDS_MAX
+    /// Removes the waiting requests of the followers that `is_confirmed` selects.
+    pub(super) fn take_waiting_of(
+        &mut self,
+        is_confirmed: impl Fn(NodeId) -> bool,
+    ) -> Vec<ReadOrigin> {
+        self.waiting.extract_if(.., |asker| asker.follower().is_some_and(&is_confirmed)).collect()
+    }
+
+    /// The followers whose requests wait for a round to begin.
+    pub(super) fn waiting_followers(&self) -> BTreeSet<NodeId> {
+        self.waiting.iter().filter_map(ReadOrigin::follower).collect()
+    }
+
+    /// The followers whose requests are in unconfirmed rounds.
+    pub(super) fn followers_in_rounds(&self) -> BTreeSet<NodeId> {
+        let askers = self.rounds.iter().flat_map(|round| &round.askers);
+        askers.filter_map(ReadOrigin::follower).collect()
+    }
+
+    /// When the waiting reads may have their round or request, if `rounds_max` may be in flight.
+    pub(super) fn next_start(&self, rounds_max: usize) -> NextStart {
+        // A leader has only rounds, and a follower has only requests.
+        let in_flight = self.rounds.len() + self.requests.len();
+        if self.waiting.is_empty() || in_flight >= rounds_max {
+            return NextStart::NotDue;
+        }
+        let last_round = self.rounds.back().map(|round| round.began);
+        let last_request = self.requests.back().map(|request| request.since);
+        match last_round.or(last_request) {
+            Some(last) if in_flight >= UNSPACED_ROUNDS_MAX => NextStart::At(last + ROUND_SPACING),
+            _ => NextStart::Now,
+        }
     }
 
     /// Starts a round for all waiting reads; `index` is the present decided position.
-    pub(crate) fn begin_round(&mut self, number: u64, leader: L, index: Index) {
+    pub(crate) fn begin_round(&mut self, number: u64, leader: L, index: Index, now: Time) {
         let askers = self.take_waiting();
-        self.rounds.push_back(Round { number, leader, index, askers });
+        self.rounds.push_back(Round { number, leader, index, began: now, askers });
+    }
+
+    /// Removes the requests of one follower from the rounds up to `confirmed`, and returns them
+    /// with the read index of their round.
+    pub(super) fn take_confirmed_of(
+        &mut self,
+        follower: NodeId,
+        confirmed: u64,
+    ) -> Vec<(Vec<ReadOrigin>, Index)> {
+        let mut taken = Vec::new();
+        for round in self.rounds.iter_mut().take_while(|round| round.number <= confirmed) {
+            let requests = round.askers.extract_if(.., |asker| asker.follower() == Some(follower));
+            taken.push((requests.collect(), round.index));
+        }
+        self.rounds.retain(|round| !round.askers.is_empty());
+        taken
+    }
+
+    /// Adds the waiting reads to a request in flight. Only a mutant does that.
+    pub(super) fn join_sent_request(&mut self) {
+        if let Some(request) = self.requests.back_mut() {
+            request.reads.extend(self.waiting.drain(..).filter_map(ReadOrigin::here));
+        }
     }
 
     /// Whether there are unconfirmed rounds.
@@ -166,10 +246,10 @@ impl<L: Copy + PartialEq> Reads<L> {
     }
 
     /// Returns the numbers of the requests that the caller must send to `leader`: the requests that
-    /// went to another leader, and a new request for the waiting reads if `ROUNDS_MAX` allows it.
-    pub(crate) fn requests_to(&mut self, leader: L, now: Time) -> Vec<u64> {
+    /// went to another leader, and a new request for the waiting reads if it is due.
+    pub(crate) fn requests_to(&mut self, leader: L, now: Time, rounds_max: usize) -> Vec<u64> {
         let mut numbers = self.ask_again(leader, now, |request| request.leader != leader);
-        if !self.waiting.is_empty() && self.requests.len() < ROUNDS_MAX {
+        if self.next_start(rounds_max).is_due(now) {
             self.number += 1;
             let reads = self.take_waiting().into_iter().filter_map(ReadOrigin::here).collect();
             self.requests.push_back(Request {
@@ -254,6 +334,14 @@ impl<L: Copy + PartialEq> Reads<L> {
 }
 
 impl ReadOrigin {
+    /// The follower that has asked, if the read does not come from a client of this replica.
+    fn follower(&self) -> Option<NodeId> {
+        match self {
+            ReadOrigin::Here(_) => None,
+            ReadOrigin::There { node, .. } => Some(*node),
+        }
+    }
+
     /// The read's ID, if it comes from a client of this replica.
     fn here(self) -> Option<ReadId> {
         match self {

@@ -18,8 +18,8 @@ use super::progress::Progress;
 use super::scout::Phase1;
 use super::{MultiPaxos, Mutant, Options, Part};
 use crate::flow::{
-    InstallsSnapshots, LeaderBased as _, Leadership, Requests as _, TransfersLeadership as _,
-    extends,
+    InstallsSnapshots, LeaderBased as _, Leadership, Recipients, Requests as _,
+    TransfersLeadership as _, extends, send_entries,
 };
 
 /// The state of a leader. Its peers include removed members for a while.
@@ -159,7 +159,7 @@ impl MultiPaxos {
         self.update_peers();
         self.clients.reads.lead();
         // Announce the leader at once. The replies show where to start with the remaining peers.
-        self.send_heartbeats(out);
+        self.send_heartbeats(Recipients::All, out);
     }
 
     /// Proposes the values found in phase 1, then the queued ones.
@@ -288,7 +288,8 @@ impl MultiPaxos {
             peer.told = decided;
             // Early: the leader's own disk works in parallel, and counts only when it is done. The
             // ballot has been durable since before phase 1.
-            out.send_early(id, Message::Accept { ballot, first, values, decided });
+            let accept = Message::Accept { ballot, first, values, decided };
+            send_entries(id, accept, self.slots.members(), out);
         }
         // No Accept carried the new decisions. Without this message, the follower's clients would
         // wait for the next heartbeat.
@@ -358,16 +359,19 @@ impl MultiPaxos {
         self.expire_transfer();
         self.resend_snapshots();
         self.forget_the_removed();
-        self.send_heartbeats(out);
+        self.send_heartbeats(Recipients::All, out);
     }
 
-    /// Sends every peer a heartbeat with the latest round of reads.
-    pub(super) fn send_heartbeats(&mut self, out: &mut Output<Self>) {
+    /// Sends a heartbeat with the latest round of reads.
+    pub(super) fn send_heartbeats(&mut self, recipients: Recipients, out: &mut Output<Self>) {
         let ballot = self.promised;
         let sent = self.now;
         let Part::Leader(leading) = &mut self.part else { return };
         let mut peers = std::mem::take(&mut leading.peers);
         for (&id, peer) in &mut peers {
+            if !recipients.include(id, self.slots.members()) {
+                continue;
+            }
             let decided = leading.decided_for(id, self.slots.members(), self.decided);
             peer.told = decided;
             // This need not wait for the disk: the ballot has been durable since before phase 1.

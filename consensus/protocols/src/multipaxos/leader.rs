@@ -5,7 +5,8 @@
 //! A read must see everything decided before it began. The leader knows that position once all
 //! values found in phase 1 are decided: earlier ballots cannot have decided any other values, and
 //! the leader makes the decisions of its own ballot itself. A round of heartbeats that a quorum
-//! answers, or a lease, confirms that no later ballot has begun to decide.
+//! answers, or a lease, confirms that no later ballot has begun to decide. A follower's request for
+//! the position counts as its answer to the round (`flow::clients`).
 //!
 //! The Prepare of a replica that was asked to lead names the transfer as its purpose, so that
 //! acceptors do not refuse it in favour of the live leader.
@@ -17,8 +18,8 @@ use super::message::{Ballot, Message, Value};
 use super::progress::Progress;
 use super::{MultiPaxos, Mutant, Options, Part};
 use crate::flow::{
-    Compacting as _, InstallsSnapshots, LeaderBased, Requests, TakesHints, TransfersLeadership,
-    leader_based, request_messages,
+    Compacting as _, InstallsSnapshots, LeaderBased, Recipients, Requests, TakesHints,
+    TransfersLeadership, leader_based, request_messages,
 };
 
 impl LeaderBased for MultiPaxos {
@@ -26,7 +27,12 @@ impl LeaderBased for MultiPaxos {
     type Leader = NodeId;
     type Peer = Progress;
 
-    leader_based!(Leader, Follower, LeaseByOldClock LeaseSurvivesTransfer DeliverySkips HintEndsLease ForwardTwice);
+    leader_based!(
+        Leader,
+        Follower,
+        LeaseByOldClock LeaseSurvivesTransfer DeliverySkips HintEndsLease ForwardTwice
+        ReadJoinsSentRequest AsksEveryMember AnyAskerIsQuorum RequestConfirmsAllReads
+    );
 
     fn term(&self) -> Ballot {
         self.promised
@@ -91,6 +97,10 @@ impl LeaderBased for MultiPaxos {
         };
         self.slots.bytes() + waiting
             >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
+    }
+
+    fn send_round(&mut self, out: &mut Output<Self>) {
+        self.send_heartbeats(Recipients::Voters, out);
     }
 
     fn order(&mut self, batch: Batch, _: &mut Output<Self>) {

@@ -55,6 +55,14 @@ synod_core::mutants! {
     ReadTooEarly,
     /// Lets answers to another ballot confirm a round of reads (etcd 21378).
     ReadAcrossBallots,
+    /// A read at a follower joins a request for a read index that was sent before the read began.
+    ReadJoinsSentRequest,
+    /// A follower asks all members for a read index, and so confirms a deposed leader.
+    AsksEveryMember,
+    /// A leader answers a follower's read at once, even if the two are not a quorum.
+    AnyAskerIsQuorum,
+    /// A follower's request for a read index also confirms the reads of other members.
+    RequestConfirmsAllReads,
     /// Judges the lease by the clock of the last heartbeat (etcd 20418).
     LeaseByOldClock,
     /// Keeps the lease after another replica was invited to lead.

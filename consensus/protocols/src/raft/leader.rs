@@ -5,7 +5,7 @@
 //! A read must see everything committed before it began. The leader knows the commit index once it
 //! has committed an entry of its own term. A round of heartbeats that a quorum answers, or a lease,
 //! confirms that it still *is* the leader. A follower asks its leader for the index, and serves the
-//! read itself.
+//! read itself. Its request counts as its answer to the round (`flow::clients`).
 
 use synod_core::{Batch, Delivery, Index, Members, NodeId, Output, Time, mutant};
 
@@ -13,7 +13,7 @@ use super::compaction::SnapshotBoundary;
 use super::message::Body;
 use super::{Message, Mutant, Options, Part, Raft, Term};
 use crate::flow::{
-    Compacting as _, InstallsSnapshots, LeaderBased, Progress, Requests, TakesHints,
+    Compacting as _, InstallsSnapshots, LeaderBased, Progress, Recipients, Requests, TakesHints,
     TransfersLeadership, leader_based, request_messages,
 };
 
@@ -22,7 +22,13 @@ impl LeaderBased for Raft {
     type Leader = NodeId;
     type Peer = Progress;
 
-    leader_based!(Leader, Follower, LeaseByOldClock LeaseSurvivesTransfer DeliverySkips HintEndsLease ForwardTwice);
+    leader_based!(
+        Leader,
+        Follower,
+        LeaseByOldClock LeaseSurvivesTransfer DeliverySkips HintEndsLease ForwardTwice
+        ReadJoinsSentRequest AsksEveryMember AnyAskerIsQuorum RequestConfirmsAllReads
+        ReadIgnoresOutgoing
+    );
 
     fn term(&self) -> Term {
         self.term
@@ -70,6 +76,10 @@ impl LeaderBased for Raft {
     /// does not block writes.
     fn is_busy(&self) -> bool {
         self.log.bytes() >= self.options.backlog_bytes_max.saturating_add(self.snapshots.reserve())
+    }
+
+    fn send_round(&mut self, out: &mut Output<Self>) {
+        self.send_heartbeats(Recipients::Voters, out);
     }
 
     fn order(&mut self, batch: Batch, out: &mut Output<Self>) {

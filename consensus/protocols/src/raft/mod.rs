@@ -80,7 +80,7 @@
 //!   are dropped. The log decides their outcome: the batch is delivered, or an entry of a later
 //!   term is, and then it is refused (`crate::flow`). Without a known leader it is refused at once.
 //! - *Reads* of a follower ask the leader for an index until they get one, for two election
-//!   timeouts.
+//!   timeouts. The asker counts towards the quorum that confirms its reads (`flow::clients`).
 //! - *Configuration changes* take effect when appended, and are revoked when truncated. A change of
 //!   one voter is made directly, a larger one with a joint configuration, which the leader leaves
 //!   by itself.
@@ -148,7 +148,8 @@ pub struct Raft {
     /// durable.
     vote_lsn: Lsn,
     part: Part,
-    /// The leader of this term, if known; itself when it leads.
+    /// The leader of this term, if known; itself when it leads. Reads rely on it never being the
+    /// leader of an earlier term.
     leader: Option<NodeId>,
     /// The time of the last message from a leader, in any term. With leases, a restart counts as
     /// such a message.

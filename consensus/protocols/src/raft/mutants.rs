@@ -37,6 +37,16 @@ synod_core::mutants! {
     /// Answers an old term's heartbeat with its round, and lets answers from a later term confirm a
     /// round of reads (etcd 21378).
     ReadAcrossTerms,
+    /// A read at a follower joins a request for a read index that was sent before the read began.
+    ReadJoinsSentRequest,
+    /// A follower asks all members for a read index, and so confirms a deposed leader.
+    AsksEveryMember,
+    /// A leader answers a follower's read at once, even if the two are not a quorum.
+    AnyAskerIsQuorum,
+    /// A follower's request for a read index also confirms the reads of other members.
+    RequestConfirmsAllReads,
+    /// Confirms reads by the incoming voters of a joint configuration alone.
+    ReadIgnoresOutgoing,
     /// Judges the lease by the clock of the last heartbeat (etcd 20418).
     LeaseByOldClock,
     /// Keeps the lease after another replica was asked to start an election.

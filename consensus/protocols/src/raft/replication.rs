@@ -19,8 +19,8 @@ use synod_core::{Index, NodeId, Output, Time, mutant};
 use super::message::{Body, Entry, Position, Term};
 use super::{LeaderState, Message, Mutant, Part, Raft, Record};
 use crate::flow::{
-    Compacting as _, Flow, Heartbeat, InstallsSnapshots, LeaderBased as _, Requests as _, Sent,
-    TransfersLeadership as _,
+    Compacting as _, Flow, Heartbeat, InstallsSnapshots, LeaderBased as _, Recipients,
+    Requests as _, Sent, TransfersLeadership as _, send_entries,
 };
 
 /// The leader sends entries and heartbeats.
@@ -61,7 +61,8 @@ impl Raft {
                 // Early: the leader's own disk works in parallel, and counts only when it is done
                 // (thesis 10.2.1). The term has been durable since the election.
                 let commit = self.commit;
-                out.send_early(id, Message::Append { term: self.term, previous, entries, commit });
+                let append = Message::Append { term: self.term, previous, entries, commit };
+                send_entries(id, append, self.log.members(), out);
             }
             // No append carried the new commit index. Without this message, the follower's clients
             // would wait for the next heartbeat.
@@ -97,13 +98,16 @@ impl Raft {
         }
         self.expire_transfer();
         self.resend_snapshots();
-        self.send_heartbeats(out);
+        self.send_heartbeats(Recipients::All, out);
     }
 
-    /// Sends every peer a heartbeat with the latest round of reads.
-    pub(super) fn send_heartbeats(&mut self, out: &mut Output<Self>) {
+    /// Sends a heartbeat with the latest round of reads.
+    pub(super) fn send_heartbeats(&mut self, recipients: Recipients, out: &mut Output<Self>) {
         let Part::Leader(leading) = &mut self.part else { return };
         for (&id, peer) in &mut leading.peers {
+            if !recipients.include(id, self.log.members()) {
+                continue;
+            }
             peer.told = self.commit;
             let heartbeat = Message::Heartbeat {
                 term: self.term,

@@ -22,6 +22,10 @@ pub(crate) enum Search {
     SlowDisk,
     Reads,
     FollowerReads,
+    TwoFollowerReads,
+    MixedReads,
+    ReadOfFive,
+    ReadInChange,
     Leases,
     LeasesAndCrash,
     EarlyElection,
@@ -34,7 +38,7 @@ pub(crate) enum Search {
 }
 
 impl Search {
-    pub(crate) const ALL: [Search; 20] = [
+    pub(crate) const ALL: [Search; 24] = [
         Search::Replication,
         Search::Elections,
         Search::OverlappingElections,
@@ -46,6 +50,10 @@ impl Search {
         Search::SlowDisk,
         Search::Reads,
         Search::FollowerReads,
+        Search::TwoFollowerReads,
+        Search::MixedReads,
+        Search::ReadOfFive,
+        Search::ReadInChange,
         Search::Leases,
         Search::LeasesAndCrash,
         Search::EarlyElection,
@@ -71,6 +79,10 @@ impl Search {
             Search::SlowDisk => "entries replaced before a sync",
             Search::Reads => "reads at a leader",
             Search::FollowerReads => "reads at a follower",
+            Search::TwoFollowerReads => "two reads at followers",
+            Search::MixedReads => "reads at a leader and a follower",
+            Search::ReadOfFive => "a read at one of five voters",
+            Search::ReadInChange => "a read during a change of two voters",
             Search::Leases => "leases",
             Search::LeasesAndCrash => "leases and a crash",
             Search::EarlyElection => "leases and the failure detector",
@@ -97,6 +109,8 @@ impl Search {
         // A heartbeat gives the leader its lease. A write and a read then show whether the lease
         // was kept.
         let lease_in_use = Budget { elections: 1, heartbeats: 1, writes: 1, reads: 1, ..none };
+        // A second leader commits a write, which a read through the first leader could miss.
+        let read_after_failover = Budget { elections: 2, writes: 1, follower_reads: 1, ..none };
         // With one entry in each message, a follower can have a part of its leader's log, as in
         // figure 8.
         let one_entry = if is_raft { "append_bytes_max=1" } else { "accept_bytes_max=1" };
@@ -152,8 +166,21 @@ impl Search {
                 budget: Budget { elections: 2, writes: 1, reads: 1, ..none },
                 ..plain
             },
-            Search::FollowerReads => Bounds {
-                budget: Budget { elections: 2, writes: 1, follower_reads: 1, delays: 1, ..none },
+            Search::FollowerReads => {
+                Bounds { budget: Budget { delays: 1, ..read_after_failover }, ..plain }
+            }
+            Search::TwoFollowerReads => Bounds {
+                deliveries: Deliveries::Single,
+                budget: Budget { elections: 1, writes: 1, follower_reads: 2, ..none },
+                ..plain
+            },
+            Search::MixedReads => {
+                Bounds { budget: Budget { reads: 1, delays: 1, ..read_after_failover }, ..plain }
+            }
+            Search::ReadOfFive => Bounds { voters: 5, budget: read_after_failover, ..plain },
+            Search::ReadInChange => Bounds {
+                has_spare: true,
+                budget: Budget { double_changes: 1, ..read_after_failover },
                 ..plain
             },
             Search::Leases => {

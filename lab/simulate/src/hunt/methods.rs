@@ -89,6 +89,12 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("raft", "commit-old-term") => script!("raft", "commit-old-term"),
         ("raft", "change-too-early") => script!("raft", "change-too-early"),
         ("raft", "read-across-terms") => golden!("raft", "raft/lease-read"),
+        (
+            "raft",
+            "read-joins-sent-request" | "asks-every-member" | "request-confirms-all-reads",
+        ) => golden!("raft", "raft/follower-read"),
+        ("raft", "any-asker-is-quorum") => golden!("raft", "raft/read-five-voters"),
+        ("raft", "read-ignores-outgoing") => golden!("raft", "raft/read-joint"),
         ("raft", "lease-by-old-clock") => golden!("raft", "raft/lease-read"),
         ("raft", "lease-survives-transfer") => golden!("raft", "raft/lease-transfer"),
         ("raft", "silent-to-old-terms") => golden!("raft", "raft/higher-term"),
@@ -105,6 +111,13 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("multipaxos", "leads-unprepared") => script!("multipaxos", "unprepared-voters"),
         ("multipaxos", "no-barrier") => script!("multipaxos", "unprepared-voters"),
         ("multipaxos", "read-across-ballots") => golden!("multipaxos", "multipaxos/lease-read"),
+        (
+            "multipaxos",
+            "read-joins-sent-request" | "asks-every-member" | "request-confirms-all-reads",
+        ) => golden!("multipaxos", "multipaxos/follower-read"),
+        ("multipaxos", "any-asker-is-quorum") => {
+            golden!("multipaxos", "multipaxos/read-five-voters")
+        }
         ("multipaxos", "lease-by-old-clock") => golden!("multipaxos", "multipaxos/lease-read"),
         ("multipaxos", "lease-survives-transfer") => {
             golden!("multipaxos", "multipaxos/lease-transfer")
