@@ -5,7 +5,7 @@ use synod_core::wire::Reader;
 use synod_core::{LineageHead, Wire, WireError, wire_enum, wire_struct};
 
 use crate::ExchangeCounts;
-use crate::runs::{PromisedPosition, RunId, Witnessed};
+use crate::runs::{PeerRecord, PromisedPosition, RunId};
 
 /// What a process says of itself when it connects.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -66,7 +66,7 @@ pub struct Claim {
     /// Whether the sender still waits for the receiver's acceptance.
     pub(crate) is_waiting: bool,
     /// What the sender remembers of the receiver.
-    pub(crate) witnessed: Option<Witnessed>,
+    pub(crate) remembered: Option<PeerRecord>,
     /// Whether the sender's state shows that the receiver has run.
     pub(crate) has_started: bool,
     /// Only for a receiver whose credentials had exchange counts. Other releases cannot decode a
@@ -139,7 +139,7 @@ wire_struct!(Claim {
     receiver,
     verdict,
     is_waiting,
-    witnessed,
+    remembered,
     has_started,
     revert_check
 });

@@ -19,7 +19,7 @@ use synod_core::{NodeId, Wire, mutant};
 use synod_wal::Disk;
 
 use crate::mutants::Mutant;
-use crate::runs::{Runs, Witnessed};
+use crate::runs::{PeerRecord, Runs};
 
 const RUNS: &str = "runs";
 const RUNS_NEW: &str = "runs.new";
@@ -49,7 +49,7 @@ impl RunWrite {
     }
 
     /// A write of the file `peers`. `kind` must be `Peers` or `PeersSynced`.
-    pub(crate) fn of_peers(kind: WriteKind, peers: &BTreeMap<NodeId, Witnessed>) -> RunWrite {
+    pub(crate) fn of_peers(kind: WriteKind, peers: &BTreeMap<NodeId, PeerRecord>) -> RunWrite {
         RunWrite { kind, body: Vec::from_iter(peers.clone()).to_bytes() }
     }
 
@@ -124,7 +124,7 @@ pub(crate) fn read_runs(disk: &dyn Disk) -> Runs {
 
 /// What the member on this disk remembers of its peers.
 #[must_use]
-pub fn read_witnessed(disk: &dyn Disk) -> BTreeMap<NodeId, Witnessed> {
+pub fn read_peer_records(disk: &dyn Disk) -> BTreeMap<NodeId, PeerRecord> {
     let peers: Option<Vec<_>> = read(disk, PEERS, 0).or_else(|| read(disk, PEERS, COPY_OFFSET));
     peers.unwrap_or_default().into_iter().collect()
 }
@@ -143,7 +143,7 @@ mod tests {
             let promise = PromisedPosition { term, index: Index(term) };
             BTreeMap::from([(
                 NodeId(2),
-                Witnessed { directory: 7, run: RunId { number: 1, process: 9 }, promise },
+                PeerRecord { directory: 7, run: RunId { number: 1, process: 9 }, promise },
             )])
         };
         for seed in 0..50 {
@@ -151,7 +151,7 @@ mod tests {
             RunWrite::of_peers(WriteKind::PeersSynced, &peers(1)).apply(&disk).expect("written");
             RunWrite::of_peers(WriteKind::Peers, &peers(2)).apply(&disk).expect("written");
             disk.power_cut(Loss::Suffix);
-            assert!([peers(1), peers(2)].contains(&read_witnessed(&disk)), "seed {seed}");
+            assert!([peers(1), peers(2)].contains(&read_peer_records(&disk)), "seed {seed}");
         }
     }
 }

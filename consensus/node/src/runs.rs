@@ -40,7 +40,7 @@ pub struct RunId {
 
 /// What a member remembers of a peer.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Witnessed {
+pub struct PeerRecord {
     /// The ID of the peer's data directory.
     pub directory: u64,
     /// The peer's last run that the member has accepted.
@@ -79,7 +79,7 @@ pub(crate) struct Runs {
 
 wire_struct!(PromisedPosition { term, index });
 wire_struct!(RunId { number in bounded, process });
-wire_struct!(Witnessed { directory, run, promise });
+wire_struct!(PeerRecord { directory, run, promise });
 wire_enum!(Usability { 0 Usable, 1 RolledBack, 2 Excluded(why), 3 Suspended(why) });
 wire_struct!(Runs { directory, is_restored, usability, runs });
 
@@ -113,13 +113,15 @@ impl Runs {
         has_changed
     }
 
-    /// Forgets all earlier runs, because a repair covers whatever they have promised. `witnessed`
+    /// Forgets all earlier runs, because a repair covers whatever they have promised. `remembered`
     /// is the run number that a peer remembers, or zero. The present run gets a number far above
     /// it, so that `lacks` no longer counts the lost runs.
-    pub(crate) fn forget_earlier(&mut self, witnessed: u64) {
+    pub(crate) fn forget_earlier(&mut self, remembered: u64) {
         let current = self.current();
-        self.runs =
-            vec![(RunId { number: current.number.max(witnessed) + RUNS_SKIPPED, ..current }, None)];
+        self.runs = vec![(
+            RunId { number: current.number.max(remembered) + RUNS_SKIPPED, ..current },
+            None,
+        )];
     }
 
     /// Whether this directory is certainly not `directory`, with which a peer has known the member.
@@ -128,7 +130,7 @@ impl Runs {
     }
 
     /// Whether the peer has seen more than the directory holds.
-    pub(crate) fn lacks(&self, seen: &Witnessed) -> bool {
+    pub(crate) fn lacks(&self, seen: &PeerRecord) -> bool {
         match self.runs.iter().rfind(|(run, _)| run.process == seen.run.process) {
             Some((_, end)) => end.is_some_and(|end| end < seen.promise),
             // An unknown run was lost, unless it is older than all runs that are still remembered.
@@ -152,8 +154,8 @@ mod tests {
         runs
     }
 
-    fn seen(runs: &Runs, index: u64) -> Witnessed {
-        Witnessed { directory: 0, run: runs.current(), promise: promise(index) }
+    fn seen(runs: &Runs, index: u64) -> PeerRecord {
+        PeerRecord { directory: 0, run: runs.current(), promise: promise(index) }
     }
 
     /// A copy from within a run stays recognizable after it has run again and written more than it

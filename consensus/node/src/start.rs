@@ -10,8 +10,8 @@ use synod_wal::Disk;
 
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::run_files::{RunWrite, read_runs, read_witnessed};
-use crate::runs::{Runs, Usability, Witnessed};
+use crate::run_files::{RunWrite, read_peer_records, read_runs};
+use crate::runs::{PeerRecord, Runs, Usability};
 
 /// The command numbers that are reserved for one run: more than a member ever proposes in it.
 const RUN_COMMANDS: u64 = 1 << 40;
@@ -49,7 +49,7 @@ pub enum RunError {
 #[derive(Clone, Debug)]
 pub struct StartedRun {
     pub(crate) runs: Runs,
-    pub(crate) witnessed: BTreeMap<NodeId, Witnessed>,
+    pub(crate) remembered: BTreeMap<NodeId, PeerRecord>,
 }
 
 impl StartedRun {
@@ -65,7 +65,7 @@ impl StartedRun {
     ) -> Result<StartedRun, RunError> {
         let mut rng = Rng::new(entropy);
         let mut runs = Runs::default();
-        let mut witnessed = BTreeMap::new();
+        let mut remembered = BTreeMap::new();
         match state {
             DirectoryState::New | DirectoryState::Restored => {
                 // Zero means that a directory has no ID.
@@ -73,7 +73,7 @@ impl StartedRun {
             }
             DirectoryState::Used | DirectoryState::Forced => {
                 runs = read_runs(disk);
-                witnessed = read_witnessed(disk);
+                remembered = read_peer_records(disk);
             }
         }
         // The operator's decision overrides whatever has stopped an earlier run.
@@ -100,7 +100,7 @@ impl StartedRun {
         }
         let written = RunWrite::of_runs(&runs).apply(disk);
         written.map_err(|source| RunError::Io { path: disk.path("runs"), source })?;
-        Ok(StartedRun { runs, witnessed })
+        Ok(StartedRun { runs, remembered })
     }
 }
 

@@ -150,14 +150,14 @@ pub(crate) struct HistoryGuard {
 impl HistoryGuard {
     /// Creates the guard of a run. The replica must be paused until the guard resumes it.
     pub(crate) fn new(
-        StartedRun { runs, witnessed }: StartedRun,
+        StartedRun { runs, remembered }: StartedRun,
         listen_until: Time,
     ) -> HistoryGuard {
         let process = runs.current().process;
         HistoryGuard {
             runs,
             has_closed_runs: false,
-            records: PeerRecords::new(witnessed),
+            records: PeerRecords::new(remembered),
             promise: OwnPromise::default(),
             phase: Phase::Replaying,
             listen_until,
@@ -315,7 +315,7 @@ impl HistoryGuard {
             receiver: contact.credentials.process,
             verdict: contact.own_verdict,
             is_waiting: contact.their_verdict != ClaimVerdict::Accepted,
-            witnessed: self.records.get(to),
+            remembered: self.records.get(to),
             has_started: view.roster.has_started(to),
             revert_check: LastField(revert_check),
         };

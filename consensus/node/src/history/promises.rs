@@ -12,7 +12,7 @@ use crate::claim::ClaimVerdict;
 use crate::effects::{Effect, Effects};
 use crate::roster::Roster;
 use crate::run_files::{RunWrite, WriteKind};
-use crate::runs::{PromisedPosition, Witnessed};
+use crate::runs::{PeerRecord, PromisedPosition};
 use crate::view::View;
 
 /// The promise in this member's claims.
@@ -67,17 +67,17 @@ impl OwnPromise {
 
 /// The last run and the highest promise of each peer: the content of the file `peers`.
 pub(super) struct PeerRecords {
-    peers: BTreeMap<NodeId, Witnessed>,
+    peers: BTreeMap<NodeId, PeerRecord>,
     /// The write that the changes since the last save need.
     unsaved: Option<WriteKind>,
 }
 
 impl PeerRecords {
-    pub(super) fn new(peers: BTreeMap<NodeId, Witnessed>) -> PeerRecords {
+    pub(super) fn new(peers: BTreeMap<NodeId, PeerRecord>) -> PeerRecords {
         PeerRecords { peers, unsaved: None }
     }
 
-    pub(super) fn get(&self, peer: NodeId) -> Option<Witnessed> {
+    pub(super) fn get(&self, peer: NodeId) -> Option<PeerRecord> {
         self.peers.get(&peer).copied()
     }
 
@@ -90,7 +90,7 @@ impl PeerRecords {
     }
 
     /// Stores a new run of a peer, or a higher promise in the same run.
-    fn raise(&mut self, peer: NodeId, record: Witnessed) {
+    fn raise(&mut self, peer: NodeId, record: PeerRecord) {
         let write = match self.peers.get(&peer) {
             Some(known) if known.run == record.run && known.promise >= record.promise => return,
             // Promises rise all the time, and a lost record only detects less. It gets no sync.
@@ -119,7 +119,7 @@ impl HistoryGuard {
         }
         let run = contact.claim.expect("a verdict is on a claim").run;
         let directory = contact.credentials.directory;
-        self.records.raise(peer, Witnessed { directory, run, promise });
+        self.records.raise(peer, PeerRecord { directory, run, promise });
     }
 
     /// Takes the followers' acknowledgements as promises. They reach a leader sooner than the

@@ -16,7 +16,7 @@ use crate::claim::{Claim, ClaimVerdict, Credentials};
 use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::runs::{Usability, Witnessed};
+use crate::runs::{PeerRecord, Usability};
 use crate::view::View;
 use crate::{ExchangeCounts, Rejection, Stop};
 
@@ -94,7 +94,7 @@ impl HistoryGuard {
     }
 
     /// Whether a peer remembers a promise of the present run that this process no longer keeps.
-    pub(super) fn has_forgotten_promise(&self, view: &View, record: &Witnessed) -> bool {
+    pub(super) fn has_forgotten_promise(&self, view: &View, record: &PeerRecord) -> bool {
         mutant!(IgnoresForgottenPromises => return false);
         if record.run != self.runs.current() {
             return false;
@@ -138,7 +138,7 @@ impl HistoryGuard {
         if self.stop.is_some() {
             return;
         }
-        tracing::error!(witness = %accuser, evidence, "{REVERTED}");
+        tracing::error!(peer = %accuser, evidence, "{REVERTED}");
         if !view.protocol.is_repairable {
             self.exclude(Exclusion::RolledBack(accuser), out);
             return;

@@ -23,7 +23,7 @@ impl Process {
         node.last_index = entries;
         node.status.applied = entries;
         runs.begin(process);
-        let guard = HistoryGuard::new(StartedRun { runs, witnessed: BTreeMap::new() }, node.now);
+        let guard = HistoryGuard::new(StartedRun { runs, remembered: BTreeMap::new() }, node.now);
         let started = Process { node, guard };
         if entries == 0 { started } else { started.on_history(7) }
     }

@@ -21,7 +21,7 @@ use crate::claim::{Claim, ClaimVerdict};
 use crate::effects::{Effect, Effects};
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
-use crate::runs::{Usability, Witnessed};
+use crate::runs::{PeerRecord, Usability};
 use crate::view::View;
 use crate::{MEMBERS_MAX, Report};
 
@@ -136,7 +136,7 @@ impl HistoryGuard {
 
     /// Whether the claim shows that this member has run on another data directory before.
     fn had_another_directory(&self, view: &View, claim: &Claim) -> bool {
-        match claim.witnessed {
+        match claim.remembered {
             Some(record) => self.runs.replaces(record.directory),
             // The peer's state has this member's attributes, but no run on this directory has
             // published them.
@@ -163,7 +163,7 @@ impl HistoryGuard {
             }
         }
         // This member has founded a second cluster on the empty directory.
-        if claim.witnessed.is_some() && self.is_lone(view) {
+        if claim.remembered.is_some() && self.is_lone(view) {
             self.exclude(Exclusion::OtherHistory(from), out);
         }
     }
@@ -183,7 +183,7 @@ impl HistoryGuard {
         if !can_vouch_for_disk {
             return ClaimVerdict::SameHistory;
         }
-        let Some(record) = claim.witnessed else { return ClaimVerdict::Accepted };
+        let Some(record) = claim.remembered else { return ClaimVerdict::Accepted };
         let has_forgotten_promise = self.has_forgotten_promise(view, &record);
         let lacks_run = self.runs.lacks(&record);
         mutant!(RolledBackVotes => let lacks_run = false);
@@ -216,9 +216,15 @@ impl HistoryGuard {
     }
 
     /// Takes this member out of the protocol, because its directory is an older copy.
-    fn on_rollback(&mut self, view: &View, accuser: NodeId, record: &Witnessed, out: &mut Effects) {
+    fn on_rollback(
+        &mut self,
+        view: &View,
+        accuser: NodeId,
+        record: &PeerRecord,
+        out: &mut Effects,
+    ) {
         let promise = record.promise;
-        tracing::error!(witness = %accuser, term = promise.term, index = promise.index.0, "{ROLLED_BACK}");
+        tracing::error!(peer = %accuser, term = promise.term, index = promise.index.0, "{ROLLED_BACK}");
         out.push(Effect::Report(Report::RolledBack));
         if !view.protocol.is_repairable {
             self.exclude(Exclusion::RolledBack(accuser), out);

@@ -2,7 +2,7 @@
 //!
 //! The replica may have voted for any peer, and acknowledged any entry. So it hears from every
 //! voter, and adopts the newest promises and the most advanced log among them. That covers what it
-//! has lost, if every quorum has a *witness*: a member whose outline is complete.
+//! has lost, if every quorum has an *informant*: a member whose outline is complete.
 //!
 //! Every voter answers twice. A peer may have used a lost vote after another peer's first answer,
 //! and then have lost its own records; the second answers show the effect.
@@ -25,17 +25,17 @@ impl Repair {
     /// Returns an outline that covers whatever was lost. The error tells the operator what the
     /// inference waits for.
     pub(super) fn infer(&self) -> Result<Outline, String> {
-        self.merge_outlines(&self.witnesses()?)
+        self.merge_outlines(&self.informants()?)
     }
 
     /// The newest promises and the most advanced log among these members, which may include this
     /// one.
-    pub(super) fn merge_outlines(&self, witnesses: &[NodeId]) -> Result<Outline, String> {
+    pub(super) fn merge_outlines(&self, informants: &[NodeId]) -> Result<Outline, String> {
         let outline_of = |id: &NodeId| {
             if *id == self.me { &self.outline } else { &self.peers[id].inventory.outline }
         };
         let promises: Vec<_> =
-            witnesses.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
+            informants.iter().map(|id| (*id, outline_of(id).promises.clone())).collect();
         let Inference { promises, sources } =
             (self.rules.infer)(self.me, &self.outline.promises, &promises)?;
         let sources: Vec<&Outline> = sources.iter().map(outline_of).collect();
@@ -102,26 +102,27 @@ impl Repair {
 
     /// Returns the peers that have answered twice and have complete outlines. Fails, with the
     /// reason for the operator, unless every quorum includes such a peer.
-    fn witnesses(&self) -> Result<Vec<NodeId>, String> {
+    fn informants(&self) -> Result<Vec<NodeId>, String> {
         let configurations = self.configurations();
         let voters = self.other_voters();
         let recent = self.recent_peers()?;
-        let is_witness = |id: &NodeId| recent.contains(id) && self.peers[id].inventory.is_complete;
+        let is_informant =
+            |id: &NodeId| recent.contains(id) && self.peers[id].inventory.is_complete;
         let is_covered = |members: &&Members| {
-            if joint_vote(members, |id| Some(is_witness(&id))) == Outcome::Won {
+            if joint_vote(members, |id| Some(is_informant(&id))) == Outcome::Won {
                 return true;
             }
             // Half of the voters also intersect every quorum, unless this replica has removed a
             // voter. Its outline or its list of peers would show that.
             let has_removed_none = self.outline.life > 0
                 || members.voters.iter().all(|id| self.remembered.contains(id));
-            has_removed_none && joint_vote(members, |id| Some(!is_witness(&id))) == Outcome::Lost
+            has_removed_none && joint_vote(members, |id| Some(!is_informant(&id))) == Outcome::Lost
         };
         let covers_every_quorum = configurations.iter().all(is_covered);
         mutant!(RepairTrustsOnePeer => let covers_every_quorum = true);
-        let witnesses: Vec<NodeId> = self.peers.keys().copied().filter(is_witness).collect();
-        if witnesses.is_empty() || !covers_every_quorum {
-            let damaged = names(voters.into_iter().filter(|id| !is_witness(id)).chain([self.me]));
+        let informants: Vec<NodeId> = self.peers.keys().copied().filter(is_informant).collect();
+        if informants.is_empty() || !covers_every_quorum {
+            let damaged = names(voters.into_iter().filter(|id| !is_informant(id)).chain([self.me]));
             let known =
                 self.peers.values().map(|peer| &peer.inventory.outline).chain([&self.outline]);
             let last = known.map(|outline| outline.last().1.0).max().unwrap_or(0);
@@ -130,7 +131,7 @@ impl Repair {
                 super::LAST_RESORT
             ));
         }
-        Ok(witnesses)
+        Ok(informants)
     }
 
     /// The newest decided configuration that anybody knows, and all that were proposed after it.

@@ -1,7 +1,7 @@
 //! Operators' accidents with data directories, among all other faults: an older copy, a volume that
 //! is mounted late, a clone.
 //!
-//! An older copy or an empty directory is mounted only if every other voter is a *witness*: its
+//! An older copy or an empty directory is mounted only if every other voter is an *informant*: its
 //! file `peers` has a record of the member that exposes the directory as wrong. So all properties
 //! must hold, however the network behaves. The accidents that no running member can detect are in
 //! [`forks`](super::forks).
@@ -11,8 +11,8 @@ use std::time::Duration;
 
 use synod_core::{Index, Managed, Members, NodeId};
 use synod_node::{
-    Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerReport,
-    PromisedPosition, Stop, Witnessed, read_witnessed,
+    Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerRecord,
+    PeerReport, PromisedPosition, Stop, read_peer_records,
 };
 use synod_wal::sim_disk::{Loss, SimDisk};
 
@@ -48,7 +48,7 @@ impl<S: Subject> World<S> {
     pub(super) fn accident(&mut self, id: NodeId, kind: FaultKind, lasts: Duration, draw: u64) {
         match kind {
             FaultKind::Clone => _ = self.start_clone(id),
-            // Where peers may lie, one witness is not enough.
+            // Where peers may lie, one informant is not enough.
             FaultKind::Rollback if self.plan.properties().liars_max(self.voters().len()) == 0 => {
                 let Some(copy) = self.copy_volume(id) else { return };
                 self.events
@@ -64,7 +64,7 @@ impl<S: Subject> World<S> {
                 // Only a founder could create a second cluster from an empty directory. Machine 1
                 // is always a founder.
                 let id = if self.node(id).joined == JoinMethod::AtFirst { id } else { NodeId(1) };
-                if self.is_witnessed(id, |_| true) {
+                if self.is_remembered(id, |_| true) {
                     self.record_fault(
                         Some(id),
                         kind,
@@ -96,7 +96,7 @@ impl<S: Subject> World<S> {
         let process = self.greeting(id, id).credentials?.process;
         // If all peers know this process now, any other process that they remember afterwards is
         // newer than the copy. `put_back` relies on that.
-        if !self.is_witnessed(id, |seen| seen.run.process == process) {
+        if !self.is_remembered(id, |seen| seen.run.process == process) {
             return None;
         }
         let node = self.node(id);
@@ -133,7 +133,7 @@ impl<S: Subject> World<S> {
     ///
     /// This also makes the `peers` files that it reads durable, so that a later power failure
     /// cannot destroy the evidence.
-    pub(super) fn is_witnessed(&mut self, id: NodeId, test: impl Fn(&Witnessed) -> bool) -> bool {
+    pub(super) fn is_remembered(&mut self, id: NodeId, test: impl Fn(&PeerRecord) -> bool) -> bool {
         let voters = self.voters();
         let members = Members::of(voters.iter().copied());
         let is_calm = self.nodes.iter().all(|node| node.has_own_volume());
@@ -155,7 +155,7 @@ impl<S: Subject> World<S> {
                 disk.edit("peers", |content| *content = file);
                 replica.repair_status().is_none()
                     && replica.status().members == members
-                    && (node.id == id || read_witnessed(&disk).get(&id).is_some_and(&test))
+                    && (node.id == id || read_peer_records(&disk).get(&id).is_some_and(&test))
             })
     }
 
@@ -165,12 +165,12 @@ impl<S: Subject> World<S> {
     pub(super) fn put_back(&mut self, id: NodeId, copy: VolumeCopy) -> bool {
         let family = self.plan.family;
         let is_later =
-            |seen: &Witnessed| seen.run.process != copy.process || seen.promise > copy.end;
+            |seen: &PeerRecord| seen.run.process != copy.process || seen.promise > copy.end;
         let protocol = self.node(id).running.as_ref().map(|running| running.replica().protocol());
         // The member loses entries that it has acknowledged, so other members must have them.
         let has_spare_copies = protocol.is_some_and(|protocol| family.copies_on_majority(protocol))
             && copy.voters.len() > 2;
-        if !has_spare_copies || copy.voters != self.voters() || !self.is_witnessed(id, is_later) {
+        if !has_spare_copies || copy.voters != self.voters() || !self.is_remembered(id, is_later) {
             return false;
         }
         self.record_fault(Some(id), FaultKind::Rollback, FaultDuration::AMoment, || {
@@ -265,7 +265,7 @@ impl<S: Subject> World<S> {
     /// reaches it.
     pub(super) fn empty_founder_starts(&mut self, id: NodeId) -> bool {
         let mut reports = Vec::new();
-        let mut witness = None;
+        let mut informant = None;
         for peer in (1..=self.nodes.len() as u64).map(NodeId).filter(|peer| *peer != id) {
             // A founder can ask only the other founders. It hears of later members when they dial
             // it.
@@ -276,7 +276,7 @@ impl<S: Subject> World<S> {
                 }
                 continue;
             }
-            witness = Some(peer);
+            informant = Some(peer);
             let report = if is_asked {
                 self.report_on_founder(peer, id)
             } else {
@@ -292,7 +292,7 @@ impl<S: Subject> World<S> {
         self.recorder.note(self.now, Some(id), || {
             TraceKind::Note(format!("has no data, hears {reports:?}: {arrival:?}"))
         });
-        if let (Arrival::Create, Some(peer)) = (arrival, witness) {
+        if let (Arrival::Create, Some(peer)) = (arrival, informant) {
             self.report_violation((
                 "one history",
                 format!("{id:?} founds a second cluster while {peer:?} dials it"),

@@ -179,7 +179,7 @@ impl<S: Subject> World<S> {
         let empty = self.empty_volume();
         let are_down = self.rng.chance(0.6);
         let others: Vec<NodeId> = voters.iter().copied().filter(|id| *id != first).collect();
-        if others.len() == voters.len() || !self.is_witnessed(first, |_| true) {
+        if others.len() == voters.len() || !self.is_remembered(first, |_| true) {
             return;
         }
         self.begin_fork(first, FaultKind::MissedRestore, "is restored as a cluster of one");

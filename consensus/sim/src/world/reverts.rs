@@ -12,7 +12,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_core::{Index, NodeId, Time};
-use synod_node::{Stop, Witnessed};
+use synod_node::{PeerRecord, Stop};
 
 use super::accidents::VolumeCopy;
 use super::memory_copies::Moment;
@@ -94,12 +94,13 @@ impl<S: Subject> World<S> {
         let family = self.plan.family;
         let MachineSnapshot { id, files, .. } = snapshot;
         let is_later =
-            |seen: &Witnessed| seen.run.process != files.process || seen.promise > files.end;
+            |seen: &PeerRecord| seen.run.process != files.process || seen.promise > files.end;
         let running = self.node(*id).running.as_ref();
         let copies_on_majority =
             running.is_some_and(|running| family.copies_on_majority(running.replica().protocol()));
         let has_spare_copies = copies_on_majority && files.voters.len() > 2;
-        if !has_spare_copies || files.voters != self.voters() || !self.is_witnessed(*id, is_later) {
+        if !has_spare_copies || files.voters != self.voters() || !self.is_remembered(*id, is_later)
+        {
             return false;
         }
         snapshot.exchanges.iter().all(|(peer, count)| {
