@@ -33,6 +33,7 @@ mod managed;
 mod members;
 mod mutants;
 pub mod outline;
+mod pair;
 mod properties;
 mod protocol;
 pub mod quorum;
@@ -63,6 +64,7 @@ pub use machine::{
 pub use managed::{LeaseKeeper, Level, Managed, MemberAttributes, NodeCommand, Renewal};
 pub use members::{Change, ChangeError, Members};
 pub use mutants::{kebab, kebab_len};
+pub use pair::{Grant, PairRole, PairStatus};
 pub use properties::Properties;
 pub use protocol::{Config, Output, Protocol, Recovered, Retention, SnapshotPlaces};
 pub use rng::Rng;

@@ -156,8 +156,10 @@ impl Level {
     pub const RENEWALS: Level = Level::QUOTAS;
     /// The library's commands in groups, with the names of their fields.
     pub const NAMED: Level = Level(5);
+    /// A witness for two voters.
+    pub const WITNESS: Level = Level(6);
     /// This release.
-    pub const CURRENT: Level = Level::NAMED;
+    pub const CURRENT: Level = Level::WITNESS;
 }
 
 /// The attributes that a member publishes.

@@ -11,6 +11,7 @@ use crate::effects::{Answer, Delivery, Outbound, Refusal, SendCondition, Special
 use crate::input::Input;
 use crate::machine::SnapshotRef;
 use crate::members::Members;
+use crate::pair::{Grant, PairStatus};
 use crate::repair::{Condition, Repairable};
 use crate::stamp::Stamp;
 use crate::status::Status;
@@ -124,6 +125,21 @@ pub trait Protocol: Sized {
 
     /// Whether this replica leads, and needs no peer for its decisions.
     fn decides_alone(&self) -> bool {
+        false
+    }
+
+    /// This replica's state as one of exactly two voters. A protocol that always returns `None`
+    /// cannot use a witness, and needs neither of the next two methods.
+    fn pair_status(&self) -> Option<PairStatus> {
+        None
+    }
+
+    /// Makes this voter of a pair a quorum by itself, or ends that. The protocol must also drop the
+    /// grant when it follows a leader or changes the voters.
+    fn set_grant(&mut self, _now: Time, _grant: Grant, _out: &mut Output<Self>) {}
+
+    /// Whether the log may hold a command with this payload that is not delivered yet.
+    fn may_deliver_later(&self, _payload: &[u8]) -> bool {
         false
     }
 

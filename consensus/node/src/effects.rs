@@ -1,12 +1,14 @@
 //! What a part of a node may ask for. The node performs the effects in order, as soon as the part's
 //! call has returned.
 
-use synod_core::{Hint, NodeCommand, NodeId};
+use synod_core::{Grant, Hint, NodeCommand, NodeId};
 
 use crate::leases::notice::LeaseMessage;
 use crate::leases::timers::TimerChange;
 use crate::waiters::BarrierPurpose;
-use crate::{Beat, Claim, MemberChange, MemberReply, Report, RunWrite};
+use crate::{
+    Beat, Claim, MemberChange, MemberReply, Report, RunWrite, WitnessNote, WitnessRequest,
+};
 
 /// The effects of one call.
 pub(crate) type Effects = Vec<Effect>;
@@ -17,6 +19,10 @@ pub(crate) enum Effect {
     SendBeat(NodeId, Beat),
     SendClaim(NodeId, Box<Claim>),
     SendLeaseMessage(NodeId, LeaseMessage),
+    SendWitnessNote(NodeId, Box<WitnessNote>),
+    AskWitness(Box<WitnessRequest>),
+    /// Stores a new [consent](crate::roster::Roster::consent), made from this random number.
+    StoreConsent(u64),
     /// Answers a request for the coordinator.
     Respond(Origin, MemberReply),
     /// Writes the file `runs` or `peers`.
@@ -27,6 +33,7 @@ pub(crate) enum Effect {
 
     /// Passes a finding of the failure detector to the protocol.
     Hint(Hint),
+    SetGrant(Grant),
     /// Holds back the replica's proposals, reads and timeouts, so that it does not campaign.
     PauseReplica,
     ResumeReplica,
@@ -36,6 +43,8 @@ pub(crate) enum Effect {
     Propose(NodeCommand),
     /// Proposes a command that is ordered only while this member is still the leader.
     ProposeAsLeader(NodeCommand),
+    /// Appends these commands to this leader's log at once, as one entry.
+    AppendEntry(Vec<NodeCommand>),
     /// Proposes the command that renews this lease. Nobody waits for it.
     ProposeRenewal(i64),
     /// Starts a read barrier. Its outcome comes back in a later call.

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use synod_core::{
-    Index, Level, Lineage, LineageHead, Lsn, MemberAttributes, Members, NodeCommand, NodeId, Peer,
-    Properties, Role, Time,
+    Index, Level, Lineage, LineageHead, Lsn, MemberAttributes, Members, NodeCommand, NodeId,
+    PairStatus, Peer, Properties, Role, Time,
 };
 use synod_protocols::raft::Raft;
 
@@ -13,6 +13,7 @@ use crate::disk_watch::DiskWatch;
 use crate::effects::Effects;
 use crate::roster::{Context, Roster};
 use crate::view::{ReplicaView, View};
+use crate::witness::registration::{Registration, WITNESS_KEY};
 use crate::{KnownPeers, LinkEvent, NodeStatus, PromisedPosition, Settings};
 
 pub(crate) const A: NodeId = NodeId(1);
@@ -41,6 +42,7 @@ pub(crate) struct Fixture {
     pub(crate) last_index: u64,
     pub(crate) lineage: Lineage,
     pub(crate) is_repairing: bool,
+    pub(crate) pair: Option<PairStatus>,
     /// When the only lease ends. Its TTL is 10 s.
     pub(crate) lease_end: Option<Time>,
     table: BTreeMap<u64, MemberAttributes>,
@@ -71,6 +73,7 @@ impl Fixture {
             last_index: 0,
             lineage: Lineage::default(),
             is_repairing: false,
+            pair: None,
             lease_end: None,
             table: BTreeMap::new(),
         };
@@ -159,6 +162,18 @@ impl ReplicaView for Fixture {
     fn has_durable_acknowledgements(&self) -> bool {
         true
     }
+    fn pair_status(&self) -> Option<PairStatus> {
+        self.pair
+    }
+
+    fn is_retiring(&self) -> bool {
+        false
+    }
+
+    fn registration(&self) -> Option<Registration> {
+        Registration::read(self.table.get(&WITNESS_KEY.0)?)
+    }
+
     fn log_end(&self) -> PromisedPosition {
         PromisedPosition { term: self.status.term, index: Index(self.last_index) }
     }

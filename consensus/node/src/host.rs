@@ -8,7 +8,7 @@ use synod_core::{
 use synod_replica::{Io, TransferId};
 
 use crate::run_files::RunWrite;
-use crate::{Envelope, Failure, KnownPeers, MemberReply};
+use crate::{Envelope, Failure, KnownPeers, MemberReply, WitnessRequest};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
@@ -25,6 +25,10 @@ pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
     /// Writes the file `runs` or `peers` of the data directory, in the background but before the
     /// member exits.
     fn record(&mut self, write: RunWrite);
+
+    /// Sends a request to the witness, at most once. Its answer, if any, goes to
+    /// [`Node::witness_answer`](crate::Node::witness_answer).
+    fn ask_witness(&mut self, _request: WitnessRequest) {}
 
     /// Reports an event for metrics and traces, which needs no action.
     fn report(&mut self, report: Report<'_>);

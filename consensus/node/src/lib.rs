@@ -22,6 +22,7 @@
 //! | `pace`, `placement` | how long elections wait for slow disks; when leadership moves |
 //! | `leases` | when a renewal is acknowledged, and when leases may be revoked |
 //! | `succession` | how members are replaced, promoted and scaled |
+//! | `witness` | when one of two voters may decide alone |
 //!
 //! | other modules | what |
 //! |---|---|
@@ -70,6 +71,7 @@ mod succession;
 mod vacancy;
 mod view;
 mod waiters;
+mod witness;
 pub mod workers;
 
 pub use arrival::{Arrival, Caller, Listing, LoneFounder, Past, PeerReport};
@@ -94,3 +96,6 @@ pub use start::{DirectoryState, RunError, StartedRun, first_command_number};
 pub use status::NodeStatus;
 pub use succession::manages_members;
 pub use vacancy::Vacancy;
+pub use witness::carrier::{WitnessAnswer, WitnessOperation, WitnessRequest};
+pub use witness::rules::WitnessRules;
+pub use witness::status::{WitnessNote, WitnessObstacle, WitnessState, WitnessStatus};

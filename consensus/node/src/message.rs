@@ -13,9 +13,9 @@ use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{Change, MessageDecoder, NodeId, Wire, WireError};
 use synod_replica::Packet;
 
-use crate::Beat;
 use crate::claim::Claim;
 use crate::leases::notice::LeaseMessage;
+use crate::{Beat, WitnessNote};
 
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
@@ -231,6 +231,9 @@ pub enum Envelope {
     Claim(Box<Claim>),
     /// Lease renewals that are not in the log.
     Lease(Box<LeaseMessage>),
+    /// The sender's view of the witness; only for peers of
+    /// [`Level::WITNESS`](synod_core::Level::WITNESS).
+    Witness(Box<WitnessNote>),
 }
 
 impl Wire for MemberRequest {
@@ -433,6 +436,10 @@ impl Envelope {
                 out.extend_from_slice(&[6]);
                 message.encode(out);
             }
+            Envelope::Witness(note) => {
+                out.extend_from_slice(&[7]);
+                note.encode(out);
+            }
             Envelope::Claim(claim) => {
                 out.extend_from_slice(&[5]);
                 claim.encode(out);
@@ -453,8 +460,9 @@ impl Envelope {
             4 => from.bytes("message").map(Envelope::Service),
             5 => Wire::decode(from).map(Envelope::Claim),
             6 => Wire::decode(from).map(Envelope::Lease),
+            7 => Wire::decode(from).map(Envelope::Witness),
             other => {
-                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 6" })
+                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 7" })
             }
         }
     }

@@ -91,6 +91,26 @@ synod_core::thread_mutants! {
     /// A PBFT member that has already asked for the next view no longer counts as having lost the
     /// primary.
     OverlooksEarlyViewChange,
+    /// A member takes the grant when it reads its own name in the witness.
+    WitnessGrantsOnRead,
+    /// A holder writes `Both` before it has dropped the grant.
+    WitnessReleasesWithGrant,
+    /// A holder writes `Both` before its peer has caught up.
+    WitnessReleasesEarly,
+    /// The late answer to an abandoned write counts as a grant.
+    WitnessTakesLateAnswer,
+    /// The witness's object has no counter, so an old swap can match again.
+    WitnessRepeatsBytes,
+    /// A leader removes its peer without the grant.
+    WitnessAllowsAnyRemoval,
+    /// A third voter is added while the witness is registered.
+    WitnessAllowsThirdVoter,
+    /// A member claims although its log has the witness's retirement.
+    WitnessIgnoresRetirement,
+    /// A member claims although the witness knows a run that its data directory lacks.
+    WitnessIgnoresRuns,
+    /// A holder that has lost the end of its log is repaired from a peer that lags.
+    RepairIgnoresWitness,
 }
 
 /// The effect of [`Mutant::FounderShortensTimeout`].

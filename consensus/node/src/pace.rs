@@ -111,7 +111,15 @@ fn fastest_quorum(view: &View, liveness: &Liveness, without: Option<NodeId>) -> 
             Some(liveness.beat_of(view, id).map_or(Duration::ZERO, |beat| beat.sync_time))
         }
     };
-    let delay = view.quorum().shortest_delay(delay_of)?;
+    let mut quorum = view.quorum();
+    // The other voter of a pair can continue without this member, if the witness allows it.
+    if without.is_some()
+        && let Some(pair) = view.replica.pair_status()
+        && view.status.witness.could_grant(pair.peer)
+    {
+        quorum = quorum.with_holder(Some(pair.peer));
+    }
+    let delay = quorum.shortest_delay(delay_of)?;
     Some(unless_healthy(view, delay))
 }
 

@@ -16,6 +16,8 @@ pub struct Quorum<'a> {
     incoming: Threshold<'a>,
     /// The old voters of a joint configuration.
     outgoing: Option<Threshold<'a>>,
+    /// The voter that has the grant of a witness. Then a quorum is any set with that voter.
+    holder: Option<NodeId>,
 }
 
 /// One set of voters, and how many of them a quorum needs.
@@ -48,7 +50,7 @@ impl<'a> Quorum<'a> {
     /// More than half of a set that is not the present configuration, such as the founders.
     pub(crate) fn majority_among(voters: &'a BTreeSet<NodeId>) -> Quorum<'a> {
         let needed = Quorum::majority_size(voters.len());
-        Quorum { incoming: Threshold { voters, needed }, outgoing: None }
+        Quorum { incoming: Threshold { voters, needed }, outgoing: None, holder: None }
     }
 
     /// The smallest number that is more than half of `voters`.
@@ -63,12 +65,22 @@ impl<'a> Quorum<'a> {
         Quorum {
             incoming: threshold(&members.voters),
             outgoing: members.is_joint().then(|| threshold(&members.outgoing)),
+            holder: None,
         }
+    }
+
+    /// The quorum while `holder`, if there is one, has the grant of a witness.
+    #[must_use]
+    pub fn with_holder(self, holder: Option<NodeId>) -> Quorum<'a> {
+        Quorum { holder, ..self }
     }
 
     /// Whether the members for which `counts` is true are a quorum.
     #[must_use]
     pub fn is_met_by(&self, counts: impl Fn(NodeId) -> bool) -> bool {
+        if let Some(holder) = self.holder {
+            return counts(holder);
+        }
         self.thresholds().all(|threshold| threshold.count(&counts) >= threshold.needed)
     }
 
@@ -83,6 +95,9 @@ impl<'a> Quorum<'a> {
         &self,
         delay_of: impl Fn(NodeId) -> Option<T>,
     ) -> Option<T> {
+        if let Some(holder) = self.holder {
+            return delay_of(holder);
+        }
         let mut longest = None;
         for Threshold { voters, needed } in self.thresholds() {
             let mut delays: Vec<T> = voters.iter().copied().filter_map(&delay_of).collect();

@@ -17,6 +17,7 @@ use synod_core::{Level, MemberAttributes, Members, NodeId, Time, mutant};
 use crate::claim::Credentials;
 use crate::mutants::Mutant;
 use crate::rejection::Rejection;
+use crate::witness::registration::WITNESS_KEY;
 use crate::{Quorum, Settings};
 
 /// Peers that this member's configuration does not name; further ones are refused.
@@ -32,7 +33,8 @@ const LINK_STEADIES: u32 = 3;
 pub struct KnownPeers {
     /// The peer URLs of each peer, and of the member itself.
     pub addresses: BTreeMap<NodeId, Vec<String>>,
-    /// The feature level that each peer has announced.
+    /// The feature level that each peer has announced. A member with a witness has one more entry,
+    /// under a key that no member has, with a number above all levels.
     pub levels: BTreeMap<NodeId, Level>,
 }
 
@@ -268,6 +270,23 @@ impl Roster {
         self.known.levels.get(&id).copied()
     }
 
+    /// This member's *consent* to a witness: a random number that lasts only as long as no older
+    /// release runs as either voter. Such a release may change the voters without regard to the
+    /// witness, so a registration from before must not be used afterwards.
+    ///
+    /// It is stored among the peers' levels, because an older release that runs on this directory
+    /// erases every level without an address.
+    pub(crate) fn consent(&self) -> Option<u64> {
+        self.level_of(WITNESS_KEY).map(|stored| stored.0)
+    }
+
+    pub(crate) fn store_consent(&mut self, random: u64) {
+        // The high bit keeps the entry from looking like a peer of an older release.
+        self.known.levels.insert(WITNESS_KEY, Level(random | 1 << 63));
+        self.is_dirty = true;
+        self.is_host_current = false;
+    }
+
     /// A member that may not know commands of this level, if there is one.
     pub(crate) fn member_below(&self, needed: Level) -> Option<NodeId> {
         if self.level < needed {
@@ -459,7 +478,10 @@ impl Roster {
         let barred: BTreeSet<NodeId> =
             self.announced.iter().filter(is_barred).map(|(id, _)| *id).collect();
         let mut levels = self.levels_to_keep(&barred);
-        levels.retain(|id, _| addresses.contains_key(id));
+        let is_older = |id| levels.get(id).is_some_and(|level| *level < Level::WITNESS);
+        let keeps_consent =
+            self.level >= Level::WITNESS && !self.latest.voters.iter().any(is_older);
+        levels.retain(|id, _| addresses.contains_key(id) || (*id == WITNESS_KEY && keeps_consent));
 
         let outside = addresses.keys().filter(|id| **id != self.me && !self.is_member(**id));
         self.guests =

@@ -21,7 +21,7 @@ const RUNS_SKIPPED: u64 = 1 << 16;
 
 /// A term and a log index, ordered by the term first. It is either what a member has promised to
 /// keep on its disk, or the end of a log, which is compared with such a promise.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub struct PromisedPosition {
     /// The term; zero under protocols that do not keep it on disk.
     pub term: u64,
@@ -30,7 +30,7 @@ pub struct PromisedPosition {
 }
 
 /// A run of a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct RunId {
     /// The run's number, which ascends from run to run.
     pub number: u64,
@@ -39,7 +39,7 @@ pub struct RunId {
 }
 
 /// What a member remembers of a peer.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct PeerRecord {
     /// The ID of the peer's data directory.
     pub directory: u64,

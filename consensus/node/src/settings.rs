@@ -25,6 +25,9 @@ pub struct Settings {
     pub scales: bool,
     /// Whether this member gives up a repair that stays blocked, because its host has it replaced.
     pub replaces_itself: bool,
+    /// The location of the witness, which only the host interprets. It is replicated, so it must
+    /// hold no secret. A witness needs Raft, and [`Settings::run`].
+    pub witness: Option<String>,
     /// This run of the member. Without it, the member does not compare its history with its peers'.
     pub run: Option<StartedRun>,
     /// A digest of the founders' addresses, which distinguishes clusters with the same cluster ID.
@@ -87,6 +90,7 @@ impl Settings {
             promotes_learners: false,
             scales: false,
             replaces_itself: false,
+            witness: None,
             run: None,
             founders_digest: 0,
             token: String::new(),

@@ -2,6 +2,8 @@
 
 use synod_core::{NodeId, Role};
 
+use crate::WitnessStatus;
+
 /// A member's view of the cluster and of its own progress.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct NodeStatus {
@@ -33,6 +35,8 @@ pub struct NodeStatus {
     pub lacks_leader: bool,
     /// Whether the member takes no part until its damaged or outdated files are repaired.
     pub is_repairing: bool,
+    /// What the witness of a pair allows.
+    pub witness: WitnessStatus,
 }
 
 impl NodeStatus {
@@ -57,6 +61,7 @@ impl Default for NodeStatus {
             is_isolated: false,
             lacks_leader: true,
             is_repairing: false,
+            witness: WitnessStatus::default(),
         }
     }
 }

@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
-use synod_core::{Index, LineageHead, Lsn, NodeId, Peer, Properties, Time};
+use synod_core::{Index, LineageHead, Lsn, NodeId, PairStatus, Peer, Properties, Time};
 
 use crate::disk_watch::DiskWatch;
 use crate::roster::Roster;
+use crate::witness::registration::Registration;
 use crate::{NodeStatus, PromisedPosition, Quorum, Settings};
 
 /// A node as its parts see it. It is built for every call, so it holds only references and flags.
@@ -55,7 +56,7 @@ impl View<'_> {
 
     /// The quorum that the protocol needs in the newest configuration.
     pub(crate) fn quorum(&self) -> Quorum<'_> {
-        Quorum::to_decide(self.roster.latest(), self.protocol)
+        Quorum::to_decide(self.roster.latest(), self.protocol).with_holder(self.holder())
     }
 
     /// Whether this member and the peers for which `counts` is true are enough for the protocol to
@@ -64,9 +65,14 @@ impl View<'_> {
         self.quorum().is_met_by(|id| id == self.me || counts(id))
     }
 
-    /// A majority of the newest configuration.
+    /// A majority of the newest configuration, or this member if it has the grant of a witness.
     pub(crate) fn majority(&self) -> Quorum<'_> {
-        Quorum::majority(self.roster.latest())
+        Quorum::majority(self.roster.latest()).with_holder(self.holder())
+    }
+
+    /// This member, if it has the grant of a witness.
+    fn holder(&self) -> Option<NodeId> {
+        self.status.witness.decides_alone.then_some(self.me)
     }
 }
 
@@ -93,6 +99,10 @@ pub(crate) trait ReplicaView {
     fn uses_leases(&self) -> bool;
     /// Whether all entries that a follower acknowledges are certain to be on its disk.
     fn has_durable_acknowledgements(&self) -> bool;
+    /// The protocol's state as one of exactly two voters.
+    fn pair_status(&self) -> Option<PairStatus>;
+    /// Whether the part of the log that is not applied yet may retire the witness.
+    fn is_retiring(&self) -> bool;
 
     // These read the protocol's status, which allocates.
 
@@ -107,6 +117,8 @@ pub(crate) trait ReplicaView {
 
     /// Where the state is in its history; `None` before the first mark.
     fn head(&self) -> Option<LineageHead>;
+    /// The witness's registration in the applied state.
+    fn registration(&self) -> Option<Registration>;
     /// Whether a state at `other` is certainly on another history or branch.
     fn contradicts(&self, other: &LineageHead) -> bool;
     /// Whether the state keeps marks, and has not applied this mark.

@@ -5,8 +5,8 @@ use std::any::Any;
 use super::values::{AnyMessage, AnyOptions, AnyRecord, OWN_PROTOCOL, erase_records};
 use crate::repair::Condition;
 use crate::{
-    Answer, Batch, Config, Delivery, Index, Input, Lsn, Members, Outbound, Output, Protocol,
-    Recovered, Retention, Status, Time,
+    Answer, Batch, Config, Delivery, Grant, Index, Input, Lsn, Members, Outbound, Output,
+    PairStatus, Protocol, Recovered, Retention, Status, Time,
 };
 
 /// The object-safe form of [`Protocol`]. [`ProtocolType::open`](super::ProtocolType::open) creates
@@ -58,6 +58,12 @@ pub trait AnyProtocol {
     /// Calls [`Protocol::decides_alone`].
     fn decides_alone(&self) -> bool;
 
+    /// Calls [`Protocol::pair_status`].
+    fn pair_status(&self) -> Option<PairStatus>;
+    /// Calls [`Protocol::set_grant`].
+    fn set_grant(&mut self, now: Time, grant: Grant);
+    /// Calls [`Protocol::may_deliver_later`].
+    fn may_deliver_later(&self, payload: &[u8]) -> bool;
     /// Calls [`Protocol::may_lose_decisions`].
     fn may_lose_decisions(&self) -> bool;
 
@@ -232,6 +238,18 @@ impl<P: Protocol + 'static> AnyProtocol for Instance<P> {
 
     fn decides_alone(&self) -> bool {
         self.protocol.decides_alone()
+    }
+
+    fn pair_status(&self) -> Option<PairStatus> {
+        self.protocol.pair_status()
+    }
+
+    fn set_grant(&mut self, now: Time, grant: Grant) {
+        self.protocol.set_grant(now, grant, &mut self.out);
+    }
+
+    fn may_deliver_later(&self, payload: &[u8]) -> bool {
+        self.protocol.may_deliver_later(payload)
     }
 
     fn may_lose_decisions(&self) -> bool {

@@ -201,6 +201,17 @@ impl HistoryGuard {
         }
     }
 
+    /// Whether this member takes part in the protocol, and nothing casts doubt on its data or its
+    /// process. A member that is starting, in repair or on probation does not.
+    pub(crate) fn is_in_good_standing(&self, view: &View) -> bool {
+        self.phase == Phase::Running
+            && self.has_closed_runs
+            && self.stop.is_none()
+            && !view.is_leaving
+            && !view.replica.is_repairing()
+            && !self.is_refused_as_duplicate(view)
+    }
+
     /// Returns why this member must stop, if it must.
     pub(crate) fn take_stop(&mut self) -> Option<Stop> {
         self.stop.take()

@@ -143,6 +143,27 @@ impl HistoryGuard {
         }
     }
 
+    /// This member's present run, as a peer would remember it.
+    pub(crate) fn own_record(&self) -> PeerRecord {
+        PeerRecord {
+            directory: self.runs.directory,
+            run: self.runs.current(),
+            promise: self.promise.synced(),
+        }
+    }
+
+    /// The present run of this member, and the last known run of `peer`.
+    pub(crate) fn records_of_pair(&self, me: NodeId, peer: NodeId) -> Vec<(NodeId, PeerRecord)> {
+        let mut records = vec![(me, self.own_record())];
+        records.extend(self.records.get(peer).map(|record| (peer, record)));
+        records
+    }
+
+    /// Whether this record of this member shows more than its data directory holds.
+    pub(crate) fn lacks(&self, record: &PeerRecord) -> bool {
+        self.runs.replaces(record.directory) || self.runs.lacks(record)
+    }
+
     /// Returns the write that makes the records of the peers durable, if there are any records.
     pub(crate) fn sync_records(&mut self) -> Option<RunWrite> {
         if self.records.is_empty() {

@@ -46,8 +46,10 @@ impl Liveness {
             let its_leader = self.beat_of(view, id).and_then(|beat| beat.leader);
             self.reaches(view, id) && its_leader.is_none_or(|leader| self.reaches(view, leader))
         };
-        let can_commit =
-            follows_leader || view.is_quorum_with(can_help) || view.replica.decides_alone();
+        let can_commit = follows_leader
+            || view.is_quorum_with(can_help)
+            || view.replica.decides_alone()
+            || view.status.witness.could_grant(view.me);
         !can_commit && view.roster.latest().contains(view.me)
     }
 

@@ -319,7 +319,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             let number = self.outside.waiters.add_request(now, request, None);
             first.stage = Stage::Forwarded;
             self.route(now, number);
-        } else {
+        } else if self.witness_allows(now, change)? {
             self.replica.reconfigure(now, vec![change]);
             first.is_tried = true;
             self.is_flush_due = true;

@@ -58,5 +58,6 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.observe(now);
         }
         self.parts.liveness.schedule_check(&self.settings);
+        self.parts.witness.check_soon();
     }
 }

@@ -5,7 +5,7 @@
 //! | file | what |
 //! |---|---|
 //! | `parts` | builds the view for a part, and performs its effects |
-//! | `history`, `liveness`, `leases`, `peers` | which part is called when |
+//! | `history`, `liveness`, `leases`, `peers`, `witness` | which part is called when |
 //! | `observation` | reads the protocol's status, and notifies the parts |
 //! | `outside` | passes the replica's effects to the host and to waiting clients |
 //! | `requests` | routes requests to the coordinator, and retries |
@@ -25,6 +25,7 @@ mod publishing;
 mod requests;
 mod sessions;
 mod space;
+mod witness;
 
 use bytes::Bytes;
 use synod_core::space::Room;
@@ -208,7 +209,15 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Envelope::Beat(beat) => {
                 self.drive(now, |parts, view, out| parts.liveness.on_beat(view, from, beat, out));
             }
-            Envelope::Packet(packet) => self.replica.receive(now, from, packet),
+            Envelope::Witness(note) => {
+                self.drive(now, |parts, view, _| parts.witness.on_note(view, from, *note));
+            }
+            Envelope::Packet(packet) => {
+                if matches!(packet, Packet::Repair(_)) {
+                    self.prepare_for_repair_message(now);
+                }
+                self.replica.receive(now, from, packet);
+            }
             Envelope::Request(number, request) => self.on_request(now, from, number, request),
             Envelope::Reply(number, reply) => self.on_reply(number, reply),
         }
@@ -291,6 +300,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
         // Last, each task takes its next step. Its input for the replica needs another flush.
         self.settle_history(now);
+        self.settle_witness(now);
         self.settle_handover(now);
         self.settle_changes(now);
         self.drive(now, |parts, view, out| parts.succession.settle(view, &parts.liveness, out));

@@ -147,7 +147,11 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
     /// Combines the protocol's status with the state of the connections and of the disk.
     fn summarize(&mut self, now: Time, protocol: &Status) -> NodeStatus {
-        let majority = Quorum::majority(&protocol.members);
+        let mut witness = self.parts.witness.status();
+        // The protocol may have dropped the grant since the last check.
+        witness.decides_alone &= self.replica.pair_status().is_some_and(|pair| pair.has_grant);
+        let holder = witness.decides_alone.then_some(self.id());
+        let majority = Quorum::majority(&protocol.members).with_holder(holder);
         let has_majority = majority.is_met_by(|id| self.roster.is_connected(now, id));
         if has_majority {
             self.observation.disconnected_since = None;
@@ -173,6 +177,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             snapshot: self.replica.snapshot().map_or(0, |snapshot| snapshot.at.0),
             is_disk_stalled: self.disk.is_stalled(now, &self.settings),
             is_disk_full: self.disk.is_full() || self.space.room() > Room::Ample,
+            witness,
         }
     }
 

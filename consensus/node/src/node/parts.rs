@@ -4,7 +4,7 @@ use std::cell::{Ref, RefCell};
 use std::time::Duration;
 
 use synod_core::outline::Layout;
-use synod_core::{Index, LineageHead, Lsn, Managed as _, Role, Time};
+use synod_core::{Index, LineageHead, Lsn, Managed as _, PairStatus, Role, Time};
 use synod_replica::{Opening, Replica};
 
 use super::Node;
@@ -17,6 +17,8 @@ use crate::placement::Placement;
 use crate::succession::Succession;
 use crate::view::{ReplicaView, View};
 use crate::waiters::Reader;
+use crate::witness::WitnessClient;
+use crate::witness::registration::{RETIREMENT, Registration, WITNESS_KEY};
 use crate::{Application, Envelope, Host, PromisedPosition};
 
 /// The state machines that make a node's decisions.
@@ -29,6 +31,7 @@ pub(super) struct Parts {
     pub(super) placement: Placement,
     pub(super) leases: Leases,
     pub(super) succession: Succession,
+    pub(super) witness: WitnessClient,
 }
 
 impl<M: Application, H: Host<M>> Node<M, H> {
@@ -70,6 +73,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                 parts.leases.revocation_deadline(view),
                 parts.leases.notice_deadline(view),
                 parts.succession.deadline(),
+                parts.witness.deadline(view),
             ];
             deadlines.into_iter().flatten().min()
         })
@@ -91,11 +95,21 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Effect::SendLeaseMessage(to, message) => {
                 host.post(to, Envelope::Lease(Box::new(message)))
             }
+            Effect::SendWitnessNote(to, note) => host.post(to, Envelope::Witness(note)),
+            Effect::AskWitness(request) => host.ask_witness(*request),
+            Effect::StoreConsent(random) => {
+                self.roster.store_consent(random);
+                self.update_peers(now);
+            }
             Effect::Respond(origin, reply) => self.respond(origin, reply),
             Effect::Record(write) => host.record(write),
             Effect::Report(report) => host.report(report),
             Effect::ReportAcceptedLoss => self.report_accepted_loss(),
             Effect::Hint(hint) => self.replica.hint(now, hint),
+            Effect::SetGrant(grant) => {
+                self.replica.set_grant(now, grant);
+                self.is_flush_due = true;
+            }
             Effect::PauseReplica => self.replica.pause(),
             Effect::ResumeReplica => self.replica.resume(),
             Effect::UpdateRepairPeers => self.replica.set_repair_peers(self.roster.known_peers()),
@@ -103,6 +117,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Effect::ProposeAsLeader(command) => {
                 self.submit_own(now, M::State::encode(command), None);
             }
+            Effect::AppendEntry(commands) => self.append_entry(now, commands),
             Effect::ProposeRenewal(lease) => {
                 if let Some(payload) = self.with_timers(|timers| timers.renewal_command(&[lease])) {
                     self.submit_anywhere(payload);
@@ -184,6 +199,18 @@ impl<M: Application> ReplicaView for ReplicaReader<'_, M> {
         // An acceptor of Multi-Paxos also reports decided slots that are not on its disk yet.
         let repair = self.replica().protocol_type().repair;
         repair.is_some_and(|repair| !matches!(repair.rules.layout, Layout::Slots))
+    }
+
+    fn pair_status(&self) -> Option<PairStatus> {
+        self.replica().pair_status()
+    }
+
+    fn is_retiring(&self) -> bool {
+        self.replica().may_apply_later(&M::State::encode(RETIREMENT))
+    }
+
+    fn registration(&self) -> Option<Registration> {
+        self.read_state(|state| Registration::read(state.member_table().get(&WITNESS_KEY.0)?))
     }
 
     fn log_end(&self) -> PromisedPosition {

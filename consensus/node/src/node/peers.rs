@@ -76,7 +76,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     }
 
     /// Gives the peers to the replica and the host, if they have changed.
-    fn update_peers(&mut self, now: Time) {
+    pub(super) fn update_peers(&mut self, now: Time) {
         let Some((peers, barred)) = self.roster.update(now, self.context()) else { return };
         self.replica.set_repair_peers(peers.addresses.keys().copied());
         let both_compress = |level: Level| level.min(self.settings.level) >= Level::HISTORIES;

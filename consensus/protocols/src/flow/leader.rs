@@ -68,6 +68,10 @@ pub(crate) trait LeaderBased: Compacting {
     }
     /// The members in force.
     fn configuration(&self) -> &Members;
+    /// The members of which a quorum confirms a leader.
+    fn deciders(&self) -> &Members {
+        self.configuration()
+    }
     /// The last position with a value.
     fn last(&self) -> Index;
     /// The decision at `at`, unless it was dropped from memory. If a term comes with it, no
@@ -127,7 +131,7 @@ pub(crate) trait LeaderBased: Compacting {
         &self,
         value: impl Fn(NodeId) -> T,
     ) -> Option<T> {
-        let members = self.configuration();
+        let members = self.deciders();
         // Until a joint configuration is committed, the outgoing voters can elect a leader alone.
         mutant!(self, ReadIgnoresOutgoing => return quorum::majority_reached(&members.voters, value));
         quorum::joint_reached(members, value)
@@ -162,7 +166,7 @@ pub(crate) trait LeaderBased: Compacting {
         let now = self.now();
         let confirmed =
             |node| leadership.peers.get(&node).map_or(Some(now), |peer| peer.presence.confirmed);
-        let Some(start) = quorum::joint_reached(self.configuration(), confirmed).flatten() else {
+        let Some(start) = quorum::joint_reached(self.deciders(), confirmed).flatten() else {
             return false;
         };
         let timing = self.timing();
@@ -183,7 +187,7 @@ pub(crate) trait LeaderBased: Compacting {
         let grace = timeout * GRACE_ELECTIONS + self.suspicions().slack();
         let last_sign =
             |node| leadership.peers.get(&node).map_or(now, |peer| peer.presence.last_sign(grace));
-        let contact = quorum::joint_reached(self.configuration(), last_sign);
+        let contact = quorum::joint_reached(self.deciders(), last_sign);
         contact.is_none_or(|contact| now.since(contact) < timeout)
     }
 

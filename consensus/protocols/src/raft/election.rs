@@ -225,7 +225,7 @@ impl Raft {
     }
 
     /// Takes the next role if the votes so far decide the pre-vote or election.
-    fn count_votes(&mut self, out: &mut Output<Self>) {
+    pub(super) fn count_votes(&mut self, out: &mut Output<Self>) {
         let (Part::PreCandidate(tally) | Part::Candidate(tally)) = &self.part else { return };
         let outcome = quorum::joint_vote(self.members(), |node| tally.get(&node).copied());
         if matches!(self.part, Part::Candidate(_)) && self.is_split_after_hint(tally) {
@@ -313,6 +313,8 @@ impl Raft {
         self.part = Part::Follower;
         self.leader = Some(leader);
         self.heard_leader = Some(self.now);
+        // The leader's entries may retire the witness, so no grant outlasts them.
+        self.granted = None;
         self.suspicions.follow(leader, term.0);
         self.restart_election_timer();
         true
@@ -372,6 +374,11 @@ impl Raft {
         if matches!(self.part, Part::Leader(_)) {
             return true;
         }
+        self.has_heard_leader_lately()
+    }
+
+    /// Whether a leader that is not known to be lost was heard within an election timeout.
+    pub(super) fn has_heard_leader_lately(&self) -> bool {
         // The failure detector can know of a crash long before the timeout.
         if self.suspicions.has_lost_leader() {
             return false;

@@ -78,6 +78,7 @@ impl Raft {
             election_due,
             suspicions,
             eager_until,
+            granted,
             log,
             disk,
             commit,
@@ -98,6 +99,7 @@ impl Raft {
         election_due.hash(hasher);
         suspicions.hash(hasher);
         eager_until.hash(hasher);
+        granted.hash(hasher);
         log.hash(hasher);
         disk.hash(hasher);
         commit.hash(hasher);

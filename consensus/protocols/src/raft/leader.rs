@@ -43,6 +43,10 @@ impl LeaderBased for Raft {
         self.log.members()
     }
 
+    fn deciders(&self) -> &Members {
+        self.granted.as_ref().unwrap_or(self.log.members())
+    }
+
     fn last(&self) -> Index {
         self.log.last().index
     }

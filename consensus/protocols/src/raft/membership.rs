@@ -27,10 +27,11 @@ use crate::flow::{LeaderBased as _, TransfersLeadership as _};
 impl Raft {
     /// The configuration by which votes and copies are counted: the latest in the log, committed or
     /// not (section 6). A replica may not have heard of a commit, so by its committed configuration
-    /// it could be two changes behind the others.
+    /// it could be two changes behind the others. With the grant of a witness, only this replica
+    /// counts.
     pub(super) fn members(&self) -> &Members {
         mutant!(self, MembersWhenCommitted => return self.log.configurations().at(self.commit));
-        self.log.members()
+        self.granted.as_ref().unwrap_or(self.log.members())
     }
 
     /// Appends a configuration with these changes, or declines them.
@@ -55,6 +56,9 @@ impl Raft {
         // Change directly if any two majorities still overlap, otherwise by a joint configuration.
         match members.simple(changes).or_else(|_| members.enter_joint(changes)) {
             Ok(members) => {
+                if members.voters != self.log.members().voters || members.is_joint() {
+                    self.granted = None;
+                }
                 self.append_own(Body::Members(Arc::new(members)), out);
             }
             Err(error) => out.decline(Refusal::Invalid(error.to_string())),

@@ -64,6 +64,7 @@
 //! | `compaction` | snapshots | 7 |
 //! | `leader`, `flow::clients` | proposals and linearizable reads | 8; thesis 6.4 |
 //! | `flow::transfer`, `flow::hints` | leadership transfer, early elections | thesis 3.10 |
+//! | `grant` | one of two voters decides alone, if a witness allows it | |
 //! | `repair` | Raft's part in the repair of damaged files | |
 //! | `options`, `wire`, `inspect`, `mutants` | settings, encoding, support for tests | |
 //!
@@ -93,6 +94,7 @@
 
 mod compaction;
 mod election;
+mod grant;
 mod inspect;
 mod leader;
 mod log;
@@ -107,7 +109,11 @@ mod repair;
 mod replication;
 mod wire;
 
-use synod_core::{Index, Lsn, Members, NodeId, Output, Protocol, Rng, Status, Time};
+use std::sync::Arc;
+
+use synod_core::{
+    Grant, Index, Lsn, Members, NodeId, Output, PairStatus, Protocol, Rng, Status, Time,
+};
 
 use crate::flow::{
     Clients, Compacting as _, Disk, Heartbeat, InstallsSnapshots as _, LeaderBased as _,
@@ -159,6 +165,8 @@ pub struct Raft {
     suspicions: Suspicions,
     /// Until this time, pre-votes start at short intervals: see [`Options::eager_start`].
     eager_until: Time,
+    /// While this replica has the grant of a witness: a configuration with only itself.
+    granted: Option<Arc<Members>>,
 
     log: Log,
     disk: Disk,
@@ -215,6 +223,19 @@ impl Protocol for Raft {
 
     fn members_in_force(&self) -> Members {
         self.members_at(self.commit).clone()
+    }
+
+    fn pair_status(&self) -> Option<PairStatus> {
+        self.describe_pair()
+    }
+
+    fn set_grant(&mut self, now: Time, grant: Grant, out: &mut Output<Self>) {
+        self.now = self.now.max(now);
+        self.on_grant(grant, out);
+    }
+
+    fn may_deliver_later(&self, payload: &[u8]) -> bool {
+        self.has_undelivered(payload)
     }
 
     fn uses_leases(&self) -> bool {

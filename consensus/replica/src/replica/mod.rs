@@ -5,6 +5,7 @@
 
 mod applying;
 mod limits;
+mod pair;
 mod prefetch;
 mod repairing;
 mod snapshots;
@@ -87,6 +88,8 @@ pub struct Replica<M: Machine> {
     has_tried_snapshot_for_repair: bool,
     /// See [`Replica::take_accepted_loss`].
     accepted_loss: Option<Index>,
+    /// See [`Replica::set_may_lack_commits`].
+    may_lack_commits: bool,
 }
 
 impl<M: Machine> Replica<M> {
@@ -126,6 +129,7 @@ impl<M: Machine> Replica<M> {
             repeats_upto: Index::ZERO,
             has_tried_snapshot_for_repair: false,
             accepted_loss: None,
+            may_lack_commits: false,
             protocol_type,
             protocol,
             machine,

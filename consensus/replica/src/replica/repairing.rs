@@ -338,7 +338,13 @@ impl<M: Machine> Replica<M> {
                 }
             }
             RepairMessage::Survey { round } => {
-                let inventory = Box::new(self.repair_source(&protocol, from).inventory);
+                let mut inventory = Box::new(self.repair_source(&protocol, from).inventory);
+                // With a witness, the peer alone may have been a quorum. It must not conclude from
+                // this log that the entries which it has lost were never committed.
+                let voters = &inventory.electorate.in_force.voters;
+                if self.may_lack_commits && voters.len() == 2 && voters.contains(&from) {
+                    inventory.is_complete = false;
+                }
                 let response = RepairMessage::Inventory { round, inventory };
                 self.snapshots.packets.push((from, Packet::Repair(response)));
             }

@@ -1,0 +1,89 @@
+//! Numbers the requests for the carrier, and times them out.
+
+use synod_core::Time;
+
+use super::carrier::{WitnessAnswer, WitnessOperation, WitnessRequest};
+use crate::effects::{Effect, Effects};
+use crate::view::View;
+
+/// How many election timeouts the test of a carrier may take.
+pub(super) const TEST_ELECTIONS: u32 = 60;
+
+/// A member's requests for the carrier. Only the last request is waited for.
+#[derive(Default)]
+pub(super) struct Channel {
+    last_number: u64,
+    in_flight: Option<SentRequest>,
+    /// The answers since the last check, with their requests' numbers.
+    answers: Vec<(u64, WitnessAnswer)>,
+    /// When the last request has failed; `None` if it has succeeded.
+    failed_at: Option<Time>,
+}
+
+struct SentRequest {
+    overdue_at: Time,
+    fails_at: Time,
+}
+
+impl Channel {
+    pub(super) fn next_number(&self) -> u64 {
+        self.last_number + 1
+    }
+
+    /// Sends a request under [`Channel::next_number`].
+    pub(super) fn send(
+        &mut self,
+        view: &View,
+        location: &str,
+        id: u64,
+        operation: WitnessOperation,
+        out: &mut Effects,
+    ) {
+        let mut overdue_at = view.now + view.settings.election_timeout;
+        let mut fails_at = view.now + view.settings.request_timeout / 2;
+        if matches!(operation, WitnessOperation::Verify { .. }) {
+            fails_at = view.now + view.settings.election_timeout * TEST_ELECTIONS;
+            overdue_at = fails_at;
+        }
+        self.in_flight = Some(SentRequest { overdue_at, fails_at });
+        self.last_number += 1;
+        let location = location.to_owned();
+        let request = WitnessRequest { number: self.last_number, location, id, operation };
+        out.push(Effect::AskWitness(Box::new(request)));
+    }
+
+    pub(super) fn on_answer(&mut self, now: Time, number: u64, answer: WitnessAnswer) {
+        if number == self.last_number && self.in_flight.is_some() {
+            self.in_flight = None;
+            self.failed_at = (answer == WitnessAnswer::Failed).then_some(now);
+        }
+        self.answers.push((number, answer));
+    }
+
+    /// Returns the new answers, and a failure for a request that has timed out.
+    pub(super) fn take_answers(&mut self, now: Time) -> Vec<(u64, WitnessAnswer)> {
+        if self.in_flight.as_ref().is_some_and(|request| request.fails_at <= now) {
+            self.on_answer(now, self.last_number, WitnessAnswer::Failed);
+        }
+        std::mem::take(&mut self.answers)
+    }
+
+    /// Forgets the last request and its outcome, because the carrier may be another one now.
+    pub(super) fn reset(&mut self) {
+        self.in_flight = None;
+        self.failed_at = None;
+    }
+
+    pub(super) fn may_read(&self, view: &View) -> bool {
+        let pause = view.settings.election_timeout / 2;
+        self.in_flight.is_none() && self.failed_at.is_none_or(|at| view.now.since(at) >= pause)
+    }
+
+    pub(super) fn has_failed(&self) -> bool {
+        self.failed_at.is_some()
+    }
+
+    pub(super) fn is_reachable(&self, now: Time) -> bool {
+        !self.has_failed() && self.in_flight.as_ref().is_none_or(|request| now < request.overdue_at)
+    }
+}

@@ -1,0 +1,100 @@
+//! What a member says about the witness: to operators, and to its peer.
+
+use bytes::Bytes;
+use synod_core::{NodeId, wire_enum, wire_struct};
+
+/// A member's view of the witness.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct WitnessStatus {
+    /// Who may decide.
+    pub state: WitnessState,
+    /// False without a witness, and if the last request has failed or is overdue.
+    pub is_reachable: bool,
+    /// Whether either member would continue if the other failed now.
+    pub can_lose_member: bool,
+    /// Whether this member has the grant, and is a quorum by itself.
+    pub decides_alone: bool,
+    /// Whether a planned stop should wait, because the peer runs but could not continue alone yet.
+    pub delays_stop: bool,
+}
+
+impl WitnessStatus {
+    /// Whether a claim of this member can be expected to succeed.
+    pub(crate) fn could_grant(&self, member: NodeId) -> bool {
+        let is_open = self.state == WitnessState::Both || self.state == WitnessState::Alone(member);
+        is_open && self.is_reachable
+    }
+}
+
+/// What the witness allows, as far as a member knows.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum WitnessState {
+    /// The member has no witness.
+    #[default]
+    Unconfigured,
+    /// The member cannot use the witness.
+    Unused(WitnessObstacle),
+    /// Both members have all committed entries, and either may claim.
+    Both,
+    /// Only this member, the *holder*, may decide alone. Its peer may lack committed entries.
+    Alone(NodeId),
+}
+
+/// Why a member cannot use the witness.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum WitnessObstacle {
+    /// The cluster has fewer or more than two voters, or this member is a learner.
+    #[error("this member is not one of exactly two voters")]
+    NotAPair,
+    /// The peer does not know the rules.
+    #[error("the other member runs a release without witnesses: upgrade it")]
+    OlderPeer,
+    /// The peer names no witness.
+    #[error("the other member is down, or has no witness configured")]
+    PeerUnconfigured,
+    /// The registration is being created or replaced.
+    #[error("the witness is being tested and registered, which needs both members")]
+    Preparing,
+    /// The carrier has failed its test.
+    #[error("the witness has failed the test of its conditional writes: use another one")]
+    Refused,
+    /// The member is starting or in repair, or has had no answer yet.
+    #[error("this member has not read the witness yet")]
+    Unread,
+    /// The object or the registration grants nothing.
+    #[error(
+        "the witness's object is missing, or does not match this member's data; it is replaced when both members run"
+    )]
+    Invalid,
+}
+
+/// What a member regularly tells its peer. No grant depends on it, so it may be lost or late.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct WitnessNote {
+    /// The sender's consent and its configured location, if it wants a witness.
+    pub(super) offer: Option<(u64, Bytes)>,
+    /// The ID and the outcome of the sender's test of the carrier.
+    pub(super) test: Option<(u64, TestOutcome)>,
+    /// The ID of the registration that the remaining fields are about.
+    pub(super) registration: Option<u64>,
+    /// The highest counter that the sender has seen in the object.
+    pub(super) counter: u64,
+    /// Whether the sender sees `Both`, and could claim.
+    pub(super) is_ready: bool,
+    /// Whether the sender's setting differs from its registered location.
+    pub(super) has_moved: bool,
+    /// Whether the sender asks for the registration to be retired.
+    pub(super) rejects: bool,
+}
+
+/// The state of one member's test of the carrier.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum TestOutcome {
+    Running,
+    Passed,
+    Failed,
+    Refused,
+}
+
+wire_struct!(WitnessNote { offer, test, registration, counter, is_ready, has_moved, rejects });
+wire_enum!(TestOutcome { 0 Running, 1 Passed, 2 Failed, 3 Refused });
