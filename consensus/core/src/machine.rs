@@ -9,7 +9,7 @@ use bytes::Bytes;
 use crate::command::Command;
 use crate::repair::LogNeed;
 use crate::stamp::Stamp;
-use crate::types::Index;
+use crate::types::{Index, NodeId};
 
 /// Work that may wait for the disk, for a thread other than the replica's.
 pub type ReadJob<T = ()> = Box<dyn FnOnce() -> T + Send>;
@@ -117,10 +117,14 @@ pub trait Tuning {
 
     /// The position up to which log entries should no longer be sent to peers, for example because
     /// they have an old format. Once a snapshot covers it, lagging peers get the snapshot instead.
+    /// The first entry needs no such wait, because every snapshot covers it.
     /// Zero if no entry is obsolete.
     fn obsolete_log(&self) -> Index {
         Index::ZERO
     }
+
+    /// A snapshot for `_peer` has arrived, or has failed for this reason and will be sent again.
+    fn snapshot_sent(&mut self, _peer: NodeId, _outcome: Result<(), String>) {}
 
     /// Whether damage to the machine's own files is a reason to keep the log and the last snapshot.
     fn log_need(&self) -> LogNeed {

@@ -27,8 +27,10 @@ const RETRIES_MAX: u32 = 10;
 /// How many retries of a snapshot transfer are not counted because the peer still answers. It may
 /// be indexing its files, or saving the state.
 const ANSWERED_RETRIES_MAX: u32 = 600;
-/// No timeout or pause is longer than this many times [`TransferLimits::patience`].
+/// No timeout or pause grows beyond this many times [`TransferLimits::patience`].
 const LONGEST_PATIENCES: u32 = 8;
+/// The most by which a slow, failed copy of the state lengthens the pause before the next copy.
+const EXTRA_PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// The size that is assumed, for retaining the log, while a snapshot is prepared for a peer. The
 /// replica's own form may be far smaller, because it may only name other files.
@@ -81,6 +83,8 @@ pub(crate) struct Transfers {
     jobs: Vec<ReadJob>,
     /// The peers that know compressed chunks.
     pub(crate) compressed_for: BTreeSet<NodeId>,
+    /// The transfers that have ended since the last flush, for the state machine's reports.
+    pub(crate) outcomes: Vec<(NodeId, Result<(), String>)>,
 }
 
 /// The bytes of a chunk, and their compressed form if that is sent.
@@ -90,10 +94,20 @@ type ChunkData = (Bytes, Option<Bytes>);
 #[derive(Debug, Default)]
 struct Pause {
     until: Time,
-    /// The number of snapshots that the peer has rejected in a row.
-    rejections: u32,
+    /// The number of snapshots in a row that were rejected, or could not be created.
+    failures: u32,
     /// Whether a failed transfer is reported to the protocol when the pause ends.
     has_failed: bool,
+}
+
+impl Pause {
+    /// Begins a pause after a failure. It is twice as long as the last pause, up to a limit.
+    fn back_off(&mut self, from: Time, patience: Duration) {
+        let patiences = 2u32.saturating_pow(self.failures).min(LONGEST_PATIENCES);
+        self.until = from + patience * patiences;
+        self.failures = self.failures.saturating_add(1);
+        self.has_failed = true;
+    }
 }
 
 /// A transfer to one peer. All offsets are bytes of the snapshot, before compression.
@@ -140,6 +154,7 @@ impl Transfers {
             next_id: first_id,
             jobs: Vec::new(),
             compressed_for: BTreeSet::new(),
+            outcomes: Vec::new(),
         }
     }
 
@@ -233,17 +248,16 @@ impl Transfers {
         let Some(ended) = self.end(from, transfer) else { return };
         let loading = now.since(ended.begun_at).min(self.limits.patience * (LONGEST_PATIENCES / 2));
         self.pauses.insert(from, Pause { until: now + loading, ..Pause::default() });
+        self.outcomes.push((from, Ok(())));
     }
 
     /// The peer cannot take the snapshot, probably for lack of disk space. The protocol, which
     /// would send it again at once, is told after a pause that doubles each time.
     pub(crate) fn on_rejected(&mut self, now: Time, from: NodeId, transfer: TransferId) {
         let Some(_rejected) = self.end(from, transfer) else { return };
-        let pause = self.pauses.entry(from).or_default();
-        let patiences = 2u32.saturating_pow(pause.rejections).min(LONGEST_PATIENCES);
-        pause.until = now + self.limits.patience * patiences;
-        pause.rejections = pause.rejections.saturating_add(1);
-        pause.has_failed = true;
+        self.pauses.entry(from).or_default().back_off(now, self.limits.patience);
+        let why = "the peer cannot store the snapshot; check that its disk has room";
+        self.outcomes.push((from, Err(why.to_owned())));
     }
 
     /// Removes the transfer to a peer. A late answer to an earlier transfer removes nothing.
@@ -265,10 +279,22 @@ impl Transfers {
             // The peer may restart as another release.
             outgoing.is_compressed = self.compressed_for.contains(to);
             let Err(failure) = outgoing.pump(now, *to, chunk_bytes, &mut emit) else { return true };
-            if let TransferFailure::Unreadable(error) = failure {
-                emit(Effect::Unreadable(error));
+            let TransferFailure::Unreadable(error) = failure else {
+                self.outcomes.push((*to, Err("the peer does not answer".to_owned())));
+                failed.push(*to);
+                return false;
+            };
+            self.outcomes.push((*to, Err(error.to_string())));
+            if synod_core::repair::is_damage(&error) {
+                // The node replaces a damaged snapshot, so the next attempt can succeed.
+                failed.push(*to);
+            } else {
+                // The next attempt will probably fail too. The attempt's duration is added to the
+                // pause, so that futile copies take less than half of the disk's time.
+                let took = now.since(outgoing.begun_at).min(EXTRA_PAUSE_MAX);
+                self.pauses.entry(*to).or_default().back_off(now + took, self.limits.patience);
             }
-            failed.push(*to);
+            emit(Effect::Unreadable(error));
             false
         });
         self.pauses.retain(|to, pause| {
@@ -279,8 +305,8 @@ impl Transfers {
                 failed.push(*to);
             }
             pause.has_failed = false;
-            // The count of rejections outlives the pause, so that the next pause is longer.
-            pause.rejections > 0
+            // The count of failures outlives the pause, so that the next pause is longer.
+            pause.failures > 0
         });
         failed
     }
@@ -452,6 +478,28 @@ mod tests {
         }
         assert_eq!(starts, [0, 1, 3, 7, 15, 23]);
         assert_eq!((pump(&mut transfers, at(30)).1, pump(&mut transfers, at(31)).1), (false, true));
+    }
+
+    /// A copy that the sender cannot create causes the same pauses, and each failure is reported.
+    #[test]
+    fn failed_copies_cause_growing_pauses() {
+        let mut transfers = transfers();
+        let own = SnapshotRef::in_memory(Index(9), Bytes::new());
+        let mut starts = Vec::new();
+        for second in 0..24 {
+            let copy = || -> ReadJob<io::Result<SnapshotRef>> {
+                starts.push(second);
+                Box::new(|| Err(io::Error::other("no room")))
+            };
+            transfers.start(at(second), PEER, &own, copy, AnyMessage::new(0u64));
+            transfers.pump(at(second), |effect| {
+                if let Effect::Fetch(job) = effect {
+                    job();
+                }
+            });
+        }
+        assert_eq!(starts, [0, 1, 3, 7, 15, 23]);
+        assert_eq!(transfers.outcomes, vec![(PEER, Err("no room".to_owned())); 6]);
     }
 
     /// While reads take a minute each, nothing times out; a chunk that the receiver has meanwhile

@@ -12,7 +12,7 @@ use std::sync::Arc;
 
 use synod_core::{
     Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef,
-    SnapshotSource, Stamp, Tuning, Vector,
+    SnapshotSource, Stamp, Status, Time, Tuning, Vector,
 };
 use synod_node::Application;
 use synod_node::workers::{FileGuard, Intake};
@@ -55,6 +55,16 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
     /// Called before a flush. The state machine may react to a lack of disk space here, as
     /// background threads do in the server.
     fn tend_volume(&mut self) {}
+
+    /// Called before a flush, with the simulator's time. A state machine that simulates its own
+    /// slowness must be fast again from `_faults_end` on.
+    fn pass_time(&mut self, _now: Time, _faults_end: Time) {}
+
+    /// Whether the member's host holds its clients' commands back now. `_status` returns the status
+    /// of the member's protocol.
+    fn holds_commands(&self, _status: impl FnOnce() -> Status) -> bool {
+        false
+    }
 
     /// Returns a converter if the state machine stores a peer's snapshot in its own files.
     fn converter(&self) -> Option<Converter> {

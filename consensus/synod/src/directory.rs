@@ -9,6 +9,8 @@ use serde::{Deserialize, Serialize};
 use synod_core::{Level, NodeId};
 use synod_node::KnownPeers;
 
+use crate::state::origin::Origin;
+
 const NAME: &str = "node.json";
 const FORMAT: u64 = 1;
 
@@ -29,6 +31,9 @@ pub(crate) struct NodeFile {
     /// Whether the cluster was founded from a backup.
     #[serde(default)]
     pub(crate) is_restored: bool,
+    /// What the state machine's files held before they belonged to the cluster.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) origin: Option<Origin>,
 }
 
 impl NodeFile {
@@ -48,6 +53,7 @@ impl NodeFile {
             addresses,
             levels: BTreeMap::new(),
             is_restored: false,
+            origin: None,
         }
     }
 

@@ -25,6 +25,9 @@ use crate::engine::{
 use crate::failures::{data_lost, describe_stop, unusable, with_remedy};
 use crate::running::service::Library;
 use crate::running::shared::Shared;
+use crate::running::state_files;
+use crate::state::applier::missing_files;
+use crate::state::origin::Origin;
 use crate::state::replicated::{Replicated, SharedState};
 use crate::{Config, Error, ErrorKind, Position, backup};
 
@@ -104,6 +107,8 @@ pub(crate) async fn open(
     let state = directory_state(shared, stored_file.as_ref(), position)?;
     let mut file = stored_file.unwrap_or(new_file);
     file.is_restored |= state == DirectoryState::Restored;
+    file.origin = state_files::examine(shared, &machine, position, state, &members, file.origin)?;
+    shared.volume.attach(&disk);
     let log_identity = synod_wal::Identity { cluster, node: id };
     match (state, &config.backup) {
         (DirectoryState::Restored, Some(path)) => {
@@ -135,6 +140,16 @@ pub(crate) async fn open(
             DirectoryError::Record(error) => Error::Start(describe_stop(error)),
         })?;
     settings.run = Some(run);
+    // Only a running peer can replace lost files. If all nodes have a wrong path, they would wait
+    // for each other without an error.
+    if application.storage == Storage::Files
+        && state_files::are_missing(position, &found)
+        && ask_peers(&identity, known_addresses(&file).chain(config.new_addresses()?).collect())
+            .await
+            .is_empty()
+    {
+        return Err(Error::start(missing_files(application.name)));
+    }
 
     // The number is saved before any command uses it, so that the next run chooses higher ones.
     file.first_number = engine::first_command_number(file.first_number);
@@ -142,7 +157,7 @@ pub(crate) async fn open(
 
     let urls = vec![own.to_string()];
     settings.attributes = Some(MemberAttributes {
-        name: application.version.name(),
+        name: Origin::append(file.origin, application.version.name()),
         client_urls: urls.clone(),
         peer_urls: urls,
     });
@@ -156,6 +171,7 @@ pub(crate) async fn open(
     if state == DirectoryState::Forced {
         continue_alone(protocol, &protocol_config, &mut log, &mut found, position)?;
     }
+    state_files::check_not_ahead(protocol, &protocol_config, &found, position)?;
     tokio::spawn(engine.clone().scrub(
         log.scrubber(),
         config.scrub_bytes_per_second,
@@ -272,16 +288,19 @@ async fn check_forced(
             protocol.properties.name
         )));
     }
-    let peers = file.peers().addresses.into_iter();
-    let peers =
-        peers.filter_map(|(id, urls)| Some((id.0, Address::parse("address", urls.first()?).ok()?)));
-    match ask_peers(identity, peers.collect()).await.first() {
+    match ask_peers(identity, known_addresses(file).collect()).await.first() {
         Some(PeerAnswer { id, .. }) => Err(Error::start(format!(
             "node {id} is running, and would continue without this one; stop it permanently, or \
              start without `force_new_cluster`"
         ))),
         None => Ok(()),
     }
+}
+
+/// The last known address of each member, with its ID.
+fn known_addresses(file: &NodeFile) -> impl Iterator<Item = (u64, Address)> {
+    let peers = file.peers().addresses.into_iter();
+    peers.filter_map(|(id, urls)| Some((id.0, Address::parse("address", urls.first()?).ok()?)))
 }
 
 /// Carries out `force_new_cluster`, after [`check_forced`].

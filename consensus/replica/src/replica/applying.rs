@@ -102,6 +102,10 @@ impl<M: Machine> Replica<M> {
                 }
             }
         }
+        // A new member may ask for the first entry before this replica has saved another snapshot.
+        if self.machine.tuning().is_some_and(|tuning| tuning.obsolete_log() == Index(1)) {
+            self.protocol.forget_log(Index(1));
+        }
         Ok(())
     }
 

@@ -554,10 +554,16 @@ impl<M: Machine> Replica<M> {
         for (to, packet) in self.snapshots.packets.drain(..) {
             world.io().send(to, packet);
         }
-        self.snapshots.transfers.pump(now, |effect| {
+        let failed = self.snapshots.transfers.pump(now, |effect| {
             self.snapshots.is_damaged |= effect.is_damage();
             effect.pass_to(world.io());
-        })
+        });
+        for (peer, outcome) in self.snapshots.transfers.outcomes.drain(..) {
+            if let Some(tuning) = self.machine.tuning() {
+                tuning.snapshot_sent(peer, outcome);
+            }
+        }
+        failed
     }
 
     /// Drains the lanes whose effects stay on this member: deliveries, notes and answers.

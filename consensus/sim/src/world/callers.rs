@@ -222,8 +222,21 @@ impl<S: Subject> World<S> {
                     member.request(now, MemberRequest::Renew(lease), Some(ticket))
                 });
             }
+            Route::Command(_) if self.holds_commands(id) => {
+                let (client, turn) = ticket;
+                if self.clients.waiting(client, turn).is_some() {
+                    let again = self.now + self.plan.election / 10;
+                    self.events.push(again, Event::Reaches { node: id, life, client, turn, ask });
+                }
+            }
             Route::Command(payload) => self.propose(id, payload, Some(ticket)),
         }
+    }
+
+    fn holds_commands(&self, id: NodeId) -> bool {
+        let Some(running) = &self.nodes[id.0 as usize - 1].running else { return false };
+        let replica = running.replica();
+        crate::machine::Auditable::holds_commands(&replica.machine().inner, || replica.status())
     }
 
     /// Gives a command to a running member. `ticket` is `None` if no client waits for the reply.

@@ -57,6 +57,7 @@ impl<S: Subject> World<S> {
             });
             if !expects_nothing {
                 crate::machine::Auditable::tend_volume(&mut running.member.machine_mut().inner);
+                running.member.machine_mut().inner.pass_time(now, Time::ZERO + self.plan.safety);
             }
             let outcome = running.member.flush(own);
             for write in running.member.host_mut().run_writes.drain(..) {

@@ -21,6 +21,8 @@ pub struct Follower {
     pub silent_for: Option<Duration>,
     /// Whether it is being sent a snapshot.
     pub receives_snapshot: bool,
+    /// Why the last attempt has failed, while it waits for a snapshot. The leader keeps trying.
+    pub snapshot_error: Option<String>,
 }
 
 impl<S: DiskStateMachine> Node<S> {
@@ -28,11 +30,19 @@ impl<S: DiskStateMachine> Node<S> {
     pub async fn followers(&self) -> Vec<Follower> {
         let engine = &self.shared().engine;
         let committed = engine.status().decided;
+        let snapshot_error = |peer: &synod_core::Peer| {
+            // Another leader may have sent the snapshot since.
+            if !peer.snapshotting && peer.matched.0 >= engine.status().snapshot {
+                return None;
+            }
+            self.shared().state.send_failures.lock().get(&peer.id.0)?.last_error.clone()
+        };
         let follower = |peer: synod_core::Peer| Follower {
             id: peer.id.0,
             lag: committed.saturating_sub(peer.matched.0),
             silent_for: peer.silent,
             receives_snapshot: peer.snapshotting,
+            snapshot_error: snapshot_error(&peer),
         };
         engine.peers().await.into_iter().map(follower).collect()
     }
@@ -110,6 +120,18 @@ impl<S: DiskStateMachine> Node<S> {
             Kind::Gauge,
             "On the leader: committed entries that a peer lacks.",
             lags,
+        );
+        by_peer(
+            "synod_snapshot_send_failures_total",
+            Kind::Counter,
+            "Copies of the state that could not be created for a peer, or did not reach it.",
+            shared
+                .state
+                .send_failures
+                .lock()
+                .iter()
+                .map(|(id, failures)| (*id, failures.count))
+                .collect(),
         );
         let peers = engine.peer_numbers();
         let connected =

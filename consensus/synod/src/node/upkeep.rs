@@ -106,10 +106,10 @@ impl<S: DiskStateMachine> Node<S> {
         shared.engine.between_batches(move || state.jobs.push(job));
         let capture = shared.or_stopped(captured.await.ok()).await?;
         let capture = capture.map_err(|why| failed(ErrorKind::Application, &why))?;
-        let state = shared.state.clone();
+        let theirs = shared.clone();
         let written = shared
             .runtime()
-            .spawn_blocking(move || backup::write(&path, capture, &state.jobs))
+            .spawn_blocking(move || backup::write(&path, capture, &theirs))
             .await;
         let Err(error) = written.unwrap_or_else(|panic| Err(panic.into())) else { return Ok(()) };
         let kind = kind_of(&error);

@@ -1,22 +1,21 @@
 //! The threads and files that the replicated state has on a real node.
 
-use std::fs::{self, File};
 use std::io;
-use std::os::unix::fs::FileExt;
 use std::sync::Arc;
 
 use crc32c::Crc32cWriter;
 use parking_lot::Mutex;
-use synod_core::{Index, NodeId, SnapshotRef, SnapshotSource};
+use synod_core::{Index, NodeId, SnapshotRef};
 
-use super::long_file::{create_private, free_in_steps, write_long};
+use super::copies;
 use super::message::Message;
 use super::shared::Shared;
-use crate::DiskStateMachine;
-use crate::engine::entropy;
 use crate::state::applier::Applier;
 use crate::state::jobs::{Capture, Job, Purpose, Restore};
-use crate::state::replicated::{Filler, StateHost};
+use crate::state::origin::{Origin, StartKind};
+use crate::state::replicated::StateHost;
+use crate::state::views::StateCopy;
+use crate::{BoxError, DiskStateMachine};
 
 pub(crate) struct RealHost<S> {
     pub(crate) shared: Arc<Shared>,
@@ -25,6 +24,12 @@ pub(crate) struct RealHost<S> {
 }
 
 impl<S: DiskStateMachine> StateHost for RealHost<S> {
+    fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError> {
+        let mut applier = self.starting.lock();
+        let applier = applier.as_mut().expect("the node has not opened yet");
+        applier.examine_files(start, self.shared.application.version.build)
+    }
+
     fn restore(&self, restore: Restore) -> io::Result<()> {
         match &mut *self.starting.lock() {
             Some(applier) => applier.restore(restore)?,
@@ -33,15 +38,8 @@ impl<S: DiskStateMachine> StateHost for RealHost<S> {
         Ok(())
     }
 
-    fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef> {
-        // The file is unlinked at once. If a crash comes first, the log deletes it at the next
-        // start, because of the name's prefix and suffix.
-        let path =
-            self.shared.config.data_dir.join(format!("snapshot-for-peer-{:x}.tmp", entropy()));
-        let spool = Spool(create_private(&path)?);
-        fs::remove_file(path)?;
-        write_long(&spool.0, &self.shared.state.jobs, fill)?;
-        Ok(SnapshotRef { at, bytes: spool.0.metadata()?.len(), source: Arc::new(spool) })
+    fn offer(&self, at: Index, copy: StateCopy) -> io::Result<SnapshotRef> {
+        copies::offer(&self.shared, at, copy)
     }
 
     fn compare(&self, asker: NodeId, number: u64) {
@@ -74,23 +72,4 @@ fn digest(capture: Result<Capture, String>) -> Result<u32, String> {
         .write_comparable(&mut sum)
         .map_err(|error| error.to_string())?;
     Ok(sum.crc32c())
-}
-
-/// An unlinked file that holds a snapshot while it is sent to a peer.
-struct Spool(File);
-
-impl SnapshotSource for Spool {
-    fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        self.0.read_exact_at(buffer, offset)
-    }
-}
-
-impl Drop for Spool {
-    fn drop(&mut self) {
-        // Freeing a large file at once would stall the disk, so a thread shrinks it in steps. If
-        // that fails, closing the file still frees its space.
-        if let Ok(file) = self.0.try_clone() {
-            let _ = std::thread::Builder::new().spawn(move || free_in_steps(&file));
-        }
-    }
 }

@@ -5,8 +5,8 @@ use std::io::{self, BufWriter, Write};
 use std::os::unix::fs::OpenOptionsExt;
 use std::path::Path;
 
+use super::volume::Reserve;
 use crate::state::jobs::Jobs;
-use crate::state::replicated::Filler;
 
 /// The bytes between two syncs. Other syncs on the same disk wait for unsynced data.
 const STEP_BYTES: usize = 1 << 20;
@@ -17,9 +17,14 @@ pub(crate) fn create_private(path: &Path) -> io::Result<File> {
 }
 
 /// Writes the output of `fill` to `file` in synced steps. Fails as soon as `jobs` is closed, so
-/// that a long write does not delay a shutdown.
-pub(crate) fn write_long(file: &File, jobs: &Jobs, fill: Filler<'_>) -> io::Result<()> {
-    let mut out = BufWriter::with_capacity(STEP_BYTES, Steps { file, jobs });
+/// that a long write does not delay a shutdown. It also fails before it would use the `reserve`.
+pub(crate) fn write_long(
+    file: &File,
+    jobs: &Jobs,
+    reserve: &Reserve,
+    fill: impl FnOnce(&mut dyn Write) -> io::Result<()>,
+) -> io::Result<()> {
+    let mut out = BufWriter::with_capacity(STEP_BYTES, Steps { file, jobs, reserve });
     fill(&mut out)?;
     out.flush()
 }
@@ -28,6 +33,7 @@ pub(crate) fn write_long(file: &File, jobs: &Jobs, fill: Filler<'_>) -> io::Resu
 struct Steps<'a> {
     file: &'a File,
     jobs: &'a Jobs,
+    reserve: &'a Reserve,
 }
 
 impl Write for Steps<'_> {
@@ -35,7 +41,9 @@ impl Write for Steps<'_> {
         if self.jobs.progress().is_closed {
             return Err(io::Error::other("the node stops"));
         }
-        let written = self.file.write(&bytes[..bytes.len().min(STEP_BYTES)])?;
+        let step = &bytes[..bytes.len().min(STEP_BYTES)];
+        self.reserve.check_write(step.len() as u64)?;
+        let written = self.file.write(step)?;
         self.file.sync_data().map(|()| written)
     }
 

@@ -2,6 +2,7 @@
 //! peers, and files.
 
 pub(crate) mod application;
+mod copies;
 pub(crate) mod host;
 pub(crate) mod long_file;
 mod message;
@@ -9,3 +10,5 @@ pub(crate) mod outbox;
 mod previews;
 pub(crate) mod service;
 pub(crate) mod shared;
+pub(crate) mod state_files;
+pub(crate) mod volume;

@@ -5,14 +5,13 @@
 //! From there it goes to the engine, after a [preview](super::previews) if members run different
 //! programs. Once it is committed, the applier sends its replies.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::VecDeque;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::Ordering::{Relaxed, SeqCst};
 use std::time::Duration;
 
 use bytes::Bytes;
-use synod_core::{Level, NodeId, Time};
-use synod_node::Quorum;
+use synod_core::{Level, Members, NodeId, Time};
 
 use super::application::Application;
 use super::message::{Message, Readings};
@@ -22,6 +21,7 @@ use super::shared::Shared;
 use crate::Error;
 use crate::directory::NodeFile;
 use crate::engine::{self, Failure, KnownPeers, NodeStatus, Service};
+use crate::state::congestion::Congestion;
 use crate::state::jobs::Job;
 use crate::state::payload::{Commands, GroupBuilder, Header};
 use crate::state::replicated::{Receipt, Replicated};
@@ -33,9 +33,6 @@ const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;
 /// The interval of the event loop's iterations while proposals are held or in a preview, or a node
 /// is congested.
 const POLL: Duration = Duration::from_millis(2);
-/// A node is *congested* while its state machine is far behind its log. It notifies its peers at
-/// this interval, and each notice counts for three intervals.
-const CONGESTION_INTERVAL: Duration = Duration::from_millis(20);
 /// The pause between two attempts to switch the cluster to the named format.
 const SWITCH_INTERVAL: Duration = Duration::from_secs(1);
 
@@ -54,8 +51,7 @@ pub(crate) struct Library {
     previews: Previews,
     /// The memory of the proposals that are in a preview or in the engine, in bytes.
     uncommitted_load: usize,
-    /// Until when each node counts as congested, this one included.
-    congested: BTreeMap<NodeId, Time>,
+    congestion: Congestion,
     /// Whether this node has been up to date in this run, and so knows the versions of the members.
     has_caught_up: bool,
     /// When to try again to switch the cluster to the named format; `None` once it has switched.
@@ -65,6 +61,7 @@ pub(crate) struct Library {
 impl Library {
     pub(crate) fn new(shared: Arc<Shared>, file: NodeFile) -> Library {
         Library {
+            congestion: Congestion::new(NodeId(shared.config.id)),
             shared,
             file,
             held: VecDeque::new(),
@@ -73,7 +70,6 @@ impl Library {
             hold_until: Time::ZERO,
             previews: Previews::default(),
             uncommitted_load: 0,
-            congested: BTreeMap::new(),
             has_caught_up: false,
             switch_at: Some(Time::ZERO),
         }
@@ -165,37 +161,22 @@ impl Library {
         proposal.replies.fail(error);
     }
 
-    /// Whether proposals must wait for the state machine of this node, of the leader, or of a
-    /// majority. A slow follower may fall behind, as long as a majority of the voters is connected
-    /// and keeps up.
+    /// Whether proposals must wait for slow state machines.
     fn is_congested(&self, status: &NodeStatus) -> bool {
-        if self.shared.state.jobs.is_congested() {
-            return true;
-        }
-        let me = NodeId(self.shared.config.id);
-        if self.congested.keys().all(|id| *id == me) {
-            return false;
-        }
-        let members = self.shared.engine.members();
-        let peers = self.shared.engine.peer_numbers();
-        let is_connected = |id: &NodeId| {
-            peers.iter().any(|(peer, link)| peer == id && link.connected.load(Relaxed))
+        let Shared { engine, state, .. } = &*self.shared;
+        let members = || Members::clone(&engine.members());
+        let is_connected = |id| {
+            let peers = engine.peer_numbers();
+            peers.iter().any(|(peer, link)| *peer == id && link.connected.load(Relaxed))
         };
-        let peer_keeps_up = |id: &NodeId| is_connected(id) && !self.congested.contains_key(id);
-        let keeps_up = |id: &NodeId| *id == me || peer_keeps_up(id);
-        let leader_lags = status.leader.is_some_and(|leader| !keeps_up(&leader));
-        let majority_keeps_up = Quorum::majority(&members).is_met_by(|id| keeps_up(&id));
-        leader_lags || !majority_keeps_up
+        self.congestion.holds_commands(&state.jobs, status.leader, members, is_connected)
     }
 
-    /// Expires old reports of congestion, and notifies the peers if this node is congested. This
-    /// node's own entry in `congested` only limits the rate of those messages.
+    /// Expires old reports of congestion, and notifies the peers if this node is congested.
     fn announce_congestion(&mut self, now: Time) {
         let Shared { engine, state, config, .. } = &*self.shared;
         let me = NodeId(config.id);
-        self.congested.retain(|_, until| now < *until);
-        if state.jobs.is_congested() && !self.congested.contains_key(&me) {
-            self.congested.insert(me, now + CONGESTION_INTERVAL);
+        if self.congestion.tick(now, &state.jobs) {
             let members = engine.members();
             for peer in members.all().filter(|id| *id != me) {
                 engine.send(peer, Message::Congested.to_bytes());
@@ -284,9 +265,7 @@ impl Service for Library {
     fn received(&mut self, from: NodeId, message: Bytes) {
         let Shared { engine, application, .. } = &*self.shared;
         match postcard::from_bytes(&message) {
-            Ok(Message::Congested) => {
-                _ = self.congested.insert(from, engine.now() + CONGESTION_INTERVAL * 3)
-            }
+            Ok(Message::Congested) => self.congestion.on_notice(engine.now(), from),
             Ok(Message::Preview(number, payload)) => {
                 let answer = readings(application, &message.slice_ref(payload));
                 engine.send(from, Message::Previewed(number, answer).to_bytes());
@@ -317,6 +296,7 @@ impl Service for Library {
         if !self.has_caught_up && engine.signals().borrow().is_published {
             self.has_caught_up = true;
             state.jobs.push(Job::CaughtUp);
+            self.shared.files_checked_at.store(0, SeqCst);
         }
         state.jobs.release(status.applied);
         // `Node::start` returns once the applier has done the jobs up to here.
@@ -332,7 +312,7 @@ impl Service for Library {
             self.switch_at = Some(now + SWITCH_INTERVAL);
             self.propose(Proposal::new(GroupBuilder::default().payload(), Replies::new()));
         }
-        let is_idle = self.held.is_empty() && self.previews.is_empty() && self.congested.is_empty();
+        let is_idle = self.held.is_empty() && self.previews.is_empty() && self.congestion.is_idle();
         if is_idle { None } else { Some(now + POLL) }
     }
 }

@@ -1,9 +1,9 @@
 //! What a node's threads and handles share, and how the handles wait for a change of it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
@@ -13,6 +13,7 @@ use tokio::sync::{Notify, mpsc};
 
 use super::application::Application;
 use super::outbox::{Outbox, Proposal};
+use super::volume::Volume;
 use crate::engine::{Engine, Failure, entropy};
 use crate::state::payload::GroupBuilder;
 use crate::state::replicated::SharedState;
@@ -45,6 +46,10 @@ pub(crate) struct Shared {
     pub(crate) committed: AtomicU64,
     /// The number of commands of this node's callers that have failed.
     pub(crate) failed: AtomicU64,
+    /// Once the log is applied up to this index, the queued jobs show whether the state machine's
+    /// files belong to this cluster. It is 0 after the node has caught up.
+    pub(crate) files_checked_at: AtomicU64,
+    pub(crate) volume: Volume,
     outbox: Mutex<Outbox>,
     /// Signalled when the outbox has all commands of an awaited burst.
     gathered: Condvar,
@@ -68,6 +73,8 @@ impl Shared {
             has_waiting_reader: AtomicBool::new(false),
             committed: AtomicU64::new(0),
             failed: AtomicU64::new(0),
+            files_checked_at: AtomicU64::new(0),
+            volume: Volume::default(),
             outbox: Mutex::default(),
             gathered: Condvar::new(),
             comparisons: Mutex::default(),
@@ -220,8 +227,24 @@ impl Shared {
     /// Waits until the state machine has every command that any node has acknowledged before.
     pub(crate) async fn barrier(&self) -> Result<(), Error> {
         self.checked(self.engine.barrier().await).await?;
+        self.files_check_queued().await?;
         // The engine's barrier only shows that those commands are queued for the applier.
         self.jobs_done(self.state.jobs.progress().pushed).await
+    }
+
+    /// Waits for `files_checked_at`, so that no read returns data of files that are then refused.
+    async fn files_check_queued(&self) -> Result<(), Error> {
+        if self.files_checked_at.load(SeqCst) == 0 {
+            return Ok(());
+        }
+        let began = Instant::now();
+        let outcome = || {
+            if self.engine.status().applied >= self.files_checked_at.load(SeqCst) {
+                return Some(Ok(()));
+            }
+            (began.elapsed() >= self.request_timeout).then_some(Err(Error::Timeout))
+        };
+        self.while_running(outcome).await?
     }
 
     /// Converts the engine's failure to the library's error. If the node stops, this waits for the

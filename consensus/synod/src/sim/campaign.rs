@@ -54,7 +54,9 @@ pub(super) fn run(
     let mut summary = Summary::default();
     for seed in seeds(campaign) {
         let (setup, faults) = campaign.setup.for_seed(seed);
-        let options = RunOptions { faults, ..options.clone() };
+        // Few seeds draw a single founder, and only such a founder imports data.
+        let starts_alone = seed % 5 == 2 && setup.can_import() && family.nodes().contains(&1);
+        let options = RunOptions { faults, nodes: starts_alone.then_some(1), ..options.clone() };
         let outcome = run_seed(family, &setup, seed, &options, Recorder::default());
         if let Some(violation) = outcome.violation {
             return Err(investigate(family, &setup, seed, &options, violation));
@@ -64,6 +66,9 @@ pub(super) fn run(
         summary.commands += setup.commands.get() as u64;
         summary.faults += outcome.counts.faults.values().sum::<u64>();
         summary.snapshots += outcome.counts.saved;
+        summary.backups += setup.counts.backups.get();
+        summary.imports += setup.counts.imports.get();
+        summary.holds += setup.counts.holds.get();
     }
     Ok(summary)
 }

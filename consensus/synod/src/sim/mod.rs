@@ -26,6 +26,7 @@
 //!     .check();
 //! ```
 
+mod backups;
 mod campaign;
 mod difference;
 mod files;
@@ -38,6 +39,7 @@ mod reference;
 mod replica;
 mod report;
 mod setup;
+mod slowness;
 mod subject;
 
 use std::fmt::Debug;
@@ -112,8 +114,10 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
             contents: of_machine(move |machine| Rc::new(contents(machine)) as Value),
             invariants: Vec::new(),
             model: None,
+            seed: 0,
             is_long: false,
             commands: Rc::default(),
+            counts: Rc::default(),
         };
         Simulation {
             campaign: Campaign { setup, seeds: 1..=20, duration: Duration::from_secs(10) },

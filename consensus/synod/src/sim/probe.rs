@@ -15,21 +15,19 @@ pub(super) struct Probe<S> {
     pub(super) syncs: u64,
 }
 
-impl<S: DiskStateMachine<Command: Debug>> Probe<S> {
-    /// Applies commands, and adds them to the message of an error or a panic.
-    fn apply(&mut self, index: u64, commands: Vec<S::Command>) -> Result<Vec<S::Reply>, BoxError> {
-        let shown: String = commands
-            .iter()
-            .map(|command| format!("\n  {}", shorten(&format!("{command:?}"))))
-            .collect();
-        match catch_unwind(AssertUnwindSafe(|| self.machine.apply_batch(index, commands))) {
-            Ok(replies) => {
-                replies.map_err(|error| format!("{error}\nwhile it applied:{shown}").into())
-            }
-            Err(panic) => resume_unwind(Box::new(format!(
-                "{}\nwhile it applied:{shown}",
-                panic_message(&*panic)
-            ))),
+/// Calls `apply` with the commands, and adds them to the message of an error or a panic.
+fn naming<C: Debug, R>(
+    commands: Vec<C>,
+    apply: impl FnOnce(Vec<C>) -> Result<R, BoxError>,
+) -> Result<R, BoxError> {
+    let shown: String = commands
+        .iter()
+        .map(|command| format!("\n  {}", shorten(&format!("{command:?}"))))
+        .collect();
+    match catch_unwind(AssertUnwindSafe(|| apply(commands))) {
+        Ok(result) => result.map_err(|error| format!("{error}\nwhile it applied:{shown}").into()),
+        Err(panic) => {
+            resume_unwind(Box::new(format!("{}\nwhile it applied:{shown}", panic_message(&*panic))))
         }
     }
 }
@@ -45,24 +43,30 @@ impl<S: DiskStateMachine<Command: Debug>> DiskStateMachine for Probe<S> {
         self.machine.applied_position()
     }
 
-    fn apply_batch(
+    fn has_data(&self) -> Result<Option<bool>, BoxError> {
+        self.machine.has_data()
+    }
+
+    fn apply_transaction(
         &mut self,
         index: u64,
         commands: Vec<S::Command>,
-    ) -> Result<Vec<S::Reply>, BoxError> {
+        finish: impl FnOnce(Vec<S::Reply>) -> Result<Commit, BoxError>,
+    ) -> Result<(), BoxError> {
         if !S::IS_IN_MEMORY {
-            return self.apply(index, commands);
+            let finish = |replies| {
+                crash_point();
+                finish(replies)
+            };
+            return naming(commands, |all| self.machine.apply_transaction(index, all, finish));
         }
         // Without a transaction, commands can be applied singly, so a failure names the exact one.
-        commands
-            .into_iter()
-            .map(|command| Ok(self.apply(index, vec![command])?.remove(0)))
-            .collect()
-    }
-
-    fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError> {
-        crash_point();
-        self.machine.commit_batch(commit)
+        let mut replies = Vec::new();
+        for command in commands {
+            replies.extend(naming(vec![command], |one| self.machine.apply_batch(index, one))?);
+        }
+        finish(replies)?;
+        Ok(())
     }
 
     fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {

@@ -18,10 +18,11 @@ use super::probe::Probe;
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
 use crate::state::applier::Applier;
-use crate::state::jobs::{Jobs, Restore};
+use crate::state::jobs::{Capture, Jobs, Purpose, Restore};
 use crate::state::machine_lock::MachineLock;
+use crate::state::origin::{Origin, StartKind};
 use crate::state::replies::Ticket;
-use crate::{BoxError, DiskStateMachine, Error, Position};
+use crate::{BoxError, Commit, DiskStateMachine, Error, Position};
 
 /// A state or a reply.
 pub(super) type Value = Rc<dyn Comparable>;
@@ -119,6 +120,11 @@ pub(super) trait Instance: Send {
     fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError>;
     fn restore(&mut self, restore: Restore) -> io::Result<()>;
     fn position(&self) -> Position;
+    fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError>;
+    /// Takes a view, as for a backup.
+    fn capture(&mut self) -> Result<Capture, BoxError>;
+    /// Applies an encoded command without a position, as a program without replication would.
+    fn apply_unreplicated(&self, command: &[u8]) -> Result<(), BoxError>;
     /// The directory with the state machine's files; `None` for a state machine in memory.
     fn directory(&self) -> Option<&Path>;
     /// How often the state machine has synced its files.
@@ -154,6 +160,22 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
 
     fn position(&self) -> Position {
         self.applier.position()
+    }
+
+    fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError> {
+        self.applier.examine_files(start, 0).map_err(renamed::<S>)
+    }
+
+    fn capture(&mut self) -> Result<Capture, BoxError> {
+        self.applier.capture(Purpose::Copy).map_err(renamed::<S>)?.map_err(renamed::<S>)
+    }
+
+    fn apply_unreplicated(&self, command: &[u8]) -> Result<(), BoxError> {
+        let commands = vec![Format::Named.command(command)?];
+        self.machine.write(|probe| {
+            probe.apply_transaction(0, commands, |_| Ok(Commit::default()))?;
+            probe.sync_commits()
+        })
     }
 
     fn directory(&self) -> Option<&Path> {

@@ -76,6 +76,13 @@ impl Reference {
         }
     }
 
+    /// Gives the model a command whose effect is part of the cluster's initial state.
+    pub(super) fn add_imported(&mut self, command: &[u8]) {
+        if let Some(model) = &mut self.model {
+            model(command);
+        }
+    }
+
     /// Records a violation, unless the run has one already.
     pub(super) fn fail(&mut self, kind: FailureKind, message: impl Display) {
         self.violation.get_or_insert_with(|| (kind.name(), message.to_string()));

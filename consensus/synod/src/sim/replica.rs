@@ -9,27 +9,31 @@ use std::{fmt, io};
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use synod_core::{Audience, Command, Index, Machine, NodeId, Rng, SnapshotRef, Tuning};
+use synod_core::{
+    Audience, Command, Index, Machine, NodeId, Rng, SnapshotRef, Status, Time, Tuning,
+};
 use synod_node::Application;
 use synod_sim::machine::Auditable;
 use synod_sim::subject::Start;
 
-use super::difference::shorten;
+use super::backups;
+use super::difference::{between, shorten};
 use super::files::{self, Image};
 use super::libc_hooks;
-use super::program::{Instance, Program};
+use super::program::{Instance, Program, Value};
 use super::reference::{Reference, Results};
 use super::report::FailureKind;
-use super::setup::Setup;
+use super::setup::{Setup, call};
+use super::slowness::{Notices, Slowness};
 use crate::disk_machine::Storage;
-use crate::state::jobs::Restore;
+use crate::state::jobs::{Capture, Restore};
+use crate::state::origin::{Origin, StartKind};
 use crate::state::payload::Commands;
-use crate::state::replicated::{
-    Filler, PendingSnapshot, Receipt, Replicated, SharedState, StateHost,
-};
+use crate::state::replicated::{PendingSnapshot, Receipt, Replicated, SharedState, StateHost};
 use crate::state::replies::{Replies, Ticket};
 use crate::state::version::Version;
-use crate::{Error, Position};
+use crate::state::views::StateCopy;
+use crate::{BoxError, Error, Position};
 
 /// The units of the error of a node's system clock, each with its length in seconds. A clock is
 /// between 10 units behind and 30 units ahead.
@@ -39,6 +43,9 @@ const CLOCK_UNITS: [(i64, &str); 5] =
 /// The share of batches during which a crash is tried.
 const CRASH_SHARE: f64 = 0.05;
 
+/// The number of a node's batches between two backups.
+const BACKUP_INTERVAL: u64 = 32;
+
 /// What the nodes of a run share, and what each leaves for its next start.
 pub(super) struct SharedRunState {
     pub(super) setup: Setup,
@@ -46,11 +53,15 @@ pub(super) struct SharedRunState {
     pub(super) stopped: RefCell<BTreeMap<NodeId, StoppedProcess>>,
     /// The highest number of members with a published version that any node has seen.
     pub(super) published: RefCell<usize>,
+    /// The commands that create the existing data, until the founder has started on that data.
+    pub(super) imported: RefCell<Vec<Vec<u8>>>,
+    pub(super) notices: RefCell<Notices>,
 }
 
 /// What the next process of a node inherits.
 pub(super) struct StoppedProcess {
     files: Image,
+    origin: Option<Origin>,
     is_older: bool,
 }
 
@@ -76,13 +87,17 @@ impl fmt::Debug for Response {
 struct SimulatedHost(Mutex<Box<dyn Instance>>);
 
 impl StateHost for SimulatedHost {
+    fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError> {
+        self.0.lock().examine_files(start)
+    }
+
     fn restore(&self, restore: Restore) -> io::Result<()> {
         self.0.lock().restore(restore)
     }
 
-    fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef> {
+    fn offer(&self, at: Index, copy: StateCopy) -> io::Result<SnapshotRef> {
         let mut bytes = Vec::new();
-        fill(&mut bytes).map(|()| SnapshotRef::in_memory(at, bytes.into()))
+        copy.write_to(&mut bytes).map(|()| SnapshotRef::in_memory(at, bytes.into()))
     }
 }
 
@@ -91,6 +106,12 @@ struct QueuedProposal {
     position: Position,
     payload: Bytes,
     tickets: Vec<Ticket>,
+}
+
+/// A view that is not written yet, and the state that it must show.
+struct OpenBackup {
+    capture: Capture,
+    state: Value,
 }
 
 /// One run of the application on one node.
@@ -111,6 +132,10 @@ struct Process {
     /// The state machine's files at a moment since their last sync, to which a power failure may
     /// return them.
     unsynced: Option<Image>,
+    origin: Option<Origin>,
+    slowness: Slowness,
+    /// The number of batches that this process has applied.
+    batches: u64,
 }
 
 impl Process {
@@ -135,11 +160,13 @@ impl Process {
         let version = if is_older { "older version, " } else { "" };
         let restart = if last.is_some() { " after a restart" } else { "" };
         let name = format!("{node:?}{restart} ({version}system clock {count:+} {unit})");
+        let start =
+            last.as_ref().map_or(StartKind::NewMember, |last| StartKind::Restart(last.origin));
         let instance = (program.open)(&last.map(|last| last.files).unwrap_or_default());
         let instance =
             instance.unwrap_or_else(|error| panic!("{name} cannot open its files: {error}"));
         let host = Arc::new(SimulatedHost(Mutex::new(instance)));
-        let process = Process {
+        let mut process = Process {
             node,
             name,
             run,
@@ -151,9 +178,81 @@ impl Process {
             clock_offset: count * seconds,
             queued: Vec::new(),
             unsynced: None,
+            origin: None,
+            slowness: Slowness::new(node),
+            batches: 0,
         };
         process.check_state(FailureKind::NotCrashSafe, &**process.host.0.lock());
+        match process.examine_files(start) {
+            Ok(origin) => process.origin = origin,
+            Err(error) => process.fail(FailureKind::Stopped, error),
+        }
         process
+    }
+
+    /// Examines the files as a real node does, and returns the origin to publish. The founder of a
+    /// run with an import first gets its existing data.
+    fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError> {
+        // Two versions may have different new files. A real cluster is founded by one version.
+        if self.run.setup.older.is_some() {
+            return Ok(None);
+        }
+        let imported = self.run.imported.take();
+        if imported.is_empty() {
+            return self.host.examine_files(start);
+        }
+        for command in &imported {
+            self.host.0.lock().apply_unreplicated(command)?;
+            self.run.reference.borrow_mut().add_imported(command);
+        }
+        self.host.examine_files(StartKind::OnlyFounder)?;
+        self.run.setup.counts.imports.set(1);
+        self.finish_backup(self.begin_backup());
+        // Random commands may have made the view shorter than the view of new files.
+        Ok(Some(Origin::Data))
+    }
+
+    /// Takes the view for a backup.
+    fn begin_backup(&self) -> Result<OpenBackup, BoxError> {
+        let mut instance = self.host.0.lock();
+        let state = call(&self.run.setup.contents, &**instance);
+        Ok(OpenBackup { capture: instance.capture()?, state })
+    }
+
+    /// Writes a backup, and checks that it restores the state in which its view was taken.
+    fn finish_backup(&self, backup: Result<OpenBackup, BoxError>) {
+        let checked = backup.and_then(|OpenBackup { capture, state }| {
+            let founder = backups::restored(&self.program, capture)?;
+            let restored = call(&self.run.setup.contents, &*founder);
+            if *restored == *state {
+                return Ok(());
+            }
+            Err(format!("they differ:{}", between(("original", &state), ("restored", &restored)))
+                .into())
+        });
+        self.run.setup.counts.backups.update(|count| count + 1);
+        if let Err(error) = checked {
+            let message = format!(
+                "a backup must restore the state in which its view was taken, whatever is applied \
+                 before the view is written; but {error}"
+            );
+            self.fail(FailureKind::SnapshotLosesState, message);
+        }
+    }
+
+    /// Counts the queued proposals as a batch, and returns whether a backup is taken around it.
+    fn is_backup_due(&mut self) -> bool {
+        if self.queued.is_empty() || self.is_older {
+            return false;
+        }
+        self.batches += 1;
+        self.batches.is_multiple_of(BACKUP_INTERVAL)
+    }
+
+    /// Decides whether the queued proposals wait for later ones.
+    fn postpones_batch(&mut self) -> bool {
+        self.slowness.stalls(&self.shared.jobs, self.queued.len(), &mut self.rng)
+            || self.rng.chance(0.6)
     }
 
     fn fail(&self, kind: FailureKind, error: impl fmt::Display) {
@@ -250,6 +349,9 @@ impl Process {
         if progress.done == progress.pushed {
             return results;
         }
+        self.slowness.end_stall(&shared.jobs);
+        // A real node writes a view on another thread, while it applies further commands.
+        let backup = self.is_backup_due().then(|| self.begin_backup());
         // The argument only feeds the applied index in a real node's status.
         shared.jobs.release(0);
         let (outcome, crashed) = self.enter(CRASH_SHARE, || host.0.lock().run(&shared.jobs));
@@ -260,6 +362,9 @@ impl Process {
             );
             shared.jobs.close();
             return results;
+        }
+        if let Some(backup) = backup {
+            self.finish_backup(backup);
         }
         let instance = host.0.lock();
         let mut last = before;
@@ -294,10 +399,10 @@ impl Drop for Process {
             Some(earlier_files) if loses_power => earlier_files,
             _ => self.host.0.lock().directory().map(Image::of).unwrap_or_default(),
         };
-        self.run
-            .stopped
-            .borrow_mut()
-            .insert(self.node, StoppedProcess { files, is_older: self.is_older });
+        self.run.stopped.borrow_mut().insert(
+            self.node,
+            StoppedProcess { files, origin: self.origin, is_older: self.is_older },
+        );
     }
 }
 
@@ -361,7 +466,7 @@ impl Machine for CheckedMachine {
                     audience == Audience::None && process.program.storage == Storage::Files;
                 let waits = may_wait
                     && process.run.reference.borrow().has(position)
-                    && process.rng.chance(0.6);
+                    && process.postpones_batch();
                 if waits { Vec::new() } else { process.drain(FailureKind::Divergence) }
             }
             Receipt::Refused(error) => vec![Err(error)],
@@ -374,6 +479,10 @@ impl Machine for CheckedMachine {
             Receipt::Unknown => panic!("{} cannot decode {:?}", process.name, command.id),
         };
         Response { count: self.count + 1, results }
+    }
+
+    fn is_saturated(&self) -> bool {
+        self.inner.is_saturated()
     }
 
     fn freeze(&self) -> PendingSnapshot {
@@ -391,7 +500,8 @@ impl Machine for CheckedMachine {
         process.drain(FailureKind::Divergence);
         let (outcome, crashed) = process.enter(1.0, || self.inner.restore(&source));
         outcome.inspect_err(|error| {
-            let is_lost = error.kind() == io::ErrorKind::NotFound;
+            let is_lost =
+                matches!(error.kind(), io::ErrorKind::NotFound | io::ErrorKind::AlreadyExists);
             let kind =
                 if is_lost { FailureKind::NotCrashSafe } else { FailureKind::SnapshotLosesState };
             process.fail(kind, format!("a snapshot cannot be restored: {error}"));
@@ -422,7 +532,25 @@ impl Auditable for CheckedMachine {
     }
 
     fn member_name(&self) -> Option<String> {
-        let Process { run, program, .. } = &*self.process.borrow();
-        (run.setup.present.level > 0).then(|| Version { level: program.level, build: 0 }.name())
+        let Process { run, program, origin, .. } = &*self.process.borrow();
+        let name = Version { level: program.level, build: 0 }.name();
+        (run.setup.present.level > 0 || origin.is_some()).then(|| Origin::append(*origin, name))
+    }
+
+    fn pass_time(&mut self, now: Time, faults_end: Time) {
+        let process = self.process.get_mut();
+        let Process { slowness, shared, run, .. } = process;
+        slowness.pass_time(now, faults_end, &shared.jobs, &mut run.notices.borrow_mut());
+        if slowness.is_stall_over() {
+            process.drain(FailureKind::Divergence);
+        }
+    }
+
+    fn holds_commands(&self, status: impl FnOnce() -> Status) -> bool {
+        let Process { slowness, shared, run, .. } = &*self.process.borrow();
+        let Status { leader, members, .. } = status();
+        let holds = slowness.congestion.holds_commands(&shared.jobs, leader, || members, |_| true);
+        run.setup.counts.holds.update(|count| count + u64::from(holds));
+        holds
     }
 }

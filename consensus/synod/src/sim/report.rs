@@ -20,11 +20,17 @@ pub struct Summary {
     pub faults: u64,
     /// The number of saved snapshots.
     pub snapshots: u64,
+    /// The number of backups that were restored and compared.
+    pub backups: u64,
+    /// The number of runs that began with existing data.
+    pub imports: u64,
+    /// How often back pressure has held a command back.
+    pub holds: u64,
 }
 
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Summary { seeds, simulated, commands, faults, snapshots } = self;
+        let Summary { seeds, simulated, commands, faults, snapshots, .. } = self;
         let seconds = simulated.as_secs();
         write!(
             f,

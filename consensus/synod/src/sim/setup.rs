@@ -30,10 +30,20 @@ pub(super) struct Setup {
     /// The invariants, each with the place in the source where the test adds it.
     pub(super) invariants: Vec<(OfMachine<bool>, &'static Location<'static>)>,
     pub(super) model: Option<Rc<dyn Fn() -> Model>>,
+    pub(super) seed: u64,
     /// Whether this run has thousands of commands, in groups.
     pub(super) is_long: bool,
     /// The number of commands that the current or last run has applied.
     pub(super) commands: Rc<Cell<usize>>,
+    pub(super) counts: Rc<RunCounts>,
+}
+
+/// What one seed adds to the fields of `Summary` with the same names.
+#[derive(Default)]
+pub(super) struct RunCounts {
+    pub(super) backups: Cell<u64>,
+    pub(super) imports: Cell<u64>,
+    pub(super) holds: Cell<u64>,
 }
 
 impl Setup {
@@ -42,8 +52,10 @@ impl Setup {
     pub(super) fn for_seed(&self, seed: u64) -> (Setup, FaultSet) {
         use FaultKind::{Byzantine, Growth, Members, OlderRelease, Revert, Snapshots, Wipe};
         let setup = Setup {
+            seed,
             is_long: seed % 5 == 4,
             older: if seed % 2 == 1 { self.older.clone() } else { None },
+            counts: Rc::default(),
             ..self.clone()
         };
         // A node's files and its version belong to its ID, and not to its simulated disk. A fault
@@ -62,6 +74,11 @@ impl Setup {
         let faults =
             FaultSet::all().kinds().filter(is_left_out).fold(FaultSet::all(), FaultSet::without);
         (setup, faults)
+    }
+
+    /// Whether the run's first node starts on existing data, if it is the only founder.
+    pub(super) fn can_import(&self) -> bool {
+        self.present.storage == Storage::Files && self.older.is_none()
     }
 
     /// A new state machine of the present version that has restored a snapshot of `original`.

@@ -11,7 +11,7 @@ use synod_sim::family::Consistency;
 use synod_sim::oracle::Judged;
 use synod_sim::oracle::ledger::Broken;
 use synod_sim::subject::{RecordOf, Route, Start, Subject};
-use synod_sim::swarm::WORKLOADS;
+use synod_sim::swarm::{Changes, WORKLOADS};
 use synod_sim::world::Plan;
 
 use super::program::{Generator, Program};
@@ -32,6 +32,9 @@ const LONG_RUN: usize = 5000;
 
 /// The number of clients that send request IDs, as with `propose_once`.
 const CLIENTS: u64 = 16;
+
+/// The number of commands that create the existing data of a run with an import.
+const IMPORTED_COMMANDS: usize = 12;
 
 /// A client's request: a payload, or `None` for a read.
 #[derive(Clone)]
@@ -109,15 +112,25 @@ impl Subject for MachineSubject {
 
     fn new(setup: &Setup, plan: &Plan) -> Self {
         let reference = RefCell::new(Reference::new(setup.clone()));
+        let mut commands = (setup.present.commands)();
+        // Changes that go directly to the protocol bypass the node, which prepares the copy.
+        let uses_node = plan.changes == Changes::Requested || !plan.changes_members();
+        let mut imported = Vec::new();
+        if setup.can_import() && plan.nodes == 1 && uses_node {
+            let mut rng = Rng::new(setup.seed);
+            imported.resize_with(IMPORTED_COMMANDS, || commands(&mut rng).0);
+        }
         MachineSubject {
             run: Rc::new(SharedRunState {
                 setup: setup.clone(),
                 reference,
                 stopped: RefCell::default(),
                 published: RefCell::new(0),
+                imported: RefCell::new(imported),
+                notices: RefCell::default(),
             }),
             founders: if setup.present.level > 0 { plan.nodes as usize } else { 0 },
-            commands: (setup.present.commands)(),
+            commands,
             older_commands: setup.older.as_ref().map(|older| (older.commands)()),
             read_share: READ_SHARES[plan.workload],
             requests: Vec::new(),

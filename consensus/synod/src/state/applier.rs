@@ -15,10 +15,12 @@ use super::batch;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::machine_lock::MachineLock;
 use super::mutants::Mutant;
+use super::origin::{Origin, StartKind};
 use super::sessions::RequestStatus;
 use super::snapshot::AppliedPart;
+use super::views::without_panic;
 use crate::encoding::Format;
-use crate::{BoxError, DiskStateMachine, Error, Position, StateView};
+use crate::{BoxError, Commit, DiskStateMachine, Error, Position, StateView};
 
 /// Bytes of commands after which a batch for a state machine with files takes no more.
 const TRANSACTION_BYTES_MAX: usize = 512 << 10;
@@ -37,11 +39,13 @@ enum Lead {
 /// The only writer of the application's state machine and of the client sessions.
 ///
 /// Invariant: between two jobs, `applied.position` is the position of the state machine. It never
-/// decreases for a state machine with files.
+/// decreases for a state machine with files, once the node has started.
 pub(crate) struct Applier<S> {
     machine: Arc<MachineLock<S>>,
     applied: AppliedPart,
     lead: Lead,
+    /// What the files hold, as long as they belong to no cluster.
+    origin: Origin,
 }
 
 impl<S: DiskStateMachine> Applier<S> {
@@ -50,11 +54,80 @@ impl<S: DiskStateMachine> Applier<S> {
             machine.read(S::applied_position).map_err(failed::<S>("read its position"))?;
         mutant!(AppliesAgain => let position = Position::default());
         let lead = if position.index > 0 { Lead::OwnFiles } else { Lead::None };
-        Ok(Applier { machine, applied: AppliedPart { position, ..AppliedPart::default() }, lead })
+        let applied = AppliedPart { position, ..AppliedPart::default() };
+        Ok(Applier { machine, applied, lead, origin: Origin::Unknown })
     }
 
     pub(crate) fn position(&self) -> Position {
         self.applied.position
+    }
+
+    /// Whether the state machine has files that belong to no cluster yet.
+    fn has_unclaimed_files(&self) -> bool {
+        !S::IS_IN_MEMORY && self.position() == Position::default()
+    }
+
+    /// Examines the files before the first job, and imports those of an only founder. Returns the
+    /// [origin](super::origin) to publish. `build` identifies this program.
+    pub(crate) fn examine_files(
+        &mut self,
+        start: StartKind,
+        build: u64,
+    ) -> Result<Option<Origin>, BoxError> {
+        if S::IS_IN_MEMORY {
+            return Ok(None);
+        }
+        if let StartKind::Restart(recorded) = start
+            && !self.has_unclaimed_files()
+        {
+            return Ok(recorded);
+        }
+        assert_eq!(self.position().index, 0, "files with commands need their data directory");
+        let unreadable = failed::<S>("check its files for data");
+        let must_be_empty =
+            matches!(start, StartKind::NewMember | StartKind::Restart(Some(Origin::Empty)));
+        if must_be_empty && self.machine.read(S::has_data).map_err(&unreadable)? == Some(true) {
+            return Err(unknown_data::<S>().into());
+        }
+        if !self.has_unclaimed_files() {
+            // The files were the initial state of a cluster that is gone, and never got a command.
+            self.store_position(Position::default())?;
+        }
+        self.origin =
+            self.machine.write(|machine| Origin::of(machine, build)).map_err(unreadable)?;
+        if start == StartKind::OnlyFounder {
+            self.store_position(Position::INITIAL)?;
+        }
+        Ok(Some(self.origin))
+    }
+
+    /// Makes unclaimed files the initial state, if they equal the files that the cluster began
+    /// with.
+    fn check_origin(&mut self, clusters: Origin) -> Result<(), BoxError> {
+        if !self.has_unclaimed_files() {
+            return Ok(());
+        }
+        if self.origin.differs_from(clusters) {
+            return Err(format!(
+                "the files of `{}` differ from those that the cluster began with; check their path. \
+                 To replicate existing data, found a new cluster with one node, and add nodes with \
+                 new files. If all founders had new files, implement `DiskStateMachine::has_data`",
+                type_name::<S>()
+            )
+            .into());
+        }
+        self.store_position(Position::INITIAL)
+    }
+
+    /// Gives files without commands another position, durably.
+    fn store_position(&mut self, position: Position) -> Result<(), BoxError> {
+        assert_eq!((self.position().index, position.index), (0, 0), "no command is passed over");
+        let finish = |_| Ok(Commit { position, replies: Vec::new() });
+        let stored = self.machine.write(|machine| machine.apply_transaction(0, Vec::new(), finish));
+        stored.map_err(failed::<S>("commit a batch without commands"))?;
+        self.applied.position = position;
+        self.sync_files()?;
+        self.check_position("commit_batch")
     }
 
     /// Does the next job, and returns whether there was one. After an error the node must stop.
@@ -68,6 +141,7 @@ impl<S: DiskStateMachine> Applier<S> {
             }
             Some(Job::Apply(committed)) => self.skip(committed)?,
             Some(Job::Restore(restore)) => self.restore(*restore)?,
+            Some(Job::CheckOrigin(origin)) => self.check_origin(origin)?,
             Some(Job::Capture(purpose, then)) => then(self.capture(purpose)?),
             // Every command in the files was committed before this start, so the log must have
             // reached the last of them by now.
@@ -190,18 +264,24 @@ impl<S: DiskStateMachine> Applier<S> {
     /// Continues from a snapshot.
     ///
     /// The kind of an error tells the node whether its files are damaged. Errors that a peer's
-    /// snapshot would not repair therefore have the kind `Other`.
-    pub(crate) fn restore(&mut self, Restore { index, applied, state }: Restore) -> io::Result<()> {
+    /// snapshot would not repair therefore have the kind `Other`, and files that it must not
+    /// replace give `AlreadyExists`.
+    pub(crate) fn restore(&mut self, restore: Restore) -> io::Result<()> {
+        let Restore { index, applied, state, origins } = restore;
         self.use_level(applied.level).map_err(io::Error::other)?;
         let own = self.position();
         let needed = applied.position;
-        let files_cover_snapshot = !S::IS_IN_MEMORY && own.order() >= needed.order();
+        // Release 0.3 writes a cluster's initial state with the position of unclaimed files.
+        let needs_initial_state = self.has_unclaimed_files() && state.is_some();
+        let files_cover_snapshot =
+            !S::IS_IN_MEMORY && own.order() >= needed.order() && !needs_initial_state;
+        mutant!(SkipsInitialState => let files_cover_snapshot = own.index >= needed.index);
         if files_cover_snapshot {
             // Keep the files, and take only the sessions and the feature level from the snapshot.
             if own.index <= index {
                 // Neither the files nor the snapshot have a command after `index`, so both must end
                 // with the same command.
-                if own != needed {
+                if own.index > 0 && own != needed {
                     return Err(io::Error::other(self.foreign_files()));
                 }
                 self.lead = Lead::None;
@@ -209,15 +289,17 @@ impl<S: DiskStateMachine> Applier<S> {
             self.applied = AppliedPart { position: own, ..applied };
             return Ok(());
         }
-        let Some(mut state) = state else {
-            let name = type_name::<S>();
-            let own = own.index;
-            let needed = needed.index;
-            let why = format!(
-                "the files of `{name}` end at index {own}, but were synced up to {needed}; put them back, or restore a backup"
+        if self.has_unclaimed_files() && self.origin.is_foreign_to(&origins) {
+            return Err(io::Error::new(io::ErrorKind::AlreadyExists, unknown_data::<S>()));
+        }
+        let Some(mut state) = state else { return Err(self.files_behind(needed)) };
+        let is_known = self.origin == Origin::Empty || origins.contains(&self.origin);
+        if self.has_unclaimed_files() && !is_known {
+            tracing::warn!(
+                "replacing the state machine's files with the cluster's state; implement \
+                 `DiskStateMachine::has_data` to refuse files that are not empty"
             );
-            return Err(io::Error::new(io::ErrorKind::NotFound, why));
-        };
+        }
         let installed = self.machine.write(|machine| machine.install_snapshot(needed, &mut state));
         // A read error comes first: the application may have ignored it, or reported it as its own.
         if let Some(read_error) = state.error {
@@ -228,7 +310,28 @@ impl<S: DiskStateMachine> Applier<S> {
             .map_err(io::Error::other)?;
         self.lead = if needed.index > index { Lead::PeersSnapshot } else { Lead::None };
         self.applied = applied;
-        self.check_position("install_snapshot").map_err(io::Error::other)
+        self.check_position("install_snapshot").map_err(io::Error::other)?;
+        if self.has_unclaimed_files() {
+            self.store_position(Position::INITIAL).map_err(io::Error::other)?;
+        }
+        Ok(())
+    }
+
+    /// The error for files that end before the position up to which this node has synced its files.
+    fn files_behind(&self, synced: Position) -> io::Error {
+        let name = type_name::<S>();
+        if self.position() == Position::default() {
+            return io::Error::new(io::ErrorKind::NotFound, missing_files(name));
+        }
+        // The files may be another cluster's only copy, so a repair must not replace them.
+        let why = format!(
+            "the files of `{name}` end at index {}, but were synced up to {}: they are an older \
+             copy, or belong to another cluster. Check their path, and put them back; or move these \
+             files away, so that the node gets the state from a peer",
+            self.position().index,
+            synced.index
+        );
+        io::Error::new(io::ErrorKind::AlreadyExists, why)
     }
 
     /// Checks that the method named `after` has stored the position that it was given. With a wrong
@@ -255,9 +358,14 @@ impl<S: DiskStateMachine> Applier<S> {
 
     /// Captures the state between two jobs. The outer error stops the node; the inner error only
     /// fails this capture.
-    fn capture(&mut self, purpose: Purpose) -> Result<Result<Capture, String>, BoxError> {
+    pub(crate) fn capture(
+        &mut self,
+        purpose: Purpose,
+    ) -> Result<Result<Capture, String>, BoxError> {
         let view = |format: Format| {
-            let view = self.machine.write(|machine| format.scope(|| machine.state_view()));
+            let view = without_panic(|| {
+                self.machine.write(|machine| format.scope(|| machine.state_view()))
+            });
             view.map(Some).map_err(failed::<S>("give a view of its state"))
         };
         let view = match purpose {
@@ -318,6 +426,22 @@ impl<S: DiskStateMachine> Applier<S> {
             Ok(Err(error))
         })
     }
+}
+
+/// The error for new files in place of those that the state machine `name` had.
+pub(crate) fn missing_files(name: &str) -> String {
+    format!(
+        "the files that `{name}` had on this node are missing; check their path, and put them back. \
+         If they are lost, start another member first, or restore a backup"
+    )
+}
+
+fn unknown_data<S>() -> String {
+    format!(
+        "the files of `{}` hold data that the cluster does not know; check their path, or move them \
+         away. To replicate that data, found a new cluster with this node alone, and then add nodes",
+        type_name::<S>()
+    )
 }
 
 /// Returns a function that adds the state machine's type and the failed action to an error.

@@ -57,22 +57,24 @@ pub(super) fn apply<S: DiskStateMachine>(
         )
     };
     let count = commands.len();
-    let replies = format.scope(|| machine.apply_batch(position.index, commands)).map_err(failed)?;
-    if replies.len() != count {
-        return Err(failed(
-            format!("it has returned {} replies to {count} commands", replies.len()).into(),
-        )
-        .into());
-    }
-
-    let results = assign_replies::<S>(sessions, batch, format, requests, replies);
-    if !S::IS_IN_MEMORY {
+    let mut results = None;
+    let finish = |replies: Vec<S::Reply>| {
+        if replies.len() != count {
+            let why = format!("it has returned {} replies to {count} commands", replies.len());
+            return Err(why.into());
+        }
+        results = Some(assign_replies::<S>(sessions, batch, format, requests, replies));
+        if S::IS_IN_MEMORY {
+            return Ok(Commit::default());
+        }
         // The replies are committed with the commands' effects. After a restart these commands are
         // skipped, so their replies cannot be computed again.
         let replies = clients.into_iter().map(|client| (client, sessions.stored(client))).collect();
-        machine.commit_batch(&Commit { position, replies }).map_err(failed)?;
-    }
-    Ok(results)
+        Ok(Commit { position, replies })
+    };
+    format.scope(|| machine.apply_transaction(position.index, commands, finish)).map_err(failed)?;
+    let unfinished = "`apply_transaction` has returned without a successful call of `finish`";
+    results.ok_or_else(|| failed(unfinished.into()).into())
 }
 
 /// Decodes the commands to apply. Each new request is recorded in `sessions` at once, so that a

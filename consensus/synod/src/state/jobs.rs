@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::origin::Origin;
 use super::payload::Commands;
 use super::replies::Replies;
 use super::snapshot::{AppliedPart, SnapshotReader};
@@ -37,6 +38,8 @@ pub(crate) struct Restore {
     pub(crate) applied: AppliedPart,
     /// The application's state, or `None` if that is only in the state machine's own files.
     pub(crate) state: Option<SnapshotReader>,
+    /// The origins that the members have published.
+    pub(crate) origins: Vec<Origin>,
 }
 
 /// Why the state is captured.
@@ -61,6 +64,8 @@ pub(crate) struct Capture {
 pub(crate) enum Job {
     Apply(CommittedProposal),
     Restore(Box<Restore>),
+    /// A member has published this origin. Files that belong to no cluster yet must match it.
+    CheckOrigin(Origin),
     /// Captures the state, and passes it to the function on the applier's thread.
     Capture(Purpose, Box<dyn FnOnce(Result<Capture, String>) + Send>),
     /// The jobs so far have all commands that were committed before this node started.
@@ -97,6 +102,8 @@ pub(crate) struct Jobs {
     work: Condvar,
     /// The memory of the waiting commands, in bytes.
     load: AtomicUsize,
+    /// The bytes by which a simulated node's backlog counts as longer than it is.
+    simulated_load: AtomicUsize,
 }
 
 impl Jobs {
@@ -198,7 +205,13 @@ impl Jobs {
 
     /// The memory of the waiting commands, in bytes.
     pub(crate) fn load(&self) -> usize {
-        self.load.load(Relaxed)
+        self.load.load(Relaxed) + self.simulated_load.load(Relaxed)
+    }
+
+    /// Lets the simulator reach the limits of the backlog with a few small commands.
+    #[cfg(feature = "sim")]
+    pub(crate) fn set_simulated_load(&self, bytes: usize) {
+        self.simulated_load.store(bytes, Relaxed);
     }
 
     /// Whether the applier is so far behind that new proposals should be held back.

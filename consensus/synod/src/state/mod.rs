@@ -11,13 +11,16 @@
 
 pub(crate) mod applier;
 mod batch;
+pub(crate) mod congestion;
 pub(crate) mod jobs;
 pub(crate) mod machine_lock;
 #[allow(unreachable_pub, dead_code, reason = "the macro makes public items")]
 pub(crate) mod mutants;
+pub(crate) mod origin;
 pub(crate) mod payload;
 pub(crate) mod replicated;
 pub(crate) mod replies;
 pub(crate) mod sessions;
 pub(crate) mod snapshot;
 pub(crate) mod version;
+pub(crate) mod views;

@@ -11,6 +11,12 @@ synod_core::mutants! {
     ForgetsStoredReplies,
     /// A command is applied although a member does not know its feature level.
     IgnoresFeatureLevels,
+    /// A new member gets the log from its beginning, which lacks the imported data.
+    NewMemberReplaysLog,
+    /// A copy of the state from before the first command is not installed.
+    SkipsInitialState,
+    /// A peer's notice of congestion holds commands back permanently.
+    CongestionNeverEnds,
 }
 
 thread_local! {

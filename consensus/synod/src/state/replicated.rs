@@ -19,27 +19,29 @@ use synod_node::Application;
 
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::mutants::Mutant;
+use super::origin::{Origin, StartKind};
 use super::payload::{Commands, Header};
 use super::snapshot::{ClusterPart, SnapshotHead};
 use super::version::Version;
+use super::views::{StateCopy, without_panic};
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
-use crate::{Error, Position};
+use crate::{BoxError, Error, Position};
 
 /// The pause after a snapshot that the application could not take.
 const SNAPSHOT_PAUSE: Duration = Duration::from_secs(60);
 
-/// A function that writes a whole snapshot to its argument.
-pub(crate) type Filler<'a> = &'a mut dyn FnMut(&mut dyn io::Write) -> io::Result<()>;
-
 /// What differs between a real node and a simulated one.
 pub(crate) trait StateHost: Send + Sync {
+    /// Has the applier examine the state machine's files, before the node opens.
+    fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError>;
+
     /// Has the applier continue from a snapshot: at once while the node starts, and later as a job.
     fn restore(&self, restore: Restore) -> io::Result<()>;
 
-    /// Stores what `fill` writes as a temporary snapshot for a peer. The snapshot is deleted when
-    /// the returned reference is dropped.
-    fn spool(&self, at: Index, fill: Filler<'_>) -> io::Result<SnapshotRef>;
+    /// Makes `copy` readable as a temporary snapshot for a peer. Dropping the returned reference
+    /// frees all that it holds.
+    fn offer(&self, at: Index, copy: StateCopy) -> io::Result<SnapshotRef>;
 
     /// Sends the node `_asker` a digest of the state after the jobs so far, for its comparison
     /// `_number`. A simulated node does not answer.
@@ -52,6 +54,8 @@ pub(crate) struct SharedState {
     pub(crate) jobs: Jobs,
     pub(crate) members: Mutex<BTreeMap<u64, MemberAttributes>>,
     pub(crate) snapshots: Mutex<SnapshotAttempts>,
+    /// The failures to send a snapshot, by the ID of the peer.
+    pub(crate) send_failures: Mutex<BTreeMap<u64, SendFailures>>,
     /// Whether the cluster has switched from postcard, the format of Synod 0.2, to the *named*
     /// format, which stores the names of fields.
     pub(crate) is_named: AtomicBool,
@@ -66,6 +70,14 @@ pub(crate) struct SnapshotAttempts {
     /// Whether snapshots are paused, because the application has failed to take one.
     /// `SNAPSHOT_PAUSE` or a call of `Node::snapshot` ends the pause.
     pub(crate) is_paused: bool,
+}
+
+/// The failed attempts to send a snapshot to one peer.
+#[derive(Default)]
+pub(crate) struct SendFailures {
+    pub(crate) count: u64,
+    /// Why the last attempt has failed; `None` if it has succeeded.
+    pub(crate) last_error: Option<String>,
 }
 
 /// What the protocol's thread has done with a proposal.
@@ -96,13 +108,17 @@ pub(crate) struct Replicated {
     /// The index of the last switch from postcard to the named format, or zero. Peers get a
     /// snapshot in place of the log up to here.
     named_from: Index,
+    /// Whether the log has shown a member that is not a founder.
+    has_added_member: bool,
+    /// Whether a snapshot exists or was requested, which records that the state machine has files.
+    has_recorded_files: bool,
     /// The application's feature level in use.
     level: u64,
     /// The position of the last proposal.
     last: Position,
     storage: Storage,
     /// Whether an early snapshot is wanted: to replace one that duplicates the state machine's
-    /// files, or to replace data in the postcard format.
+    /// files, to record that it has files, or to replace data in the postcard format.
     wants_snapshot: bool,
     /// The number of jobs that are done once the applier has restored the last snapshot.
     restoring: u64,
@@ -123,6 +139,8 @@ impl Replicated {
             lineage: Lineage::default(),
             has_postcard: false,
             named_from: Index::ZERO,
+            has_added_member: false,
+            has_recorded_files: false,
             level: 0,
             last: Position::default(),
             storage,
@@ -136,6 +154,24 @@ impl Replicated {
     #[cfg(feature = "sim")]
     pub(crate) fn position(&self) -> Position {
         self.last
+    }
+
+    /// Examines the state machine's files before the node opens, and returns the origin to publish.
+    pub(crate) fn examine_files(&self, start: StartKind) -> Result<Option<Origin>, BoxError> {
+        self.host.examine_files(start)
+    }
+
+    /// Stores a member's attributes, and follows the rules for [origins](super::origin).
+    fn publish(&mut self, id: u64, member: MemberAttributes) {
+        // The address of a new member is committed before the configuration that adds it.
+        self.has_added_member |= !member.has_started();
+        if let Some(origin) = Origin::published_by(&member) {
+            self.shared.jobs.push(Job::CheckOrigin(origin));
+            // Without a snapshot, a restart could not tell new files from the right files.
+            self.wants_snapshot |= !self.has_recorded_files;
+            self.has_recorded_files = true;
+        }
+        self.change_members(|all| _ = all.insert(id, member));
     }
 
     fn is_named(&self) -> bool {
@@ -236,9 +272,7 @@ impl Machine for Replicated {
             _ => self.lineage.add_command(at, logged),
         }
         match header {
-            Header::Publish(id, member) => {
-                self.change_members(|all| _ = all.insert(id, member.into()))
-            }
+            Header::Publish(id, member) => self.publish(id, member.into()),
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
                 self.use_format(Format::Named);
@@ -280,18 +314,20 @@ impl Machine for Replicated {
         let lineage = cluster.lineage.map(|bytes| Wire::decode_all(bytes.into())).transpose();
         let lineage = lineage.map_err(|error| io::Error::new(io::ErrorKind::InvalidData, error))?;
         let level = applied.level;
+        let members: BTreeMap<u64, MemberAttributes> =
+            cluster.members.into_iter().map(|(id, member)| (id, member.into())).collect();
+        self.has_recorded_files = applied.position != Position::default();
         self.host.restore(Restore {
             index: source.at.0,
             applied,
             state: has_state.then_some(state),
+            origins: members.values().filter_map(Origin::published_by).collect(),
         })?;
         self.lineage = lineage.into();
         self.level = level;
         self.shared.is_named.store(cluster.is_named, Relaxed);
         self.has_postcard = !cluster.is_named;
-        self.change_members(|all| {
-            *all = cluster.members.into_iter().map(|(id, member)| (id, member.into())).collect()
-        });
+        self.change_members(|all| *all = members);
         self.last = Position::default();
         self.wants_snapshot = has_state && self.storage == Storage::Files;
         self.restoring = self.shared.jobs.progress().pushed;
@@ -312,17 +348,15 @@ impl Machine for Replicated {
         Box::new(move || {
             let mut head = SnapshotHead::read(&snapshot)?.0;
             let Capture { applied, view } = wait_for(&captured)?;
-            let mut view = view.expect("a copy has a view");
+            let view = view.expect("a copy has a view");
             assert!(
                 applied.position.order() >= head.applied.position.order(),
                 "files never go back"
             );
             head.applied.position = applied.position;
             head.has_state = true;
-            host.spool(snapshot.at, &mut |out| {
-                head.write_to(out)?;
-                view.write_to(out).map_err(io::Error::other)
-            })
+            let copy = StateCopy { head: head.to_bytes(), view };
+            without_panic(|| Ok(host.offer(snapshot.at, copy)?)).map_err(io::Error::other)
         })
     }
 }
@@ -335,7 +369,20 @@ impl Tuning for Replicated {
     }
 
     fn obsolete_log(&self) -> Index {
-        self.named_from
+        // The founders' files may have held data, which a new member can get only from a copy.
+        let needs_copy = self.storage == Storage::Files && self.has_added_member;
+        mutant!(NewMemberReplaysLog => let needs_copy = false);
+        if needs_copy { self.named_from.max(Index(1)) } else { self.named_from }
+    }
+
+    fn snapshot_sent(&mut self, peer: NodeId, outcome: Result<(), String>) {
+        let mut by_peer = self.shared.send_failures.lock();
+        let failures = by_peer.entry(peer.0).or_default();
+        if let Err(error) = &outcome {
+            failures.count += 1;
+            tracing::warn!(peer = peer.0, error, "a peer waits for a copy of the state; retrying");
+        }
+        failures.last_error = outcome.err();
     }
 
     /// Postpones snapshots while they are paused, and during a restore. The snapshot thread would

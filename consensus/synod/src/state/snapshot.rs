@@ -52,10 +52,10 @@ fn postcard(value: &impl Serialize) -> Vec<u8> {
 }
 
 impl SnapshotHead {
-    /// Writes version 3.
-    pub(crate) fn write_to(&self, out: &mut dyn Write) -> io::Result<()> {
+    /// Encodes version 3.
+    pub(crate) fn to_bytes(&self) -> Vec<u8> {
         let head = postcard(self);
-        out.write_all(&[MAGIC_3, &(head.len() as u64).to_le_bytes(), &head].concat())
+        [MAGIC_3, &(head.len() as u64).to_le_bytes(), &head].concat()
     }
 
     /// Writes the newest version that all nodes know.
@@ -63,7 +63,7 @@ impl SnapshotHead {
         let ClusterPart { lineage, members, is_named } = &self.cluster;
         // The older versions can store neither `is_named` nor `has_state`.
         if *is_named || !self.has_state {
-            return self.write_to(out);
+            return out.write_all(&self.to_bytes());
         }
         match lineage {
             Some(lineage) => out.write_all(&[MAGIC_2, &postcard(lineage)].concat())?,

@@ -1,6 +1,8 @@
 //! The library as an application uses it: real nodes, and the simulator.
 
+mod copies;
 mod encoding;
+mod existing_data;
 mod fixtures;
 mod ledger;
 mod nodes;
@@ -13,5 +15,6 @@ mod sim_machine;
 mod sim_protocol;
 mod site;
 mod slow;
+mod table;
 mod upgrades;
 mod versions;
