@@ -6,7 +6,7 @@ use std::io::{self, Read, Write};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
 
-use rusqlite::{Connection, OptionalExtension};
+use rusqlite::{Connection, OptionalExtension, Transaction};
 use synod::{BoxError, Commit, DiskStateMachine, Position, StateView};
 
 pub mod sql;
@@ -44,6 +44,21 @@ impl Database {
     }
 }
 
+/// Stores the position and the replies of a batch in its transaction.
+fn store(db: &Transaction, commit: &Commit) -> Result<(), BoxError> {
+    for (client, reply) in &commit.replies {
+        let client = *client as i64;
+        match reply {
+            Some(reply) => {
+                db.execute("REPLACE INTO synod_replies VALUES (?, ?)", (client, reply))?
+            }
+            None => db.execute("DELETE FROM synod_replies WHERE client = ?", [client])?,
+        };
+    }
+    db.execute("REPLACE INTO synod_position VALUES (1, ?)", [commit.position.to_bytes()])?;
+    Ok(())
+}
+
 impl DiskStateMachine for Database {
     type Command = String;
     type Reply = Result<u64, String>;
@@ -54,39 +69,33 @@ impl DiskStateMachine for Database {
         Ok(stored.optional()?.map(Position::from_bytes).unwrap_or_default())
     }
 
-    fn apply_batch(
+    fn has_data(&self) -> Result<Option<bool>, BoxError> {
+        let query = "SELECT count(*) > 0 FROM sqlite_schema WHERE tbl_name NOT GLOB 'synod_*'";
+        Ok(Some(self.connection.query_row(query, [], |row| row.get(0))?))
+    }
+
+    fn apply_transaction(
         &mut self,
         _index: u64,
         commands: Vec<String>,
-    ) -> Result<Vec<Self::Reply>, BoxError> {
-        self.connection.execute_batch("BEGIN")?;
+        finish: impl FnOnce(Vec<Self::Reply>) -> Result<Commit, BoxError>,
+    ) -> Result<(), BoxError> {
+        let mut transaction = self.connection.transaction()?;
         let mut replies: Vec<Self::Reply> = Vec::new();
         for command in &commands {
-            replies.push(sql::execute(&self.connection, command)?);
+            replies.push(sql::execute(&transaction, command)?);
             // `OR ROLLBACK` has undone the whole batch, and not only its own command.
-            if self.connection.is_autocommit() {
-                self.connection.execute_batch("BEGIN")?;
+            if transaction.is_autocommit() {
+                drop(transaction);
+                transaction = self.connection.transaction()?;
                 for (earlier, _) in commands.iter().zip(&replies).filter(|(_, reply)| reply.is_ok())
                 {
-                    sql::execute(&self.connection, earlier)??;
+                    sql::execute(&transaction, earlier)??;
                 }
             }
         }
-        Ok(replies)
-    }
-
-    fn commit_batch(&mut self, commit: &Commit) -> Result<(), BoxError> {
-        let db = &self.connection;
-        for (client, reply) in &commit.replies {
-            match reply {
-                Some(reply) => {
-                    db.execute("REPLACE INTO synod_replies VALUES (?, ?)", (*client as i64, reply))
-                }
-                None => db.execute("DELETE FROM synod_replies WHERE client = ?", [*client as i64]),
-            }?;
-        }
-        db.execute("REPLACE INTO synod_position VALUES (1, ?)", [commit.position.to_bytes()])?;
-        Ok(db.execute_batch("COMMIT")?)
+        store(&transaction, &finish(replies)?)?;
+        Ok(transaction.commit()?)
     }
 
     fn stored_reply(&self, client: u64) -> Result<Option<Vec<u8>>, BoxError> {
@@ -105,9 +114,11 @@ impl DiskStateMachine for Database {
         // While this transaction is open, SQLite does not change the database file.
         let reader = Connection::open(&*self.path)?;
         reader.execute_batch("BEGIN; SELECT count(*) FROM synod_position")?;
-        Ok(Box::new(View { reader, path: self.path.clone() }))
+        let bytes = fs::metadata(&*self.path)?.len();
+        Ok(Box::new(View { reader, path: self.path.clone(), bytes }))
     }
 
+    /// The snapshot is a whole database file, which has the position in it.
     fn install_snapshot(&mut self, _: Position, snapshot: &mut dyn Read) -> Result<(), BoxError> {
         let new = self.path.with_extension("new");
         let mut file = File::create(&new)?;
@@ -129,6 +140,7 @@ impl DiskStateMachine for Database {
 struct View {
     reader: Connection,
     path: Arc<PathBuf>,
+    bytes: u64,
 }
 
 impl StateView for View {
@@ -141,6 +153,11 @@ impl StateView for View {
         }
         // SQLite's log has grown meanwhile; otherwise the next command would wait for this.
         Ok(self.reader.execute_batch("COMMIT; PRAGMA wal_checkpoint(PASSIVE)")?)
+    }
+
+    /// With a size, the file is streamed to a peer, and needs no second copy on this disk.
+    fn size(&self) -> Option<u64> {
+        Some(self.bytes)
     }
 
     /// Equal databases may have different pages.

@@ -13,6 +13,7 @@ async fn answer(node: &Node<Database>, line: &str) -> Result<String, BoxError> {
     let done = |()| "ok".to_owned();
     Ok(match line.splitn(4, ' ').collect::<Vec<_>>()[..] {
         [".status"] => format!("{:?}", node.status()),
+        [".followers"] => format!("{:?}", node.followers().await),
         [".compare"] => format!("{:?}", node.compare_states().await?),
         [".snapshot"] => node.snapshot().await?.to_string(),
         [".backup", path] => node.backup(path).await.map(done)?,

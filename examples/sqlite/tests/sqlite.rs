@@ -35,9 +35,13 @@ fn sql_cannot_leave_its_transaction_or_differ_between_nodes() {
     let directory = tempfile::tempdir().unwrap();
     let mut database = Database::open(directory.path()).unwrap();
     let mut apply = |sql: &str| {
-        let reply = database.apply_batch(1, vec![sql.to_owned()]).unwrap().remove(0);
-        database.commit_batch(&Default::default()).unwrap();
-        reply
+        let mut replies = Vec::new();
+        let finish = |found| {
+            replies = found;
+            Ok(Default::default())
+        };
+        database.apply_transaction(1, vec![sql.to_owned()], finish).unwrap();
+        replies.remove(0)
     };
     assert_eq!(
         apply("CREATE TABLE t (a, at DEFAULT CURRENT_TIMESTAMP); INSERT INTO t VALUES (1, 2)"),
