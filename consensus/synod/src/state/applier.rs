@@ -20,6 +20,7 @@ use super::sessions::RequestStatus;
 use super::snapshot::AppliedPart;
 use super::views::without_panic;
 use crate::encoding::Format;
+use crate::error::with_source;
 use crate::{BoxError, Commit, DiskStateMachine, Error, Position, StateView};
 
 /// Bytes of commands after which a batch for a state machine with files takes no more.
@@ -446,5 +447,5 @@ fn unknown_data<S>() -> String {
 
 /// Returns a function that adds the state machine's type and the failed action to an error.
 fn failed<S>(action: &'static str) -> impl Fn(BoxError) -> String {
-    move |error| format!("`{}` cannot {action}: {error}", type_name::<S>())
+    move |error| with_source(format!("`{}` cannot {action}: {error}", type_name::<S>()), error)
 }

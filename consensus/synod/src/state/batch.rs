@@ -7,6 +7,7 @@ use super::jobs::CommittedProposal;
 use super::replies::Results;
 use super::sessions::{NO_REPLY, RequestId, RequestStatus, Sessions};
 use crate::encoding::Format;
+use crate::error::with_source;
 use crate::{BoxError, Commit, DiskStateMachine, Error, decode};
 
 /// What becomes of a command with a request ID.
@@ -49,12 +50,13 @@ pub(super) fn apply<S: DiskStateMachine>(
     let format = last.commands.format;
     let BatchPlan { commands, requests, clients } = plan::<S>(sessions, batch, format)?;
 
-    let failed = |error| {
-        format!(
+    let failed = |error: BoxError| {
+        let message = format!(
             "`{}` cannot apply the log up to index {}: {error}",
             type_name::<S>(),
             position.index
-        )
+        );
+        with_source(message, error)
     };
     let count = commands.len();
     let mut results = None;

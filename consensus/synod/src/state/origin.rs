@@ -55,7 +55,7 @@ impl Origin {
         }
         let measured = without_panic(|| {
             let mut sum = Crc32cWriter::new(io::sink());
-            let mut out = ViewWriter::new(&mut sum, None);
+            let mut out = ViewWriter::new(&mut sum);
             Format::Sorted.scope(|| machine.state_view()?.write_comparable(&mut out))?;
             let bytes = out.finish()?;
             Ok(Origin::View { bytes, sum: sum.crc32c(), build })

@@ -27,56 +27,54 @@ impl StateCopy {
         self.view.size()?.checked_add(self.head.len() as u64)
     }
 
-    /// Writes the snapshot, and closes the view. Errors have the kind `Other`, so that the node
-    /// does not take them for damage to its own files.
+    /// Writes the snapshot, and closes the view. The view's own errors have the kind `Other`, so
+    /// that the node does not take them for damage to its files.
     pub(crate) fn write_to(self, out: &mut dyn Write) -> io::Result<()> {
         let StateCopy { head, mut view } = self;
-        let written = without_panic(move || {
-            out.write_all(&head)?;
-            let mut out = ViewWriter::new(out, view.size());
+        out.write_all(&head)?;
+        let mut out = ViewWriter::new(out);
+        let outcome = without_panic(|| {
+            let size = view.size();
             view.write_to(&mut out)?;
-            out.finish()
+            drop(view);
+            Ok(size)
         });
-        written.map_err(io::Error::other)?;
-        Ok(())
+        // An error of the disk comes first, because the view only passes it on.
+        let written = out.finish()?;
+        match outcome.map_err(io::Error::other)? {
+            Some(size) if size != written => Err(io::Error::other(format!(
+                "the view has written {written} bytes, but its `size` is {size}"
+            ))),
+            _ => Ok(()),
+        }
     }
 }
 
 /// Counts the bytes of a view, and detects an incomplete view.
 pub(super) struct ViewWriter<'a> {
     out: &'a mut dyn Write,
-    announced: Option<u64>,
     written: u64,
     /// The first error of `out`. A view can miss it, for example when it drops a `BufWriter`.
-    error: Option<String>,
+    error: Option<io::Error>,
 }
 
 impl<'a> ViewWriter<'a> {
-    pub(super) fn new(out: &'a mut dyn Write, announced: Option<u64>) -> Self {
-        ViewWriter { out, announced, written: 0, error: None }
+    pub(super) fn new(out: &'a mut dyn Write) -> Self {
+        ViewWriter { out, written: 0, error: None }
     }
 
-    /// Returns the number of bytes, if the view is complete.
-    pub(super) fn finish(self) -> Result<u64, BoxError> {
-        let ViewWriter { announced, written, error, .. } = self;
-        if let Some(error) = error {
-            return Err(error.into());
-        }
-        match announced {
-            Some(size) if size != written => {
-                Err(format!("the view has written {written} bytes, but its `size` is {size}")
-                    .into())
-            }
-            _ => Ok(written),
-        }
+    /// Returns the number of bytes, if all of them were written.
+    pub(super) fn finish(self) -> io::Result<u64> {
+        self.error.map_or(Ok(self.written), Err)
     }
 }
 
 impl Write for ViewWriter<'_> {
     fn write(&mut self, bytes: &[u8]) -> io::Result<usize> {
         if let Err(error) = self.out.write_all(bytes) {
-            self.error.get_or_insert_with(|| error.to_string());
-            return Err(error);
+            let for_view = io::Error::new(error.kind(), error.to_string());
+            self.error.get_or_insert(error);
+            return Err(for_view);
         }
         self.written += bytes.len() as u64;
         Ok(bytes.len())
