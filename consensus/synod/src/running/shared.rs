@@ -26,6 +26,9 @@ const BURST_STEP: Duration = Duration::from_micros(60);
 /// A burst has ended if a step brings fewer commands than this.
 const BURST_STEP_COMMANDS: usize = 16;
 
+/// The time within which a node that has refused a read as stopped is expected to stop.
+const STOP_DELAY: Duration = Duration::from_secs(1);
+
 /// A node's ID, and the digest of its state or the reason why it has none.
 type Digest = (u64, Result<u32, String>);
 
@@ -226,10 +229,22 @@ impl Shared {
 
     /// Waits until the state machine has every command that any node has acknowledged before.
     pub(crate) async fn barrier(&self) -> Result<(), Error> {
-        self.checked(self.engine.barrier().await).await?;
+        match self.engine.barrier().await {
+            Err(Failure::Stopped) => return Err(self.stopped_or_unavailable().await),
+            outcome => self.checked(outcome).await?,
+        }
         self.files_check_queued().await?;
         // The engine's barrier only shows that those commands are queued for the applier.
         self.jobs_done(self.state.jobs.progress().pushed).await
+    }
+
+    /// The error for a read that was refused as stopped. Basic Paxos also refuses like that on a
+    /// new member that has not learned of its addition yet, and such a node keeps running.
+    async fn stopped_or_unavailable(&self) -> Error {
+        let began = Instant::now();
+        let keeps_running = || began.elapsed() >= STOP_DELAY && !self.is_stopping();
+        let outcome = self.while_running(|| keeps_running().then_some(())).await;
+        outcome.err().unwrap_or(Error::Unavailable)
     }
 
     /// Waits for `files_checked_at`, so that no read returns data of files that are then refused.
