@@ -29,7 +29,7 @@ pub(crate) fn kind_of(error: &io::Error) -> ErrorKind {
     }
     match error.kind() {
         io::ErrorKind::Other => ErrorKind::Application,
-        io::ErrorKind::Unsupported => ErrorKind::Never,
+        io::ErrorKind::Unsupported | io::ErrorKind::AlreadyExists => ErrorKind::Never,
         _ => ErrorKind::Disk,
     }
 }
