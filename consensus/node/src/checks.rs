@@ -39,7 +39,8 @@ pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<CheckOutco
         }
         Edit::Remove(_) if !is_member && change.is_repeat => return Ok(CheckOutcome::Done),
         _ if !is_member => return Err(Decline::NoMember),
-        Edit::Remove(_) if change.guard == Guard::Quorum && !is_learner => {
+        Edit::Demote(_) if is_learner => return Ok(CheckOutcome::Done),
+        Edit::Remove(_) | Edit::Demote(_) if change.guard == Guard::Quorum && !is_learner => {
             check_started(roster, id, members.voters.len() - 1)?;
         }
         Edit::Promote(_) if !is_learner && change.is_repeat => return Ok(CheckOutcome::Done),
@@ -47,7 +48,7 @@ pub(crate) fn check(roster: &Roster, change: &MemberChange) -> Result<CheckOutco
         // A learner that has never run has nothing of the log.
         Edit::Promote(_) if !roster.has_started(id) => return Err(Decline::NotReady),
         Edit::Update { peer_urls, .. } => check_free(roster, id, peer_urls)?,
-        Edit::Remove(_) | Edit::Promote(_) => {}
+        Edit::Remove(_) | Edit::Promote(_) | Edit::Demote(_) => {}
     }
     Ok(CheckOutcome::Allowed)
 }
@@ -180,6 +181,10 @@ mod tests {
             (Edit::Promote(NodeId(5)), 1, true, Err(Decline::NoMember)),
             (Edit::Promote(NodeId(2)), 1, false, Err(Decline::NoLearner)),
             (Edit::Promote(NodeId(2)), 1, true, Ok(CheckOutcome::Done)),
+            (Edit::Demote(NodeId(2)), 1, false, Err(Decline::NotEnoughStarted)),
+            (Edit::Demote(NodeId(3)), 1, false, Ok(CheckOutcome::Allowed)),
+            (Edit::Demote(NodeId(4)), 1, false, Ok(CheckOutcome::Done)),
+            (Edit::Demote(NodeId(5)), 1, true, Err(Decline::NoMember)),
             (Edit::Remove(NodeId(2)), 1, false, Err(Decline::NotEnoughStarted)),
             (Edit::Remove(NodeId(3)), 1, false, Ok(CheckOutcome::Allowed)),
             (Edit::Remove(NodeId(5)), 1, false, Err(Decline::NoMember)),

@@ -84,6 +84,8 @@ pub enum Edit {
     },
     /// Gives a learner a vote.
     Promote(NodeId),
+    /// Makes a voter a learner. A coordinator of release 0.3 ignores the request.
+    Demote(NodeId),
     /// Removes a member.
     Remove(NodeId),
     /// Changes a member's addresses.
@@ -105,19 +107,33 @@ pub enum Guard {
 }
 
 impl Edit {
-    /// The member that is added, promoted, removed or updated.
+    /// The member that is added, promoted, demoted, removed or updated.
     #[must_use]
     pub fn member(&self) -> NodeId {
-        let (Edit::Add { id, .. } | Edit::Promote(id) | Edit::Remove(id) | Edit::Update { id, .. }) =
-            self;
+        let (Edit::Add { id, .. }
+        | Edit::Promote(id)
+        | Edit::Demote(id)
+        | Edit::Remove(id)
+        | Edit::Update { id, .. }) = self;
         *id
+    }
+
+    /// The change by which the remaining quorum is judged. A demotion takes a vote away, as a
+    /// removal does.
+    pub(crate) fn quorum_change(&self) -> Option<Change> {
+        match *self {
+            Edit::Demote(id) => Some(Change::Remove(id)),
+            _ => self.change(),
+        }
     }
 
     /// The change of the protocol's configuration, if any.
     #[must_use]
     pub fn change(&self) -> Option<Change> {
         match *self {
-            Edit::Add { id, is_learner: true, .. } => Some(Change::AddLearner(id)),
+            Edit::Add { id, is_learner: true, .. } | Edit::Demote(id) => {
+                Some(Change::AddLearner(id))
+            }
             Edit::Add { id, .. } | Edit::Promote(id) => Some(Change::AddVoter(id)),
             Edit::Remove(id) => Some(Change::Remove(id)),
             Edit::Update { .. } => None,
@@ -300,6 +316,7 @@ fn encode_change(change: &MemberChange, out: &mut BytesMut) {
         Edit::Promote(_) => (2, &[]),
         Edit::Remove(_) => (3, &[]),
         Edit::Update { peer_urls, .. } => (4, peer_urls),
+        Edit::Demote(_) => (5, &[]),
     };
     out.extend_from_slice(&[
         kind,
@@ -336,11 +353,12 @@ fn decode_change(id: NodeId, from: &mut Reader) -> Result<MemberChange, WireErro
         2 => Edit::Promote(id),
         3 => Edit::Remove(id),
         4 => Edit::Update { id, peer_urls },
+        5 => Edit::Demote(id),
         other => {
             return Err(WireError::Invalid {
                 what: "kind of change",
                 value: other.into(),
-                allowed: "0 to 4",
+                allowed: "0 to 5",
             });
         }
     };
@@ -494,6 +512,7 @@ mod tests {
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),
             change(Edit::Update { id, peer_urls }),
             change(Edit::Promote(id)),
+            change(Edit::Demote(id)),
             change(Edit::Remove(id)),
             Envelope::Reply(9, MemberReply::Declined(Decline::TooManyMembers)),
             Envelope::Request(

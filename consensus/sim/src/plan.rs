@@ -153,6 +153,8 @@ impl Plan {
 pub enum Changes {
     /// By membership requests at any member, as clients of the server do. Requests may overlap.
     Requested,
+    /// As `Requested`, but voters are demoted instead of removed. No seed draws this.
+    Demotions,
     /// By calling the protocol directly, which bypasses the node's checks. One call may carry
     /// several changes.
     Direct,

@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 
 use synod_core::{
-    Change, Coordinator, Managed as _, MemberAttributes, Members, NodeCommand, Order, Refusal,
-    Time, mutant,
+    Change, Coordinator, Managed as _, MemberAttributes, Members, NodeCommand, NodeId, Order,
+    Refusal, Time, mutant,
 };
 
 use super::Node;
@@ -109,6 +109,9 @@ fn is_in_force(edit: &Edit, members: &Members) -> bool {
     if members.is_joint() {
         return false;
     }
+    if let Edit::Demote(id) = edit {
+        return members.learners.contains(id);
+    }
     match edit.change() {
         Some(Change::AddLearner(id)) => members.contains(id),
         Some(Change::AddVoter(id)) => members.voters.contains(&id),
@@ -131,7 +134,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             _ => {}
         }
         if change.guard == Guard::Quorum
-            && let Some(change) = change.edit.change()
+            && let Some(change) = change.edit.quorum_change()
             && !keeps_quorum(&self.roster, now, change, |_| false)
         {
             return Err(Decline::Unhealthy);
@@ -306,6 +309,11 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                 return Ok(Progress::Waiting);
             }
         }
+        if let Edit::Demote(id) = first.change.edit
+            && !self.prepare_demotion(now, first, id)?
+        {
+            return Ok(Progress::Waiting);
+        }
         if let Some(command) = self.address_command(&first.change.edit) {
             self.commit_step(now, first, command);
             return Ok(Progress::Waiting);
@@ -326,6 +334,34 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.changes.step_at = now + self.settings.heartbeat / 2;
         }
         Ok(Progress::Waiting)
+    }
+
+    /// Takes the next step that must precede the demotion of `id`. Returns true if none is left.
+    fn prepare_demotion(
+        &mut self,
+        now: Time,
+        first: &mut QueuedChange,
+        id: NodeId,
+    ) -> Result<bool, Decline> {
+        // A leader of an older release would take the request for an addition.
+        if self.lacks_leadership() {
+            return Err(Decline::Unsupported);
+        }
+        // A vacancy that the member has just filled would promote it again.
+        let filled = self.roster.vacancies().find(|vacancy| vacancy.successor == id);
+        if let Some(vacancy) = filled {
+            self.commit_step(now, first, vacancy.delete());
+            return Ok(false);
+        }
+        if id != self.id() || self.protocol.coordinator != Coordinator::Leader {
+            return Ok(true);
+        }
+        // A learner cannot lead. The next leader gets the request again, and demotes this member.
+        let mut candidates = self.responsive_voters(now);
+        let to = candidates.pop().ok_or(Decline::Unhealthy)?;
+        self.begin_handover(now, to, candidates, None);
+        self.changes.step_at = now + self.settings.heartbeat;
+        Ok(false)
     }
 
     /// Whether a change that the leader has queued by itself is still needed in the present state.
@@ -378,7 +414,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     /// Refuses a guarded change after which the live members would be no quorum. Returns false
     /// while it is too early to tell.
     fn leaves_live_quorum(&self, now: Time, first: &QueuedChange) -> Result<bool, Decline> {
-        let Some(change) = first.change.edit.change() else { return Ok(true) };
+        let Some(change) = first.change.edit.quorum_change() else { return Ok(true) };
         if first.change.guard == Guard::None {
             return Ok(true);
         }

@@ -58,7 +58,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
     }
 
     /// The followers that could take over, the one with the most complete log last.
-    fn responsive_voters(&self, now: Time) -> Vec<NodeId> {
+    pub(super) fn responsive_voters(&self, now: Time) -> Vec<NodeId> {
         let can_take_over = |peer: &&Peer| {
             let was_heard =
                 peer.silent.is_some_and(|silent| silent < self.settings.election_timeout);

@@ -43,7 +43,7 @@ impl Membership {
 impl<S: Subject> World<S> {
     /// Whether operators send membership requests in this run.
     pub(super) fn has_requests(&self) -> bool {
-        self.plan.changes_members() && self.plan.changes == Changes::Requested
+        self.plan.changes_members() && self.plan.changes != Changes::Direct
     }
 
     /// Returns a random member that serves clients and is not paused, with its configuration.
@@ -75,6 +75,11 @@ impl<S: Subject> World<S> {
             (7, ..) if self.plan.is_automatic && members.voters.len() > 2 => {
                 self.scale_down(&members, draw >> 8);
                 return;
+            }
+            (.., Some(voter))
+                if self.plan.changes == Changes::Demotions && members.voters.len() > 2 =>
+            {
+                vec![Edit::Demote(voter)]
             }
             (.., Some(voter)) if members.voters.len() > 2 => vec![Edit::Remove(voter)],
             _ => return,
