@@ -6,6 +6,7 @@
 //! | [`Transport`] | framed, checksummed connections to all peers; [`Inbound`] receives from them |
 //! | [`PeerTls`], [`PeerSecurity`] | the TLS settings between members, and their opened certificates |
 //! | [`Address`], [`Listener`], `TlsPort` | URLs, listening sockets, and TLS handshakes on them |
+//! | [`Supplier`] | connections that an application supplies in place of sockets |
 //! | [`http`] | an HTTP/1.1 client |
 //! | [`descriptors`] | how many connections each kind of port may have |
 //! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
@@ -35,6 +36,7 @@ pub use tls_settings::{Certificate, PeerTls, PortTls};
 #[cfg(not(feature = "any-tls"))]
 pub use transport::PeerTls;
 pub use transport::{
-    Channel, FRAME_BYTES_MAX, Identity, Inbound, Introduction, MEMBERSHIP_PATH, PageFuture,
-    PeerListener, PeerNumbers, PeerSecurity, PreparedMessage, Transport,
+    ByteStream, Channel, DialFuture, FRAME_BYTES_MAX, Identity, Inbound, Introduction,
+    MEMBERSHIP_PATH, PageFuture, PeerListener, PeerNumbers, PeerSecurity, PreparedMessage,
+    SuppliedStream, Supplier, Transport,
 };

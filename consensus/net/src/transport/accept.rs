@@ -12,12 +12,13 @@ use synod_node::{Caller, Rejection};
 #[cfg(feature = "any-tls")]
 use synod_tls::socket::Socket;
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
-use tokio::sync::oneshot;
+use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use super::frame::{self, FRAME_BYTES_MAX, HELLO_BYTES_MAX, Kind};
 use super::hello::{Channel, Hello, PREAMBLE, announcement};
+use super::supplied::SuppliedStream;
 use super::{CONNECT_MAX, PeerListener, SILENCE_MAX, STALL_MAX, Shared, pages};
 use crate::descriptors::PortKind;
 use crate::{Accepted, Address};
@@ -53,6 +54,27 @@ pub(super) async fn run(port: PeerListener, shared: Arc<Shared>) {
                 tracing::warn!(%address, %error, "a connection on the peer port was closed");
             }
             drop(slot);
+        });
+    }
+}
+
+/// Serves the connections that the application hands over, until the task is dropped.
+pub(super) async fn run_supplied(
+    mut accepted: mpsc::Receiver<SuppliedStream>,
+    shared: Arc<Shared>,
+) {
+    let mut connections = JoinSet::new();
+    while let Some(stream) = accepted.recv().await {
+        while connections.try_join_next().is_some() {}
+        if connections.len() >= CONNECTIONS_MAX {
+            tracing::warn!(limit = CONNECTIONS_MAX, "too many peer connections; closing a new one");
+            continue;
+        }
+        let shared = shared.clone();
+        connections.spawn(async move {
+            if let Err(error) = serve(stream, "the application's transport", &shared).await {
+                tracing::warn!(%error, "a peer's connection was closed");
+            }
         });
     }
 }

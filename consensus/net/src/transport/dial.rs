@@ -10,11 +10,12 @@ use synod_node::Rejection;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::sync::oneshot;
 use tokio::time::timeout;
+use tokio_util::either::Either;
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use super::hello::{self, ADDRESSES_MAX, Hello, PREAMBLE, WIRE_VERSION};
 use super::stream::{self, PeerStream};
-use super::{CONNECT_MAX, Channel, Identity, Inbound};
+use super::{CONNECT_MAX, Channel, Identity, Inbound, PeerSecurity};
 use crate::Address;
 
 /// One way to reach a peer.
@@ -48,7 +49,7 @@ pub(super) struct Connection {
     pub(super) stream: PeerStream,
     /// The feature level that the peer has announced.
     pub(super) level: Level,
-    /// The address that answered; `None` for a Unix socket.
+    /// The address that answered; `None` unless the connection is a TCP socket.
     pub(super) remote: Option<SocketAddr>,
 }
 
@@ -78,6 +79,24 @@ impl DialError {
     }
 }
 
+impl PeerSecurity {
+    /// Connects to a member.
+    pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
+        let (stream, _) = self.connect(&Route::to_host(address)).await?;
+        Ok(stream)
+    }
+
+    /// Connects over a route. Also returns the address that has answered, for a TCP socket.
+    async fn connect(&self, route: &Route) -> io::Result<(PeerStream, Option<SocketAddr>)> {
+        if let Some(supplier) = &self.supplier {
+            return Ok((Either::Right(supplier.dial(&route.address).await?), None));
+        }
+        let plain = stream::connect(&route.address, route.socket, self.local_address()).await?;
+        let remote = stream::remote_address(&plain);
+        Ok((Either::Left(self.secure(plain, &route.address).await?), remote))
+    }
+}
+
 /// Opens connections from this member to one peer.
 #[derive(Clone)]
 pub(super) struct Dialler {
@@ -94,11 +113,7 @@ impl Dialler {
         channel: Channel,
     ) -> Result<Connection, DialError> {
         let attempt = async {
-            let security = &self.identity.security;
-            let plain =
-                stream::connect(&route.address, route.socket, security.local_address()).await?;
-            let remote = stream::remote_address(&plain);
-            let mut stream = security.secure(plain, &route.address).await?;
+            let (mut stream, remote) = self.identity.security.connect(route).await?;
             self.send_hello(&mut stream, channel).await?;
             let level = self.read_welcome(&mut stream).await?;
             Ok(Connection { stream, level, remote })

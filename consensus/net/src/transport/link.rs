@@ -9,7 +9,9 @@ use bytes::{Buf, BytesMut};
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::NodeId;
 use synod_node::LinkEvent;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
+use tokio::time::error::Elapsed;
 use tokio::time::timeout;
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
@@ -337,6 +339,9 @@ async fn write(
     mut bytes: &[u8],
     unanswered_since: &Mutex<Option<Instant>>,
 ) -> io::Result<()> {
+    if let PeerWriter::Supplied(stream) = writer {
+        return write_supplied(link, &mut *stream.lock().await, bytes, unanswered_since).await;
+    }
     while !bytes.is_empty() || writer.has_unsent() {
         match writer.try_write(bytes) {
             Ok(0) if !bytes.is_empty() => return Err(io::ErrorKind::WriteZero.into()),
@@ -345,8 +350,6 @@ async fn write(
                 bytes = &bytes[written..];
             }
             Err(error) if error.kind() == io::ErrorKind::WouldBlock => {
-                let stalled =
-                    |_| io::Error::other(format!("the peer read nothing for {STALL_MAX:?}"));
                 timeout(STALL_MAX, writer.writable()).await.map_err(stalled)??;
                 // The peer is reading, so it is not silent: the ping may still be in the queue.
                 *unanswered_since.lock() = None;
@@ -355,6 +358,32 @@ async fn write(
         }
     }
     Ok(())
+}
+
+/// As [`write()`], for a stream of the application, which may buffer bytes until it is flushed.
+async fn write_supplied(
+    link: &Link,
+    stream: &mut (impl AsyncWrite + Unpin),
+    mut bytes: &[u8],
+    unanswered_since: &Mutex<Option<Instant>>,
+) -> io::Result<()> {
+    while !bytes.is_empty() {
+        let written = timeout(STALL_MAX, stream.write(bytes)).await.map_err(stalled)??;
+        if written == 0 {
+            return Err(io::ErrorKind::WriteZero.into());
+        }
+        link.numbers.sent_bytes.fetch_add(written as u64, Ordering::Relaxed);
+        bytes = &bytes[written..];
+        if !bytes.is_empty() {
+            // The ping may wait behind these bytes. A peer that stops reading stalls the write.
+            *unanswered_since.lock() = None;
+        }
+    }
+    timeout(STALL_MAX, stream.flush()).await.map_err(stalled)?
+}
+
+fn stalled(_: Elapsed) -> io::Error {
+    io::Error::other(format!("the peer read nothing for {STALL_MAX:?}"))
 }
 
 /// Reads the responses to pings until the connection fails.

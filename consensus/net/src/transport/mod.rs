@@ -17,7 +17,8 @@
 //! To follow a message, read `frame`, `link` and `accept`. To follow a new connection, read
 //! `hello`, `dial`, `redial` and `probes`.
 //!
-//! With plain text, the network between members must be trusted; `secure` has TLS.
+//! With plain text, the network between members must be trusted; `secure` has TLS. An application
+//! may also bring its own connections: see `supplied`.
 
 mod accept;
 mod beats;
@@ -34,6 +35,7 @@ mod redial;
 #[cfg(feature = "any-tls")]
 mod secure;
 mod stream;
+mod supplied;
 
 use std::collections::BTreeMap;
 use std::pin::Pin;
@@ -61,6 +63,7 @@ use probes::Routes;
 use redial::Redialler;
 #[cfg(feature = "any-tls")]
 pub use secure::PeerSecurity;
+pub use supplied::{ByteStream, DialFuture, SuppliedStream, Supplier};
 
 use crate::{Address, Listener};
 
@@ -201,6 +204,9 @@ impl Transport {
         for listener in listeners {
             accepting.spawn(accept::run(listener, shared.clone()));
         }
+        if let Some(supplier) = &shared.identity.security.supplier {
+            accepting.spawn(accept::run_supplied(supplier.listen(), shared.clone()));
+        }
         Transport { shared, accepting, repeater: Mutex::default(), heartbeat: DEFAULT_HEARTBEAT }
     }
 
@@ -258,7 +264,10 @@ impl Transport {
             to: id,
         };
         let mut tasks = JoinSet::new();
-        tasks.spawn(probes::run(routes.clone(), addresses.to_vec(), dialler.clone()));
+        // An application that supplies the connections chooses their routes, too.
+        if self.shared.identity.security.supplier.is_none() {
+            tasks.spawn(probes::run(routes.clone(), addresses.to_vec(), dialler.clone()));
+        }
         for link in &links {
             if let Some(old_addresses) = &old_addresses {
                 link.set_fallback_addresses(old_addresses.clone());

@@ -4,8 +4,10 @@
 use std::io;
 use std::net::IpAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 
-use super::stream::{self, PeerStream, PlainStream};
+use super::stream::{PlainStream, SocketStream};
+use super::supplied::Supplier;
 use crate::Address;
 
 pub(super) fn unsupported() -> io::Error {
@@ -35,12 +37,21 @@ impl PeerTls {
 
 /// Plain text between members.
 #[derive(Debug, Default)]
-pub struct PeerSecurity(());
+pub struct PeerSecurity {
+    /// The application's connections, which replace sockets and TLS.
+    pub(super) supplier: Option<Arc<Supplier>>,
+}
 
 impl PeerSecurity {
     /// For dialling only; dialling an `https` address fails.
     pub fn dialling(_settings: &PeerTls) -> PeerSecurity {
-        PeerSecurity(())
+        PeerSecurity::default()
+    }
+
+    /// For connections that the application opens, accepts and secures.
+    #[must_use]
+    pub fn supplied(supplier: Arc<Supplier>) -> PeerSecurity {
+        PeerSecurity { supplier: Some(supplier) }
     }
 
     /// For dialling and accepting.
@@ -48,16 +59,7 @@ impl PeerSecurity {
     /// # Errors
     /// If the settings request TLS.
     pub fn open(settings: &PeerTls) -> io::Result<PeerSecurity> {
-        if settings.is_requested { Err(unsupported()) } else { Ok(PeerSecurity(())) }
-    }
-
-    /// Connects to a member.
-    pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
-        if address.scheme.is_tls() {
-            Err(unsupported())
-        } else {
-            stream::connect(address, None, None).await
-        }
+        if settings.is_requested { Err(unsupported()) } else { Ok(PeerSecurity::default()) }
     }
 
     /// This build leaves the local address of connections to the system.
@@ -70,7 +72,7 @@ impl PeerSecurity {
         &self,
         plain: PlainStream,
         address: &Address,
-    ) -> io::Result<PeerStream> {
+    ) -> io::Result<SocketStream> {
         if address.scheme.is_tls() { Err(unsupported()) } else { Ok(plain) }
     }
 }

@@ -51,5 +51,6 @@ pub(super) async fn answer(
         body.len()
     );
     timeout(STALL_MAX, stream.write_all(reply.as_bytes())).await??;
+    timeout(STALL_MAX, stream.flush()).await??;
     stream.shutdown().await
 }

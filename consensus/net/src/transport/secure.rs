@@ -11,13 +11,16 @@ use synod_tls::{TlsError, handshake};
 use tokio_util::either::Either;
 
 use super::CONNECT_MAX;
-use super::stream::{self, PeerStream, PlainStream};
+use super::stream::{PlainStream, SocketStream};
+use super::supplied::Supplier;
 use crate::{Address, PeerTls, TlsPort};
 
 /// The certificates for connections between members.
 #[derive(Debug, Default)]
 pub struct PeerSecurity {
     settings: PeerTls,
+    /// The application's connections, which replace sockets and TLS.
+    pub(super) supplier: Option<Arc<Supplier>>,
     /// For accepted connections.
     port: Option<TlsPort>,
     /// For dialled connections; opened at the first `https` address.
@@ -28,6 +31,12 @@ impl PeerSecurity {
     /// For dialling only.
     pub fn dialling(settings: &PeerTls) -> PeerSecurity {
         PeerSecurity { settings: settings.clone(), ..PeerSecurity::default() }
+    }
+
+    /// For connections that the application opens, accepts and secures.
+    #[must_use]
+    pub fn supplied(supplier: Arc<Supplier>) -> PeerSecurity {
+        PeerSecurity { supplier: Some(supplier), ..PeerSecurity::default() }
     }
 
     /// For dialling and accepting.
@@ -60,12 +69,6 @@ impl PeerSecurity {
         Ok(side)
     }
 
-    /// Connects to a member.
-    pub(crate) async fn dial(&self, address: &Address) -> io::Result<PeerStream> {
-        let plain = stream::connect(address, None, self.local_address()).await?;
-        self.secure(plain, address).await
-    }
-
     /// The address that connections to members are opened from, if one is configured.
     pub(super) fn local_address(&self) -> Option<IpAddr> {
         self.settings.local
@@ -76,7 +79,7 @@ impl PeerSecurity {
         &self,
         plain: PlainStream,
         address: &Address,
-    ) -> io::Result<PeerStream> {
+    ) -> io::Result<SocketStream> {
         let socket = match plain {
             plain if !address.scheme.is_tls() => return Ok(Either::Left(plain)),
             Either::Left(tcp) => Socket::from(tcp),

@@ -8,10 +8,12 @@ use std::sync::Arc;
 use bytes::BytesMut;
 #[cfg(feature = "any-tls")]
 use synod_tls::{pipe::Pipe, socket::TlsStream};
-use tokio::io::AsyncReadExt;
+use tokio::io::{AsyncReadExt, ReadHalf, WriteHalf};
 use tokio::net::{TcpSocket, TcpStream, UnixStream, tcp, unix};
+use tokio::sync::Mutex;
 use tokio_util::either::Either;
 
+use super::supplied::SuppliedStream;
 use crate::Address;
 
 /// How long data sent to a peer may stay unacknowledged. The link then dials again, instead of
@@ -22,11 +24,14 @@ const UNACKNOWLEDGED_MAX: std::time::Duration = std::time::Duration::from_secs(5
 /// A connection before TLS.
 pub(super) type PlainStream = Either<TcpStream, UnixStream>;
 
-/// A connection to a member, in plain text or with TLS.
+/// A socket to a member, in plain text or with TLS.
 #[cfg(feature = "any-tls")]
-pub(crate) type PeerStream = Either<PlainStream, Box<TlsStream>>;
+pub(crate) type SocketStream = Either<PlainStream, Box<TlsStream>>;
 #[cfg(not(feature = "any-tls"))]
-pub(crate) type PeerStream = PlainStream;
+pub(crate) type SocketStream = PlainStream;
+
+/// A connection to a member: a socket, or a stream of the application.
+pub(crate) type PeerStream = Either<SocketStream, SuppliedStream>;
 
 /// Opens the socket, from the address `local` if there is one. `remote` replaces the lookup of the
 /// URL's host.
@@ -77,6 +82,13 @@ async fn connect_from(local: IpAddr, authority: &str) -> io::Result<TcpStream> {
 
 /// Splits a connection into halves that can be used at the same time.
 pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> {
+    let stream = match stream {
+        Either::Left(socket) => socket,
+        Either::Right(supplied) => {
+            let (reader, writer) = tokio::io::split(supplied);
+            return Ok((PeerReader::Supplied(reader), PeerWriter::Supplied(Mutex::new(writer))));
+        }
+    };
     #[cfg(feature = "any-tls")]
     let stream = match stream {
         Either::Left(plain) => plain,
@@ -101,6 +113,7 @@ pub(super) fn split(stream: PeerStream) -> io::Result<(PeerReader, PeerWriter)> 
 pub(super) enum PeerReader {
     Plain(tcp::OwnedReadHalf),
     Unix(unix::OwnedReadHalf),
+    Supplied(ReadHalf<SuppliedStream>),
     #[cfg(feature = "any-tls")]
     Tls(Arc<Pipe>),
 }
@@ -109,6 +122,7 @@ impl PeerReader {
     pub(super) async fn read_buf(&mut self, buffer: &mut BytesMut) -> io::Result<usize> {
         match self {
             PeerReader::Plain(reader) => reader.read_buf(buffer).await,
+            PeerReader::Supplied(reader) => reader.read_buf(buffer).await,
             PeerReader::Unix(reader) => reader.read_buf(buffer).await,
             #[cfg(feature = "any-tls")]
             PeerReader::Tls(pipe) => pipe.read(buffer).await,
@@ -120,6 +134,9 @@ impl PeerReader {
 pub(super) enum PeerWriter {
     Plain(tcp::OwnedWriteHalf),
     Unix(unix::OwnedWriteHalf),
+    /// Only the link's task writes to this stream, because the application's code may need the
+    /// runtime. To other threads it always looks full.
+    Supplied(Mutex<WriteHalf<SuppliedStream>>),
     #[cfg(feature = "any-tls")]
     Tls(Arc<Pipe>),
 }
@@ -129,6 +146,7 @@ impl PeerWriter {
         match self {
             PeerWriter::Plain(writer) => writer.try_write(bytes),
             PeerWriter::Unix(writer) => writer.try_write(bytes),
+            PeerWriter::Supplied(_) => Err(io::ErrorKind::WouldBlock.into()),
             #[cfg(feature = "any-tls")]
             PeerWriter::Tls(pipe) => pipe.try_write(bytes),
         }
@@ -137,7 +155,7 @@ impl PeerWriter {
     /// Whether written bytes are still to be sent; an empty write sends them.
     pub(super) fn has_unsent(&self) -> bool {
         match self {
-            PeerWriter::Plain(_) | PeerWriter::Unix(_) => false,
+            PeerWriter::Plain(_) | PeerWriter::Unix(_) | PeerWriter::Supplied(_) => false,
             #[cfg(feature = "any-tls")]
             PeerWriter::Tls(pipe) => pipe.has_unsent(),
         }
@@ -147,6 +165,7 @@ impl PeerWriter {
         match self {
             PeerWriter::Plain(writer) => writer.writable().await,
             PeerWriter::Unix(writer) => writer.writable().await,
+            PeerWriter::Supplied(_) => std::future::pending().await,
             #[cfg(feature = "any-tls")]
             PeerWriter::Tls(pipe) => pipe.writable().await,
         }
