@@ -10,6 +10,11 @@ use synod_node::{Detection, MEMBERS_MAX, Settings};
 use synod_replica::CompactionPolicy;
 
 use crate::Error;
+use crate::transport::Transport;
+
+/// The longest request timeout of a library node. A longer one is shortened, so that sums of times
+/// cannot overflow.
+const REQUEST_TIMEOUT_MAX: Duration = Duration::from_hours(24 * 365);
 
 /// The configuration of a [`Node`](crate::Node).
 #[derive(Clone, Debug)]
@@ -17,8 +22,17 @@ use crate::Error;
 pub struct Config {
     pub(crate) id: u64,
     pub(crate) data_dir: PathBuf,
-    founders: Vec<(u64, String)>,
+    pub(crate) founders: Vec<(u64, String)>,
     join_as: Option<String>,
+    /// The members to ask, with `Config::join`. Until they have answered, `id` is 0.
+    pub(crate) contacts: Option<Vec<String>>,
+    /// The ID that the program has given, if the node runs under another one.
+    pub(crate) configured_id: Option<u64>,
+    /// Set if the other nodes have just agreed to this node's first start.
+    pub(crate) admitted: Option<Admitted>,
+    pub(crate) replaces_itself: bool,
+    pub(crate) accepts_joins: bool,
+    pub(crate) transport: Option<Transport>,
     pub(crate) listen: Option<SocketAddr>,
     pub(crate) cluster_name: String,
     pub(crate) tls: Option<PeerTls>,
@@ -31,6 +45,15 @@ pub struct Config {
     pub(crate) is_forced: bool,
     pub(crate) scrub_bytes_per_second: u64,
     pub(crate) scrub_interval: Duration,
+}
+
+/// What a node without data has learned from its cluster.
+#[derive(Clone, Debug, Default)]
+pub(crate) struct Admitted {
+    /// The members' addresses; `None` for a founder.
+    pub(crate) members: Option<BTreeMap<u64, Address>>,
+    /// Whether the node takes the place of a member that has run at its address.
+    pub(crate) is_replacement: bool,
 }
 
 impl Config {
@@ -48,6 +71,12 @@ impl Config {
             data_dir: data_dir.into(),
             founders: founders.into_iter().map(|(id, address)| (id, address.into())).collect(),
             join_as: None,
+            contacts: None,
+            configured_id: None,
+            admitted: None,
+            replaces_itself: false,
+            accepts_joins: false,
+            transport: None,
             listen: None,
             cluster_name: String::new(),
             tls: None,
@@ -61,6 +90,46 @@ impl Config {
             scrub_bytes_per_second: 8 << 20,
             scrub_interval: Duration::from_hours(12),
         }
+    }
+
+    /// A node at `address` that joins a running cluster. `members` has the `host:port` of one or
+    /// more of its members, which are asked only while `data_dir` is empty.
+    ///
+    /// If [`Node::add_learner`](crate::Node::add_learner) has added the address, the node takes
+    /// that ID. Otherwise the members need [`accept_joins`](Config::accept_joins).
+    ///
+    /// ```
+    /// let config = synod::Config::join("data", "10.0.0.4:7001", ["10.0.0.2:7001"]);
+    /// ```
+    pub fn join<A: Into<String>>(
+        data_dir: impl Into<PathBuf>,
+        address: impl Into<String>,
+        members: impl IntoIterator<Item = A>,
+    ) -> Config {
+        let contacts = Some(members.into_iter().map(Into::into).collect());
+        Config { contacts, ..Config::new::<String>(0, data_dir, []).join_as(address) }
+    }
+
+    /// As leader, admits any node that [joins](Config::join) with the cluster's name. It gets a
+    /// random ID, and a vote once it has caught up. Set this on all nodes. Not with Basic Paxos.
+    pub fn accept_joins(self) -> Config {
+        Config { accepts_joins: true, ..self }
+    }
+
+    /// If this node has lost its data, it takes its old place under a new, random ID: the leader
+    /// removes the old member, and gives its vote to the new member once that has caught up. Keep
+    /// the configuration as it is; [`Node::status`](crate::Node::status) has the ID in use.
+    ///
+    /// A start without data then waits for a leader. In a new cluster it waits for *all* founders,
+    /// because a missing founder may have the data. Not with Basic Paxos.
+    pub fn auto_replace(self) -> Config {
+        Config { replaces_itself: true, ..self }
+    }
+
+    /// Uses your own connections instead of a port of the node. It cannot be combined with
+    /// [`tls`](Config::tls) or [`listen`](Config::listen).
+    pub fn transport(self, transport: Transport) -> Config {
+        Config { transport: Some(transport), ..self }
     }
 
     /// The `host:port` of a node that is not a founder, as given to
@@ -102,9 +171,10 @@ impl Config {
         Config { election_timeout: Some(timeout), ..self }
     }
 
-    /// How long a request may wait; by default 5 s plus two election timeouts.
+    /// How long a request may wait; by default 5 s plus two election timeouts. More than a year,
+    /// such as `Duration::MAX`, counts as a year.
     pub fn request_timeout(self, timeout: Duration) -> Config {
-        Config { request_timeout: Some(timeout), ..self }
+        Config { request_timeout: Some(timeout.min(REQUEST_TIMEOUT_MAX)), ..self }
     }
 
     /// Leadership moves to the healthy node with the highest priority; the default is 0.
@@ -146,6 +216,41 @@ impl Config {
     /// passes; by default 8 MiB a second and 12 hours. A rate of 0 turns it off.
     pub fn scrub(self, bytes_per_second: u64, interval: Duration) -> Config {
         Config { scrub_bytes_per_second: bytes_per_second, scrub_interval: interval, ..self }
+    }
+
+    /// The configuration of the member `id` at this node's address, in a cluster of these founders.
+    pub(crate) fn with_identity(
+        mut self,
+        id: u64,
+        founders: Vec<(u64, String)>,
+    ) -> Result<Config, Error> {
+        let own = self.own_address()?.authority();
+        // The program knows this node by its configured ID, also when it moves it.
+        let has_moved = self.moved.iter().any(|(moved, _)| *moved == self.id);
+        let as_founder = founders.iter().find(|(founder, _)| *founder == id);
+        if has_moved || as_founder.is_some_and(|(_, original)| *original != own) {
+            self.moved.push((id, own.clone()));
+        }
+        if self.contacts.is_none() && id != self.id {
+            self.configured_id.get_or_insert(self.id);
+        }
+        let join_as = as_founder.is_none().then_some(own);
+        Ok(Config { id, founders, join_as, ..self })
+    }
+
+    pub(crate) fn with_admission(self, admitted: Admitted) -> Config {
+        Config { admitted: Some(admitted), ..self }
+    }
+
+    /// The address at which the other nodes reach this one.
+    pub(crate) fn own_address(&self) -> Result<Address, Error> {
+        if let Some(moved) = self.new_addresses()?.remove(&self.id) {
+            return Ok(moved);
+        }
+        match &self.join_as {
+            Some(address) => self.url(address).map_err(Error::Start),
+            None => Ok(self.addresses()?.1),
+        }
     }
 
     /// The parsed addresses of [`Config::moved`].
@@ -207,6 +312,7 @@ impl Config {
         if self.election_timeout.is_some() {
             settings.detection = Detection::Fixed;
         }
+        settings.scales = self.accepts_joins;
         settings.request_timeout = self.request_timeout.unwrap_or(settings.request_timeout);
         settings.leader_priority = self.leader_priority;
         let default = CompactionPolicy::default();
@@ -214,4 +320,11 @@ impl Config {
         settings.limits.compaction = CompactionPolicy { deliveries_min: 1, bytes_min, ..default };
         Ok(settings)
     }
+}
+
+/// Derives the cluster ID, which is equal on all nodes with the same cluster name and founders'
+/// IDs.
+pub(crate) fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
+    let ids: Vec<u8> = founders.keys().flat_map(|id| id.to_le_bytes()).collect();
+    u64::from(crc32c::crc32c(name.as_bytes())) << 32 | u64::from(crc32c::crc32c(&ids))
 }

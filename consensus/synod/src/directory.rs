@@ -2,6 +2,7 @@
 
 use std::collections::BTreeMap;
 use std::fs::{self, File};
+use std::io::ErrorKind::{NotADirectory, NotFound};
 use std::io::{self, Write};
 use std::path::Path;
 
@@ -9,6 +10,7 @@ use serde::{Deserialize, Serialize};
 use synod_core::{Level, NodeId};
 use synod_node::KnownPeers;
 
+use crate::ErrorKind;
 use crate::state::origin::Origin;
 
 const NAME: &str = "node.json";
@@ -18,7 +20,14 @@ const FORMAT: u64 = 1;
 #[derive(Clone, Debug, Serialize, Deserialize)]
 pub(crate) struct NodeFile {
     format: u64,
-    id: u64,
+    pub(crate) id: u64,
+    /// The ID in the program's configuration, if this node has replaced that member.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub(crate) configured_id: Option<u64>,
+    /// The founders' IDs and original addresses, which `Config::join` does not give. Release 0.3
+    /// has stored none.
+    #[serde(default)]
+    pub(crate) founders: Vec<(u64, String)>,
     cluster: u64,
     protocol: String,
     /// The number of the first command of the latest run, which is one process of this node. The
@@ -47,6 +56,8 @@ impl NodeFile {
         NodeFile {
             format: FORMAT,
             id,
+            configured_id: None,
+            founders: Vec::new(),
             cluster,
             protocol,
             first_number: 0,
@@ -57,16 +68,25 @@ impl NodeFile {
         }
     }
 
+    /// Reads the file in `directory`, if there is one.
+    pub(crate) fn load(directory: &Path) -> Result<Option<NodeFile>, String> {
+        let path = directory.join(NAME);
+        let unreadable =
+            |error| ErrorKind::Disk.caused_by(format!("cannot read {}", path.display()), error);
+        match fs::read(&path) {
+            Ok(text) => serde_json::from_slice(&text)
+                .map(Some)
+                .map_err(|error| unreadable(io::Error::from(error))),
+            // Opening the directory reports a path that is not one.
+            Err(error) if matches!(error.kind(), NotFound | NotADirectory) => Ok(None),
+            Err(error) => Err(unreadable(error)),
+        }
+    }
+
     /// Reads the file in `directory`, if there is one. Fails unless it describes the same node as
     /// `self`: a node must never use the votes and the log of another.
     pub(crate) fn load_same(&self, directory: &Path) -> Result<Option<NodeFile>, String> {
-        let path = directory.join(NAME);
-        let found: NodeFile = match fs::read(&path) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => return Ok(None),
-            read => read
-                .and_then(|text| Ok(serde_json::from_slice(&text)?))
-                .map_err(|error| format!("cannot read {}: {error}", path.display()))?,
-        };
+        let Some(found) = NodeFile::load(directory)? else { return Ok(None) };
         let difference = if found.format != FORMAT {
             "was written by a later release".to_owned()
         } else if found.id != self.id {
@@ -105,5 +125,28 @@ impl NodeFile {
         file.sync_all()?;
         fs::rename(new, directory.join(NAME))?;
         File::open(directory)?.sync_all()
+    }
+}
+
+/// Moves what is left of a replaced member into a subdirectory that is named after its successor.
+/// Other files stay, because they may be the application's.
+pub(crate) fn set_aside(directory: &Path, successor: NodeId) -> io::Result<()> {
+    let aside = directory.join(format!("replaced-by-{}", successor.0));
+    for entry in fs::read_dir(directory)? {
+        let name = entry?.file_name();
+        if name.to_str().is_some_and(is_file_of_node) {
+            fs::create_dir_all(&aside)?;
+            fs::rename(directory.join(&name), aside.join(&name))?;
+        }
+    }
+    File::open(directory)?.sync_all()
+}
+
+fn is_file_of_node(name: &str) -> bool {
+    match name.split_once('-') {
+        Some(("log" | "snapshot", number)) => {
+            number.len() == 16 && u64::from_str_radix(number, 16).is_ok()
+        }
+        _ => [NAME, "applied", "outline", "runs", "peers"].contains(&name),
     }
 }

@@ -6,7 +6,7 @@ use std::path::Path;
 use synod_replica::Halt;
 
 use crate::engine::{self, Exclusion, Stop};
-use crate::{Config, Error, ErrorKind};
+use crate::{Error, ErrorKind};
 
 /// Says why the engine has stopped, or has not started.
 pub(crate) fn describe_stop(error: engine::Error) -> String {
@@ -42,12 +42,11 @@ pub(crate) fn with_remedy(why: Exclusion) -> String {
     ))
 }
 
-pub(crate) fn data_lost(config: &Config) -> Error {
+pub(crate) fn data_lost(id: u64, directory: &Path) -> Error {
     Error::Start(ErrorKind::Removed.label(format!(
-        "node {} has run before, but its data in {} is gone, so it must not vote; remove it from \
-         the cluster, and add a node with a new ID",
-        config.id,
-        config.data_dir.display()
+        "node {id} has run before, but its data in {} is gone, so it must not vote; remove it from \
+         the cluster, and add a node with a new ID, or use `auto_replace`",
+        directory.display()
     )))
 }
 

@@ -62,14 +62,19 @@ pub mod engine;
 mod error;
 mod error_sources;
 mod failures;
+mod identity;
+#[doc(hidden)]
+pub mod joining;
 mod machine;
 mod node;
+mod peer_port;
 pub mod protocol;
 mod running;
 #[cfg(feature = "sim")]
 pub mod sim;
 mod start;
 mod state;
+mod transport;
 
 pub use config::Config;
 pub use disk_machine::{Commit, DiskStateMachine, Position, StateView};
@@ -78,3 +83,4 @@ pub use error::{BoxError, Error, ErrorKind};
 pub use machine::StateMachine;
 pub use node::{Comparison, Follower, Member, Node, Status, StatusChanges};
 pub use state::sessions::RequestId;
+pub use transport::Transport;

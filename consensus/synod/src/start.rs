@@ -5,36 +5,32 @@
 //! needs too are in `engine/startup.rs`.
 
 use std::collections::BTreeMap;
-use std::net::ToSocketAddrs;
+
 use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{
     AnyOptions, AnyRecord, MemberAttributes, Members, NodeId, Order, ProtocolType, Recovered, Time,
 };
-use synod_net::{Address, Listener, PeerListener, PeerSecurity};
+use synod_net::Address;
 use synod_node::{Arrival, LoneFounder, Past, PeerReport, RunError};
 use synod_wal::{Log, RealDisk};
 
+use crate::config::cluster_id;
 use crate::directory::NodeFile;
 use crate::disk_machine::Storage;
 use crate::engine::{
-    self, ArrivalPort, Directory, DirectoryError, DirectoryState, OpenedDirectory, Pages, Parts,
-    Settings,
+    self, ArrivalPort, Directory, DirectoryError, DirectoryState, OpenedDirectory, Parts, Settings,
 };
 use crate::failures::{data_lost, describe_stop, unusable, with_remedy};
+use crate::running::peer_pages::{PeerPages, STARTED_PAGE};
 use crate::running::service::Library;
 use crate::running::shared::Shared;
 use crate::running::state_files;
 use crate::state::applier::missing_files;
 use crate::state::origin::Origin;
-use crate::state::replicated::{Replicated, SharedState};
-use crate::{Config, Error, ErrorKind, Position, backup};
-
-/// The page of the peer port that says whether a node has run before. Nodes of other releases
-/// request it with the query `cluster=C&id=N` and compare the body with `true`, so path, query and
-/// body must never change.
-const STARTED_PAGE: &str = "/synod/started";
+use crate::state::replicated::Replicated;
+use crate::{Config, Error, ErrorKind, Position, backup, peer_port};
 
 /// How long a node waits for its peers' answers before a first start or `force_new_cluster`.
 const ASK_MAX: Duration = Duration::from_secs(2);
@@ -68,10 +64,7 @@ pub(crate) async fn open(
         settings.limits.compaction.per_snapshot_byte = 0;
     }
     let members = Members::of(founders.keys().copied().map(NodeId));
-    let security = Arc::new(
-        PeerSecurity::open(&config.tls.clone().unwrap_or_default())
-            .map_err(|error| Error::Start(ErrorKind::Never.caused_by("cannot use TLS", error)))?,
-    );
+    let security = peer_port::security(config)?;
     let id = NodeId(config.id);
     let directory = &config.data_dir;
     let cluster = cluster_id(&config.cluster_name, &founders);
@@ -80,7 +73,9 @@ pub(crate) async fn open(
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
     }
-    let everybody = founders.iter().chain([(&config.id, &own)]);
+    // The founders may all be gone by the time that a node joins.
+    let listed = config.admitted.as_ref().and_then(|admitted| admitted.members.as_ref());
+    let everybody = listed.unwrap_or(&founders).iter().chain([(&config.id, &own)]);
     let new_file = NodeFile::new(
         id.0,
         cluster,
@@ -97,8 +92,9 @@ pub(crate) async fn open(
     };
     let has_log = synod_wal::has_log(&*disk).map_err(|error| unusable(directory, error))?;
     match stored_file {
-        Some(_) if !has_log => return Err(data_lost(config)),
+        Some(_) if !has_log => return Err(data_lost(config.id, &config.data_dir)),
         Some(_) => {}
+        None if config.admitted.is_some() => {}
         None => {
             check_first_start(config, &identity, &own, &founders, settings.founders_digest).await?
         }
@@ -109,6 +105,8 @@ pub(crate) async fn open(
     file.is_restored |= state == DirectoryState::Restored;
     file.origin = state_files::examine(shared, &machine, position, state, &members, file.origin)?;
     shared.volume.attach(&disk);
+    file.founders.clone_from(&config.founders);
+    file.configured_id = config.configured_id.or(file.configured_id);
     let log_identity = synod_wal::Identity { cluster, node: id };
     match (state, &config.backup) {
         (DirectoryState::Restored, Some(path)) => {
@@ -131,7 +129,7 @@ pub(crate) async fn open(
     };
     let OpenedDirectory { mut log, applied, mut found, run } =
         locked.open(protocol, |_| ()).map_err(|error| match error {
-            DirectoryError::LostLog => data_lost(config),
+            DirectoryError::LostLog => data_lost(config.id, &config.data_dir),
             DirectoryError::Run(RunError::Excluded(why)) => Error::Start(with_remedy(why)),
             DirectoryError::Log(error) => Error::of_log(error),
             DirectoryError::Io(_, source) | DirectoryError::Run(RunError::Io { source, .. }) => {
@@ -178,11 +176,19 @@ pub(crate) async fn open(
         config.scrub_interval,
         |_| (),
     ));
+    let pages = PeerPages {
+        shared: shared.clone(),
+        identity: identity.clone(),
+        founders: config.addresses()?.0,
+        met_before: file.peers().levels.into_keys().collect(),
+        is_restart: matches!(state, DirectoryState::Used | DirectoryState::Forced),
+        is_restored: file.is_restored,
+    };
     let parts = Parts {
         name: id.0.to_string(),
-        listeners: vec![listen(config, &own)?],
+        listeners: peer_port::listen(config, &own)?,
         identity,
-        pages: pages(cluster, shared.state.clone()),
+        pages: pages.into_handler(),
         protocol,
         config: protocol_config,
         settings,
@@ -225,7 +231,8 @@ async fn check_first_start(
         // name digest 0 stands for a node without a name.
         let founder =
             LoneFounder { id: identity.me, cluster: identity.cluster, founders_digest, name: 0 };
-        ArrivalPort::listen(identity.clone(), vec![listen(config, own)?], founder).await
+        peer_port::check_reachable(config, identity, own).await?;
+        ArrivalPort::listen(identity.clone(), peer_port::listen(config, own)?, founder).await
     } else {
         let answers = ask_peers(identity, founders.clone()).await;
         answers
@@ -235,7 +242,7 @@ async fn check_first_start(
             .collect()
     };
     if Arrival::choose(Past::MustCreate, &reports) == Arrival::Refuse {
-        return Err(data_lost(config));
+        return Err(data_lost(config.id, &config.data_dir));
     }
     Ok(())
 }
@@ -251,12 +258,15 @@ fn directory_state(
     let (founders, _) = config.addresses()?;
     let is_founder = founders.contains_key(&config.id);
     let restores = config.backup.is_some() && is_founder;
+    let is_replacement = config.admitted.as_ref().is_some_and(|admitted| admitted.is_replacement);
     let why = match found {
         Some(file) if restores && !file.is_restored => {
             "has data, and `restore_from` needs an empty directory".to_owned()
         }
         Some(_) if config.is_forced => return Ok(DirectoryState::Forced),
         Some(_) => return Ok(DirectoryState::Used),
+        // The files of the replaced member hold only committed commands, as after a restart.
+        None if is_replacement => return Ok(DirectoryState::New),
         None if position.index > 0 => format!(
             "is empty, but the files of `{name}` have commands up to index {}. Put the directory \
              back; or move those files away, if this is to be a new node",
@@ -327,13 +337,6 @@ fn continue_alone(
     Ok(())
 }
 
-/// Derives the cluster ID, which is equal on all nodes with the same cluster name and founders'
-/// IDs.
-fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
-    let ids: Vec<u8> = founders.keys().flat_map(|id| id.to_le_bytes()).collect();
-    u64::from(crc32c::crc32c(name.as_bytes())) << 32 | u64::from(crc32c::crc32c(&ids))
-}
-
 /// Hashes the founders' addresses, to distinguish clusters with the same name and IDs. The cluster
 /// ID cannot include the addresses, because existing data directories store it without them.
 fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
@@ -362,33 +365,6 @@ fn options_of(protocol: &'static ProtocolType, settings: &Settings) -> AnyOption
         protocol.set_option(&mut options, name, "on");
     }
     options
-}
-
-/// Binds the peer port: at `config.listen` if that is set, and otherwise at the node's own address.
-fn listen(config: &Config, own: &Address) -> Result<PeerListener, Error> {
-    let shown = config.listen.map_or(own.authority(), |address| address.to_string());
-    let listener = shown.to_socket_addrs().and_then(|mut addresses| {
-        synod_net::listen(addresses.next().ok_or(std::io::ErrorKind::AddrNotAvailable)?, false)
-    });
-    let listener =
-        listener.map_err(|error| Error::start(format!("cannot listen on {shown}: {error}")))?;
-    Ok(PeerListener { listener: Listener::Tcp(listener), is_tls: config.tls.is_some() })
-}
-
-/// Returns the handler that serves [`STARTED_PAGE`] to the nodes of this cluster.
-fn pages(cluster: u64, state: Arc<SharedState>) -> Pages {
-    Box::new(move |path, query| {
-        if path != STARTED_PAGE {
-            return None;
-        }
-        let id: u64 = query.strip_prefix(&format!("cluster={cluster}&id="))?.parse().ok()?;
-        let has_run = state
-            .members
-            .lock()
-            .get(&id)
-            .is_some_and(|member| member.has_started() || member.is_tombstone());
-        Some(Box::pin(std::future::ready(has_run.to_string())))
-    })
 }
 
 /// A running peer's answer to a request for [`STARTED_PAGE`].

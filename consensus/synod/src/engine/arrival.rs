@@ -46,6 +46,23 @@ impl ArrivalPort {
         ArrivalPort { transport: Transport::start(identity, listeners, receiver.clone()), receiver }
     }
 
+    /// As [`ArrivalPort::open`], with one page that never changes.
+    pub(crate) fn with_page(
+        identity: Identity,
+        listeners: Vec<PeerListener>,
+        path: String,
+        body: String,
+        hosts: Vec<String>,
+    ) -> ArrivalPort {
+        let pages: Pages = Box::new(move |asked, _| {
+            if asked != path {
+                return None;
+            }
+            Some(Box::pin(std::future::ready(body.clone())))
+        });
+        ArrivalPort::open(identity, listeners, pages, hosts)
+    }
+
     /// The members that have dialled this address.
     #[must_use]
     pub fn callers(&self) -> Vec<Caller> {

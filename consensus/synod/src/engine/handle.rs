@@ -1,6 +1,7 @@
 //! The handle of an engine: queues requests for its event loop, and shows what that has published.
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 
 use bytes::Bytes;
 use parking_lot::{Mutex, RwLock};
@@ -282,6 +283,13 @@ impl<W: Send + 'static> Engine<W> {
     #[must_use]
     pub fn disk_numbers(&self) -> &DiskNumbers {
         &self.0.disk
+    }
+
+    /// Whether this peer has sent a message since the engine started.
+    #[must_use]
+    pub fn has_heard_from(&self, id: NodeId) -> bool {
+        let links = &self.0.cluster.read().links;
+        links.iter().any(|(peer, numbers)| *peer == id && numbers.received_bytes.load(Relaxed) > 0)
     }
 
     /// The metrics of each peer.

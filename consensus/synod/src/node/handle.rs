@@ -5,6 +5,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
+use parking_lot::RwLock;
 use synod_core::{Described, ProtocolType};
 
 use super::threads::Threads;
@@ -28,11 +29,16 @@ const KEPT_BUFFER_BYTES: usize = 64 << 10;
 /// Clones share the node, and so do the futures of its proposals. Dropping the last of them stops
 /// it, and waits until its files are closed. Every node takes requests, and forwards them to the
 /// leader if necessary.
+///
+/// Every future may be dropped at any time. A proposal, a membership change, a snapshot or a backup
+/// that has begun may still take effect.
 pub struct Node<S: DiskStateMachine>(Arc<NodeInner<S>>);
 
 struct NodeInner<S> {
     threads: Threads,
-    machine: Arc<MachineLock<S>>,
+    /// `None` once `shutdown` has released the state machine. A query may call `read_stale` again,
+    /// so readers lock this recursively.
+    machine: RwLock<Option<Arc<MachineLock<S>>>>,
 }
 
 impl<S: DiskStateMachine> Node<S> {
@@ -40,11 +46,20 @@ impl<S: DiskStateMachine> Node<S> {
     /// nodes.
     ///
     /// It returns once the state machine has what this node knows to be committed,
-    /// and does not wait for the other nodes.
+    /// and does not wait for the other nodes. Only a start without data waits for them, with
+    /// [`Config::join`] or [`Config::auto_replace`]. Dropping the future stops the node.
     ///
     /// # Errors
     /// [`Error::Start`] if the configuration, the data directory or the address cannot be used, or
     /// the state machine cannot read its snapshot or its log.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let founders = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
+    /// let node = Node::start(Config::new(1, "data", founders), List::default()).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn start(config: Config, machine: S) -> Result<Node<S>, Error> {
         Node::start_with::<Raft>(config, machine).await
     }
@@ -54,13 +69,21 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::start`].
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let config = Config::new(1, "data", [(1, "10.0.0.1:7001")]);
+    /// let node = Node::start_with::<synod::protocol::MultiPaxos>(config, List::default()).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn start_with<P: Described + Send + 'static>(
         config: Config,
         machine: S,
     ) -> Result<Node<S>, Error> {
         let machine = Arc::new(MachineLock::new(machine));
         let threads = Threads::start(ProtocolType::of::<P>(), config, machine.clone()).await?;
-        Ok(Node(Arc::new(NodeInner { threads, machine })))
+        Ok(Node(Arc::new(NodeInner { threads, machine: RwLock::new(Some(machine)) })))
     }
 
     pub(super) fn shared(&self) -> &Arc<Shared> {
@@ -74,9 +97,23 @@ impl<S: DiskStateMachine> Node<S> {
     /// reply it is durable on a majority. The request timeout ends when it is committed: a slow
     /// state machine only delays the reply.
     ///
+    /// # Cancellation
+    /// Dropping the future does not withdraw the command, but the node may stop retrying it. So the
+    /// command is applied once or not at all, as after [`Error::Timeout`].
+    ///
     /// # Errors
     /// After [`Error::Timeout`] and [`Error::Stopped`] the command may or may not be applied; after
     /// any other it is not.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// // Both commands are in flight, and can share one write to the disk.
+    /// let first = node.propose(Push(1));
+    /// let second = node.propose(Push(2));
+    /// println!("{} {}", first.await?, second.await?);
+    /// # Ok(()) }
+    /// ```
     pub fn propose(
         &self,
         command: S::Command,
@@ -91,6 +128,17 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Errors
     /// As [`Node::propose`], and [`Error::Refused`] if the client has sent a later request since.
     /// After [`Error::ReplyLost`] the command is applied.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let id = RequestId { client: 4711, sequence: 1 };
+    /// let length = match node.propose_once(id, Push(1)).await {
+    ///     Err(error) if error.kind() == ErrorKind::Retry => node.propose_once(id, Push(1)).await?,
+    ///     outcome => outcome?,
+    /// };
+    /// # Ok(()) }
+    /// ```
     pub fn propose_once(
         &self,
         id: RequestId,
@@ -141,6 +189,13 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// [`Error::Unavailable`] or [`Error::Timeout`] without a quorum.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let last = node.read(|list| list.items.last().copied()).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn read<R>(&self, query: impl FnOnce(&S) -> R) -> Result<R, Error> {
         let shared = self.shared();
         shared.barrier().await?;
@@ -148,30 +203,77 @@ impl<S: DiskStateMachine> Node<S> {
         // asynchronously for the applier's current job.
         for _ in 0..READ_ATTEMPTS {
             let next = shared.state.jobs.progress().done + 1;
-            if self.0.machine.has_writer() {
+            let has_writer =
+                self.0.machine.read_recursive().as_deref().is_some_and(MachineLock::has_writer);
+            if has_writer {
                 shared.has_waiting_reader.store(true, Relaxed);
                 shared.jobs_done(next).await?;
             }
         }
-        Ok(self.read_stale(query))
+        self.try_read_stale(query)
     }
 
     /// Reads this node's state, also without a quorum. It may be arbitrarily old. It blocks while a
     /// batch is applied.
+    ///
+    /// # Panics
+    /// If [`Node::shutdown`] has released a state machine with files. Use [`Node::try_read_stale`]
+    /// where a read may run beside a shutdown.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let length = node.read_stale(|list| list.items.len());
+    /// # Ok(()) }
+    /// ```
     pub fn read_stale<R>(&self, query: impl FnOnce(&S) -> R) -> R {
-        self.0.machine.read(query)
+        self.try_read_stale(query).expect("`read_stale` was called after `shutdown`")
+    }
+
+    /// As [`Node::read_stale`], with an error instead of a panic.
+    ///
+    /// # Errors
+    /// [`Error::Stopped`] if [`Node::shutdown`] has released the state machine.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let length = node.try_read_stale(|list| list.items.len())?;
+    /// # Ok(()) }
+    /// ```
+    pub fn try_read_stale<R>(&self, query: impl FnOnce(&S) -> R) -> Result<R, Error> {
+        match &*self.0.machine.read_recursive() {
+            Some(machine) => Ok(machine.read(query)),
+            None => Err(Error::Stopped(self.shared().stop_reason().expect("the node has stopped"))),
+        }
     }
 
     /// Hands over leadership if this node has it, stops the node, and waits until its data
     /// directory is closed.
     ///
+    /// It then drops a state machine with files, even if the node has failed or has other handles,
+    /// so you can open the database again. A state in memory stays readable.
+    ///
     /// # Errors
     /// As [`Node::stopped`].
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// tokio::signal::ctrl_c().await?;
+    /// node.shutdown().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn shutdown(&self) -> Result<(), Error> {
         // Without a successor the others hold an election.
         let _ = self.shared().engine.hand_over().await;
         self.shared().engine.stop();
-        self.stopped().await
+        let outcome = self.stopped().await;
+        if !S::IS_IN_MEMORY {
+            // The threads have ended, so this is the last reference. The lock waits for queries.
+            *self.0.machine.write() = None;
+        }
+        outcome
     }
 
     /// Waits until the node has stopped.
@@ -179,6 +281,16 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Errors
     /// [`Error::Stopped`] if it was removed or is on another history than its cluster, its disk has
     /// failed, or the state machine has failed.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// match node.stopped().await {
+    ///     Err(error) if error.kind() == ErrorKind::Removed => println!("not restarting: {error}"),
+    ///     outcome => outcome?,
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn stopped(&self) -> Result<(), Error> {
         self.shared().ended().await.map_err(Error::Stopped)
     }

@@ -10,7 +10,7 @@ use super::handle::Node;
 use crate::DiskStateMachine;
 
 /// The leader's view of another member.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Follower {
     /// Its ID.
@@ -27,6 +27,15 @@ pub struct Follower {
 
 impl<S: DiskStateMachine> Node<S> {
     /// The replication progress of each other member; empty unless this node is the leader.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// for follower in node.followers().await {
+    ///     println!("node {} is {} entries behind", follower.id, follower.lag);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub async fn followers(&self) -> Vec<Follower> {
         let engine = &self.shared().engine;
         let committed = engine.status().decided;
@@ -48,6 +57,13 @@ impl<S: DiskStateMachine> Node<S> {
     }
 
     /// The node's metrics in the Prometheus text format. All names begin with `synod_`.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// assert!(node.metrics().await.contains("synod_has_leader"));
+    /// # Ok(()) }
+    /// ```
     pub async fn metrics(&self) -> String {
         let followers = self.followers().await;
         let status = self.status();

@@ -1,5 +1,25 @@
 //! The API of a running node.
 
+/// The hidden beginning of the examples on `Node`'s methods: a state machine, and a function with a
+/// `node` of it.
+macro_rules! example_setup {
+    () => {
+        " # use synod::*;
+ # #[derive(Default)]
+ # struct List { items: Vec<u64> }
+ # #[derive(serde::Serialize, serde::Deserialize)]
+ # struct Push(u64);
+ # impl StateMachine for List {
+ #     type Command = Push;
+ #     type Reply = usize;
+ #     fn apply(&mut self, push: Push) -> usize { self.items.push(push.0); self.items.len() }
+ #     fn snapshot(&self) -> Vec<u8> { encode(&self.items) }
+ #     fn restore(&mut self, bytes: &[u8]) -> Result<(), BoxError> { Ok(self.items = decode(bytes)?) }
+ # }
+ # async fn example(node: Node<List>) -> Result<(), BoxError> {"
+    };
+}
+
 mod handle;
 mod members;
 mod metrics;

@@ -3,7 +3,7 @@
 use std::pin::Pin;
 use std::task::{Context, Poll};
 
-use futures_util::stream::{self, BoxStream, Stream, StreamExt};
+use futures_util::stream::{self, BoxStream, FusedStream, Stream, StreamExt};
 use synod_core::NodeId;
 
 use super::handle::Node;
@@ -12,7 +12,7 @@ use crate::state::version::Version;
 use crate::{DiskStateMachine, Error};
 
 /// A node's view of the cluster, which may be out of date.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Status {
     /// This node.
@@ -32,7 +32,7 @@ pub struct Status {
 }
 
 /// A member of the cluster.
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Member {
     /// Its ID.
@@ -51,6 +51,18 @@ impl StatusChanges {
     /// Waits for the next status; `None` after the one that says why the node has stopped.
     pub async fn next(&mut self) -> Option<Status> {
         self.0.next().await
+    }
+}
+
+impl std::fmt::Debug for StatusChanges {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("StatusChanges").finish_non_exhaustive()
+    }
+}
+
+impl FusedStream for StatusChanges {
+    fn is_terminated(&self) -> bool {
+        self.0.is_terminated()
     }
 }
 
@@ -100,6 +112,14 @@ fn status_of(shared: &Shared) -> Status {
 
 impl<S: DiskStateMachine> Node<S> {
     /// This node's view of the cluster.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let status = node.status();
+    /// let is_leader = status.leader == Some(status.id);
+    /// # Ok(()) }
+    /// ```
     #[must_use]
     pub fn status(&self) -> Status {
         status_of(self.shared())
@@ -107,6 +127,16 @@ impl<S: DiskStateMachine> Node<S> {
 
     /// The present status, and then each that differs from the one before. A slow reader gets only
     /// the newest.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let mut changes = node.status_changes();
+    /// while let Some(status) = changes.next().await {
+    ///     println!("leader: {:?}", status.leader);
+    /// }
+    /// # Ok(()) }
+    /// ```
     pub fn status_changes(&self) -> StatusChanges {
         let changes =
             stream::unfold((self.shared().clone(), None::<Status>), |(shared, last)| async move {
@@ -132,6 +162,13 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::stopped`].
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// node.while_leader(|term| async move { println!("leading in term {term}") }).await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn while_leader<F: Future<Output = ()>>(
         &self,
         mut task: impl FnMut(u64) -> F,

@@ -19,7 +19,7 @@ use crate::running::shared::Shared;
 use crate::state::applier::Applier;
 use crate::state::machine_lock::MachineLock;
 use crate::state::replicated::Replicated;
-use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, start};
+use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Transport, identity, start};
 
 /// How long dropping a library node waits for its state machine to end the present batch.
 const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
@@ -43,12 +43,24 @@ impl Threads {
         config: Config,
         machine: Arc<MachineLock<S>>,
     ) -> Result<Threads, Error> {
+        let reservation = config.transport.as_ref().map(Transport::reserve).transpose()?;
+        let files = machine.clone();
+        let position = move || {
+            files.read(S::applied_position).map_err(|error| {
+                Error::Start(ErrorKind::Application.caused_by("cannot read its position", error))
+            })
+        };
+        let config = identity::resolve(protocol, config, position).await?;
         let shared = Arc::new(Shared::new(config, Application::of::<S>())?);
         let theirs = shared.clone();
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
-        thread
-            .spawn(move || theirs.end(guarded(|| run(protocol, &theirs, machine))))
-            .map_err(Error::start)?;
+        let work = move || {
+            let outcome = guarded(|| run(protocol, &theirs, machine));
+            // Whoever sees the end may start another node on the same transport at once.
+            drop(reservation);
+            theirs.end(outcome);
+        };
+        thread.spawn(work).map_err(Error::start)?;
         // From here on, an error or a cancelled start drops `threads`, which stops the node.
         let threads = Threads { shared };
         match threads.shared.replayed().await {

@@ -15,7 +15,7 @@ use crate::state::replicated::SnapshotAttempts;
 use crate::{BoxError, DiskStateMachine, Error, ErrorKind, backup};
 
 /// The result of [`Node::compare_states`].
-#[derive(Clone, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
 #[non_exhaustive]
 pub struct Comparison {
     /// The digest of each node that has answered.
@@ -39,6 +39,13 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Errors
     /// [`Error::Snapshot`] if it cannot be written or restored; [`Error::Refused`] while a member
     /// runs Synod 0.2; otherwise as [`Node::read`].
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let index = node.snapshot().await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn snapshot(&self) -> Result<u64, Error> {
         let shared = self.shared();
         shared.barrier().await?;
@@ -81,6 +88,15 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// [`Error::Snapshot`] if it cannot be written; otherwise as [`Node::read`].
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// node.backup("list.backup").await?;
+    /// // Later, to found a new cluster:
+    /// let config = Config::new(1, "new", [(1, "10.0.0.1:7001")]).restore_from("list.backup");
+    /// # Ok(()) }
+    /// ```
     pub async fn backup(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
         self.shared().barrier().await?;
         self.backup_stale(path).await
@@ -90,6 +106,13 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// [`Error::Snapshot`] if it cannot be written, or this node is being repaired.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// node.backup_stale("last-resort.backup").await?;
+    /// # Ok(()) }
+    /// ```
     pub async fn backup_stale(&self, path: impl Into<PathBuf>) -> Result<(), Error> {
         let shared = self.shared();
         let path = path.into();
@@ -107,10 +130,8 @@ impl<S: DiskStateMachine> Node<S> {
         let capture = shared.or_stopped(captured.await.ok()).await?;
         let capture = capture.map_err(|why| failed(ErrorKind::Application, &why))?;
         let theirs = shared.clone();
-        let written = shared
-            .runtime()
-            .spawn_blocking(move || backup::write(&path, capture, &theirs))
-            .await;
+        let written =
+            shared.runtime().spawn_blocking(move || backup::write(&path, capture, &theirs)).await;
         let Err(error) = written.unwrap_or_else(|panic| Err(panic.into())) else { return Ok(()) };
         let kind = kind_of(&error);
         // A wrapped error is the view's own, which the application may want to downcast.
@@ -129,6 +150,14 @@ impl<S: DiskStateMachine> Node<S> {
     ///
     /// # Errors
     /// As [`Node::propose`].
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// let comparison = node.compare_states().await?;
+    /// assert!(!comparison.differs() && comparison.missing.is_empty());
+    /// # Ok(()) }
+    /// ```
     pub async fn compare_states(&self) -> Result<Comparison, Error> {
         let shared = self.shared();
         shared.barrier().await?;

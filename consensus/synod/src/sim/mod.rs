@@ -81,6 +81,15 @@ pub struct Simulation<S> {
     machine: PhantomData<fn() -> S>,
 }
 
+impl<S> Debug for Simulation<S> {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Simulation")
+            .field("seeds", &self.campaign.seeds)
+            .field("duration", &self.campaign.duration)
+            .finish_non_exhaustive()
+    }
+}
+
 /// Erases the state machine's type from a function of it.
 fn of_machine<S: 'static, T>(function: impl Fn(&S) -> T + 'static) -> OfMachine<T> {
     Rc::new(move |machine| function(machine.downcast_ref().expect("it is of the present version")))

@@ -40,7 +40,7 @@ impl fmt::Display for Summary {
 }
 
 /// What went wrong in a run.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 #[non_exhaustive]
 pub enum FailureKind {
     /// The same commands gave different states or replies.

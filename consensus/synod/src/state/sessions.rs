@@ -14,7 +14,7 @@ const SESSIONS_MAX: usize = 100_000;
 pub(crate) const NO_REPLY: &[u8] = crate::encoding::MAGIC;
 
 /// Identifies a request across retries, nodes and restarts.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, Serialize, Deserialize)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash, Serialize, Deserialize)]
 pub struct RequestId {
     /// The client; a random number will do.
     pub client: u64,

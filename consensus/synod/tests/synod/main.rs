@@ -2,8 +2,10 @@
 
 mod copies;
 mod encoding;
+mod errors;
 mod existing_data;
 mod fixtures;
+mod joining;
 mod ledger;
 mod nodes;
 mod on_disk;
@@ -16,5 +18,6 @@ mod sim_protocol;
 mod site;
 mod slow;
 mod table;
+mod transport;
 mod upgrades;
 mod versions;

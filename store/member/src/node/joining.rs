@@ -16,7 +16,7 @@ use synod_front::values::Address;
 use synod_net::{Identity, PeerSecurity};
 use synod_node::{Arrival, LoneFounder, Past, PeerReport, name_digest};
 
-use super::cluster_page::{ANSWER_MAX, ListedMember, Page, PageError, ask};
+use super::cluster_page::{self, ANSWER_MAX, ListedMember, Page, PageError, ask};
 use super::founder;
 use crate::config::{ClusterState, Settings};
 use crate::error::MemberError;
@@ -220,7 +220,7 @@ async fn join(
     security: &PeerSecurity,
 ) -> Result<Membership, MemberError> {
     let page = any_page(others, security).await?;
-    page.check_protocol(settings)?;
+    cluster_page::check_protocol(&page, settings)?;
     let mut ours =
         settings.founding.cluster.members.get(&settings.name).cloned().unwrap_or_default();
     ours.sort();
@@ -245,7 +245,7 @@ async fn join(
         cluster_id = format!("{:x}", page.cluster),
         "joining a running cluster"
     );
-    Ok(page.membership(settings, known.id))
+    Ok(cluster_page::membership(&page, settings, known.id))
 }
 
 /// The first description that any of the others returns.

@@ -3,12 +3,11 @@
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::{Arc, Once};
 
+use synod::joining::page::{CLUSTER_PAGE, ListedMember, Page};
 use synod_core::Managed as _;
 use synod_front::backend::{Backend, MemberInfo};
 use synod_front::service::ETCD_VERSION;
-use synod_kv::op::MemberAttributes;
 use synod_net::{MEMBERSHIP_PATH, PageFuture};
-use synod_node::Vacancy;
 
 use super::{Handle, cluster_page, corruption};
 use crate::replace::join_handler::JoinHandler;
@@ -34,7 +33,7 @@ impl Handle {
         let body = match path {
             "/version" => self.version_json(),
             "/members" => self.members_json(),
-            "/synod/cluster" => self.cluster_json(join_handler),
+            CLUSTER_PAGE => self.cluster_json(join_handler),
             cluster_page::RESTORE_PAGE => join_handler.restored_from.clone()?,
             MEMBERSHIP_PATH => {
                 return Some(Box::pin(join_handler.clone().answer(self.clone(), query.to_owned())));
@@ -65,39 +64,31 @@ impl Handle {
     }
 
     /// Describes the cluster for a process without data, which decides from it whether it may
-    /// start. `cluster_page` parses this text.
+    /// start.
     fn cluster_json(&self, join_handler: &JoinHandler) -> String {
         let history = self.history();
         let mut members = self.members();
         let store = self.0.store.read();
         members
             .extend(self.engine().joining().iter().map(|id| self.0.describe(&store, *id, false)));
-        let vacancies: Vec<_> = store.members().values().filter_map(Vacancy::read).collect();
         let described = |member: &MemberInfo| {
-            let started =
-                store.members().get(&member.id.0).is_some_and(MemberAttributes::has_started);
-            let is_successor = vacancies.iter().any(|vacancy| vacancy.successor == member.id);
-            serde_json::json!({
-                "id": format!("{:x}", member.id.0),
-                "name": member.name,
-                "peerURLs": member.peer_urls,
-                "started": started,
-                "claimed": is_successor || join_handler.has_met(self, member.id),
-            })
+            let urls = member.peer_urls.iter().filter_map(|url| url.parse().ok()).collect();
+            let mut listed = ListedMember::from_table(member.id, urls, store.members());
+            listed.name.clone_from(&member.name);
+            listed.is_claimed |= join_handler.has_met(self, member.id);
+            listed
         };
-        let founders: Vec<_> = self.0.founders.iter().map(described).collect();
-        let members: Vec<_> = members.iter().map(described).collect();
-        let page = serde_json::json!({
-            "cluster": format!("{:x}", self.0.identity.cluster),
-            "protocol": self.0.contract.protocol,
-            "founders": founders,
-            "members": members,
-            "leads": self.engine().status().coordinator == Some(self.0.identity.member),
-            "replaying": join_handler.is_replaying(self),
-            "restored": join_handler.is_restored(),
-            "history": history.map(|identity| format!("{identity:x}")),
-        });
-        page.to_string() + "\n"
+        let page = Page {
+            cluster: self.0.identity.cluster,
+            protocol: self.0.contract.protocol.to_owned(),
+            founders: self.0.founders.iter().map(described).collect(),
+            members: members.iter().map(described).collect(),
+            leads: Some(self.engine().status().coordinator == Some(self.0.identity.member)),
+            is_replaying: join_handler.is_replaying(self),
+            is_restored: join_handler.is_restored(),
+            history,
+        };
+        page.to_json()
     }
 
     /// Lists the members in the format of etcd's `/members`.

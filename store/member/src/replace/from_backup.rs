@@ -12,6 +12,8 @@ use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
 use synod::engine::ArrivalPort;
+use synod::joining::candidate::{self, LISTEN_FIRST, REPORT};
+use synod::joining::remote::{Answer, RETRY, Survey};
 use synod_backup::host::Host;
 use synod_backup::{
     Bucket, Client, Error, Progress, Restore, RestorePoint, Restored, System, Target,
@@ -21,8 +23,7 @@ use synod_net::PeerSecurity;
 use synod_node::{Arrival, Past, PeerReport};
 use tokio::sync::oneshot;
 
-use super::applicant::{self, LISTEN_FIRST, REPORT};
-use super::remote::{Answer, RETRY, Survey};
+use super::applicant;
 use crate::config::{ClusterState, RestoreOptions, Settings};
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
@@ -132,7 +133,7 @@ async fn agree(
     tokio::time::sleep(LISTEN_FIRST).await;
     let mut report_at = Instant::now() + RETRY * 3;
     loop {
-        let survey = applicant::survey(&known, port, urls, security).await;
+        let survey = candidate::survey(&known, port, urls, security).await;
         let reports: Vec<_> = survey.0.iter().map(|(_, answer)| report(answer)).collect();
         let cluster_exists = reports.iter().any(|report| {
             matches!(report, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded)

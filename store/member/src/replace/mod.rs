@@ -1,5 +1,5 @@
 //! `--auto-replace` and `--auto-scale`: the input and output around the decisions of
-//! [`synod_node`].
+//! [`synod_node`]. The requests between the processes are in `synod::joining`.
 //!
 //! | module | what |
 //! |---|---|
@@ -7,26 +7,26 @@
 //! | `applicant` | a process without data |
 //! | `from_backup` | such a process with `--restore-url` |
 //! | `join_handler` | a running member's answers to it |
-//! | `remote` | the requests between the two |
 //! | `scale` | the client of `synod scale` |
 
 mod applicant;
 pub(crate) mod from_backup;
 pub(crate) mod join_handler;
-mod remote;
+
 pub(crate) mod scale;
 
 use std::sync::Arc;
 
+use synod::joining::remote::Survey;
 use synod_net::PeerSecurity;
 use synod_node::{Exclusion, Past, Stop, manages_members};
 use synod_wal::LogError;
 
-use self::remote::Survey;
 use crate::config::{ClusterState, Settings};
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
 use crate::layout::{self, LayoutLock, Paths, leftovers};
+use crate::node::cluster_page;
 
 /// Whether a member that has ended with this error should try to replace itself.
 pub(crate) fn may_replace(settings: &Settings, error: &MemberError) -> bool {
@@ -165,9 +165,10 @@ async fn recover_identity(
     let survey = Survey::take(&applicant::others(settings), security).await;
     let configured = Membership::from_flags(settings);
     let rebuilt = match survey.pages().find(|page| page.cluster == owner.cluster) {
-        Some(page) => {
-            Membership { protocol: page.protocol.clone(), ..page.membership(settings, owner.node) }
-        }
+        Some(page) => Membership {
+            protocol: page.protocol.clone(),
+            ..cluster_page::membership(page, settings, owner.node)
+        },
         None if (configured.cluster, configured.member) == (owner.cluster, owner.node) => {
             configured
         }

@@ -4,11 +4,11 @@
 use std::collections::BTreeSet;
 use std::time::{Duration, Instant};
 
+use synod::joining::remote::{self, RETRY, RequestError, Survey};
 use synod_net::{Address, PeerSecurity, PeerTls};
 use synod_node::{Decline, MemberReply, MemberRequest};
 use synod_tls::client::ClientFiles;
 
-use super::remote::{self, RETRY, RequestError, Survey};
 use crate::config::InitialCluster;
 
 /// How long `synod scale` waits for a leader while it knows of no member to remove.

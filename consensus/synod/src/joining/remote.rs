@@ -10,10 +10,10 @@ use synod_net::http::{Connection, Request};
 use synod_net::{Address, MEMBERSHIP_PATH, PeerSecurity};
 use synod_node::{MemberReply, MemberRequest};
 
-use crate::node::cluster_page::{self, ANSWER_MAX, Page};
+use super::page::{self, ANSWER_MAX, CLUSTER_PAGE, Page};
 
 /// The pause between two attempts.
-pub(super) const RETRY: Duration = Duration::from_millis(200);
+pub const RETRY: Duration = Duration::from_millis(200);
 /// How long the leader may take to answer a process that is not a member.
 const REPLY_MAX: Duration = Duration::from_secs(5);
 /// How the leader refuses a request with another token. Other releases compare this text byte for
@@ -24,7 +24,7 @@ const WRONG_TOKEN_WIRE_TEXT: &str = "--initial-cluster-token is not the token of
 /// Why a request to join or to scale got no reply. The `Display` text is for operators, and may be
 /// reworded.
 #[derive(Debug, PartialEq, Eq, thiserror::Error)]
-pub(super) enum RequestError {
+pub enum RequestError {
     /// The request has another token than the cluster, so a retry cannot succeed.
     #[error("--initial-cluster-token is not the token of this cluster")]
     WrongToken,
@@ -34,18 +34,28 @@ pub(super) enum RequestError {
 }
 
 /// What answers at a peer URL.
-pub(super) enum Answer {
+pub enum Answer {
+    /// A running member.
     Member(Page),
-    /// A process without data, and the cluster that it would create; `None` if it may only join.
+    /// A process without data.
     Waiting {
+        /// The ID that the process applies with.
         id: NodeId,
+        /// The cluster that the process would create; `None` if it may only join.
         creates: Option<u64>,
     },
+    /// Nothing usable, for this reason.
     Failed(String),
 }
 
+/// What a process without data serves in place of a description of its cluster: see
+/// [`Answer::Waiting`]. The leader verifies by the ID who holds the address.
+pub fn waiting_page(id: NodeId, creates: Option<u64>) -> String {
+    serde_json::json!({ "applicant": id.0, "creates": creates }).to_string()
+}
+
 /// Asks one peer URL whether a member or a process without data is there.
-pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
+pub async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
     let waiting = |body: &str| {
         let value: Value = serde_json::from_str(body).ok()?;
         Some(Answer::Waiting {
@@ -53,11 +63,11 @@ pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
             creates: value["creates"].as_u64(),
         })
     };
-    let body = match cluster_page::fetch(address, "/synod/cluster", security, ANSWER_MAX).await {
+    let body = match page::fetch(address, CLUSTER_PAGE, security, ANSWER_MAX).await {
         Ok(body) => body,
         Err(why) => return Answer::Failed(why),
     };
-    if let Some(page) = cluster_page::parse(&body) {
+    if let Some(page) = page::parse(&body) {
         return Answer::Member(page);
     }
     waiting(&body)
@@ -65,12 +75,12 @@ pub(super) async fn ask(address: &Address, security: &PeerSecurity) -> Answer {
 }
 
 /// One answer from each member.
-pub(super) struct Survey(pub(super) Vec<(Address, Answer)>);
+pub struct Survey(pub Vec<(Address, Answer)>);
 
 impl Survey {
     /// Asks the members with these peer URLs. If none is the leader, it also asks the members that
     /// they name: the leader may have joined later.
-    pub(super) async fn take(listed: &[Vec<Address>], security: &PeerSecurity) -> Survey {
+    pub async fn take(listed: &[Vec<Address>], security: &PeerSecurity) -> Survey {
         // Of a member's URLs, the first that answers counts.
         let ask_member = async |urls: &Vec<Address>| {
             let answers = join_all(urls.iter().map(|url| ask(url, security))).await;
@@ -103,16 +113,18 @@ impl Survey {
         })
     }
 
-    pub(super) fn pages(&self) -> impl Iterator<Item = &Page> {
+    /// The descriptions of all members that have answered.
+    pub fn pages(&self) -> impl Iterator<Item = &Page> {
         self.members().map(|(_, page)| page)
     }
 
-    pub(super) fn leaders(&self) -> impl Iterator<Item = (&Address, &Page)> {
+    /// The members that claim to be the leader.
+    pub fn leaders(&self) -> impl Iterator<Item = (&Address, &Page)> {
         self.members().filter(|(_, page)| page.leads == Some(true))
     }
 
     /// Each member's state, for a message.
-    pub(super) fn summary(&self) -> String {
+    pub fn summary(&self) -> String {
         let describe = |(address, answer): &(Address, Answer)| match answer {
             Answer::Member(page) if page.leads.is_none() => {
                 format!(
@@ -132,7 +144,7 @@ impl Survey {
 ///
 /// # Errors
 /// If the leader cannot be reached, or refuses the request.
-pub(super) async fn post(
+pub async fn post(
     leader: &Address,
     token: &str,
     request: &MemberRequest,
@@ -166,7 +178,7 @@ fn read_reply(body: &[u8]) -> Result<MemberReply, RequestError> {
 }
 
 /// The token and the request in the query of [`post`].
-pub(super) fn read_request(query: &str) -> Option<(String, MemberRequest)> {
+pub fn read_request(query: &str) -> Option<(String, MemberRequest)> {
     let (token, request) = query.split_once('&')?;
     Some((
         String::from_utf8(from_hex(token)?.into()).ok()?,
@@ -175,7 +187,7 @@ pub(super) fn read_request(query: &str) -> Option<(String, MemberRequest)> {
 }
 
 /// The body of the response to [`post`].
-pub(super) fn write_reply(outcome: Result<MemberReply, RequestError>) -> String {
+pub fn write_reply(outcome: Result<MemberReply, RequestError>) -> String {
     let body = match outcome {
         Ok(reply) => serde_json::json!({ "reply": to_hex(&reply.to_bytes()) }),
         Err(RequestError::WrongToken) => serde_json::json!({ "error": WRONG_TOKEN_WIRE_TEXT }),

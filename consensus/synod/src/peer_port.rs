@@ -1,0 +1,86 @@
+//! A library node's way to its peers: a socket of its own, or the application's transport.
+
+use std::io;
+use std::net::ToSocketAddrs;
+use std::sync::Arc;
+use std::time::Duration;
+
+use synod_net::{Address, Identity, Listener, PeerListener, PeerSecurity};
+
+use crate::engine::{ArrivalPort, entropy};
+use crate::joining::page::{self, ANSWER_MAX};
+use crate::joining::remote::RETRY;
+use crate::{Config, Error, ErrorKind};
+
+/// How long the only founder of a cluster tries to reach itself through the application's
+/// transport.
+const SELF_TEST_MAX: Duration = Duration::from_secs(5);
+
+/// Opens the certificates, or selects the application's transport.
+pub(crate) fn security(config: &Config) -> Result<Arc<PeerSecurity>, Error> {
+    let Some(transport) = &config.transport else {
+        let opened = PeerSecurity::open(&config.tls.clone().unwrap_or_default());
+        let failed = |error| Error::Start(ErrorKind::Never.caused_by("cannot use TLS", error));
+        return opened.map(Arc::new).map_err(failed);
+    };
+    if config.tls.is_some() || config.listen.is_some() {
+        return Err(Error::start(
+            "`tls` and `listen` configure the node's own port, and cannot be used with `transport`",
+        ));
+    }
+    Ok(Arc::new(PeerSecurity::supplied(transport.supplier.clone())))
+}
+
+/// Binds the peer port: at `config.listen` if that is set, and otherwise at the node's own address.
+/// With the application's transport there is no such port.
+pub(crate) fn listen(config: &Config, own: &Address) -> Result<Vec<PeerListener>, Error> {
+    if config.transport.is_some() {
+        return Ok(Vec::new());
+    }
+    let shown = config.listen.map_or(own.authority(), |address| address.to_string());
+    let listener = shown.to_socket_addrs().and_then(|mut addresses| {
+        synod_net::listen(addresses.next().ok_or(io::ErrorKind::AddrNotAvailable)?, false)
+    });
+    let listener = listener.map_err(|error| {
+        let is_in_use = error.kind() == io::ErrorKind::AddrInUse;
+        let kind = if is_in_use { ErrorKind::Retry } else { ErrorKind::Never };
+        Error::Start(kind.caused_by(format!("cannot listen on {shown}"), error))
+    })?;
+    Ok(vec![PeerListener { listener: Listener::Tcp(listener), is_tls: config.tls.is_some() }])
+}
+
+/// Checks that the application hands over the connections to this node's address.
+///
+/// An only founder that has lost its disk learns of its cluster from the members that dial it. If
+/// the application opened its port only after the start, the founder would create a second cluster.
+pub(crate) async fn check_reachable(
+    config: &Config,
+    identity: &Identity,
+    own: &Address,
+) -> Result<(), Error> {
+    if config.transport.is_none() {
+        return Ok(());
+    }
+    // No other process has a page at this path.
+    let path = format!("/synod/self-test/{:x}", entropy());
+    let port = ArrivalPort::with_page(
+        identity.clone(),
+        Vec::new(),
+        path.clone(),
+        String::new(),
+        Vec::new(),
+    );
+    let began = std::time::Instant::now();
+    while let Err(why) = page::fetch(own, &path, &identity.security, ANSWER_MAX).await {
+        if began.elapsed() >= SELF_TEST_MAX {
+            return Err(Error::start(format!(
+                "this node cannot reach itself at {} through its transport ({why}); pass \
+                 connections to `Transport::accept` before you call `Node::start`",
+                own.authority()
+            )));
+        }
+        tokio::time::sleep(RETRY).await;
+    }
+    port.close().await;
+    Ok(())
+}
