@@ -10,6 +10,7 @@
 
 use std::sync::Arc;
 
+use futures_util::future::join_all;
 use synod::engine::ArrivalPort;
 use synod_core::NodeId;
 use synod_front::values::Address;
@@ -237,7 +238,7 @@ async fn join(
             urls.join(",")
         )));
     };
-    if known.started {
+    if has_run(known, &page, security).await {
         return Err(lost(settings, known.id));
     }
     tracing::info!(
@@ -246,6 +247,24 @@ async fn join(
         "joining a running cluster"
     );
     Ok(cluster_page::membership(&page, settings, known.id))
+}
+
+/// Whether any member of the cluster knows that `member` has run.
+///
+/// A member votes before it has published its name. Only the peers that it has talked to know of
+/// such a run, and the author of `page` need not be one of them.
+async fn has_run(member: &ListedMember, page: &Page, security: &PeerSecurity) -> bool {
+    if member.has_run() {
+        return true;
+    }
+    let others = page.members.iter().filter(|other| other.id != member.id);
+    let urls = others.flat_map(|other| &other.urls);
+    let asking: Vec<_> = urls.map(|url| cluster_page::page_at(url, security)).collect();
+    let answers = join_all(asking).await;
+    let pages = answers.iter().flatten().filter(|theirs| theirs.cluster == page.cluster);
+    pages
+        .flat_map(|theirs| &theirs.members)
+        .any(|listed| listed.id == member.id && listed.has_run())
 }
 
 /// The first description that any of the others returns.
@@ -291,4 +310,78 @@ fn runs_etcd(address: &Address, version: &str) -> String {
          cluster, remove it there (etcdctl member remove); then move the data to a new cluster \
          with `synod migrate`"
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use synod::engine::Pages;
+    use synod_net::{Listener, PeerListener};
+
+    use super::*;
+    use crate::config::{Invocation, parse};
+
+    const JOINER: &str = "http://127.0.0.1:1";
+
+    /// Joins as member 3, which has not published its name. `has_met` says which of the members 1
+    /// and 2 has talked to it. Only member 1 is listed in the flags.
+    async fn join_after(has_met: [bool; 2]) -> Result<Membership, MemberError> {
+        let security = Arc::new(PeerSecurity::default());
+        let sockets =
+            has_met.map(|_| synod_net::listen(([127, 0, 0, 1], 0).into(), false).unwrap());
+        let urls = sockets.each_ref().map(|socket| Address::from(socket.local_addr().unwrap()));
+        let member = |id: u64, url: &Address, is_claimed| ListedMember {
+            id: NodeId(id),
+            name: format!("m{id}"),
+            urls: vec![url.clone()],
+            started: id != 3,
+            is_claimed,
+        };
+        let mut ports = Vec::new();
+        for (socket, has_met) in sockets.into_iter().zip(has_met) {
+            let founders = vec![member(1, &urls[0], true), member(2, &urls[1], true)];
+            let mut members = founders.clone();
+            members.push(member(3, &JOINER.parse().unwrap(), has_met));
+            let page = Page {
+                cluster: 7,
+                protocol: "raft".to_owned(),
+                founders,
+                members,
+                leads: Some(false),
+                is_replaying: false,
+                is_restored: false,
+                history: None,
+            };
+            let pages: Pages =
+                Box::new(move |_, _| Some(Box::pin(std::future::ready(page.to_json()))));
+            let identity = Identity {
+                me: NodeId(1),
+                cluster: 7,
+                protocol: "raft",
+                addresses: Vec::new(),
+                security: security.clone(),
+            };
+            let listener = PeerListener { listener: Listener::Tcp(socket), is_tls: false };
+            ports.push(ArrivalPort::open(identity, vec![listener], pages, Vec::new()));
+        }
+        let flags = [
+            "--name=m3".to_owned(),
+            "--initial-cluster-state=existing".to_owned(),
+            format!("--initial-advertise-peer-urls={JOINER}"),
+            format!("--initial-cluster=m1={},m3={JOINER}", urls[0]),
+        ];
+        let Ok(Invocation::Run(values)) = parse(&flags, std::iter::empty()) else {
+            panic!("the flags are valid")
+        };
+        join(&Settings::from_values(&values, "etcd").unwrap(), &[&urls[0]], &security).await
+    }
+
+    /// An ID that any member has talked to may have voted, so an empty directory cannot take it.
+    #[tokio::test]
+    async fn an_id_is_used_up_before_its_name_is_published() {
+        assert_eq!(join_after([false, false]).await.unwrap().member, NodeId(3));
+        for has_met in [[true, false], [false, true]] {
+            let error = join_after(has_met).await.map(drop).unwrap_err();
+            assert!(error.to_string().contains("has run before"), "{error}");
+        }
+    }
 }
