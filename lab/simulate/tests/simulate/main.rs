@@ -4,6 +4,7 @@ mod accidents;
 mod backup;
 mod causal;
 mod continuous_backup;
+mod demotions;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod partitions;
