@@ -1,0 +1,73 @@
+//! Every Rust block of `docs/library.md` is an excerpt of this file or of `kv-service`, so it
+//! compiles.
+
+#![allow(dead_code, reason = "the check is that this code compiles")]
+
+use serde::{Deserialize, Serialize};
+use synod::{BoxError, Config, ErrorKind, Node, RequestId, StateMachine};
+
+#[derive(Default, Serialize, Deserialize)]
+struct Counter {
+    value: u64,
+}
+
+impl StateMachine for Counter {
+    type Command = u64;
+    type Reply = u64;
+
+    fn apply(&mut self, amount: u64) -> u64 {
+        self.value = self.value.saturating_add(amount);
+        self.value
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        synod::encode(self)
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        *self = synod::decode(snapshot)?;
+        Ok(())
+    }
+}
+
+async fn count() -> Result<u64, synod::Error> {
+    let founders = [(1, "10.0.0.1:7001"), (2, "10.0.0.2:7001"), (3, "10.0.0.3:7001")];
+    let config = Config::new(1, "data", founders).tls("node.pem", "node.key", "ca.pem");
+    let node = Node::start(config, Counter::default()).await?;
+    node.propose(5).await?;
+    node.read(|counter| counter.value).await
+}
+
+async fn add_once(node: &Node<Counter>, client: u64, sequence: u64) -> Result<u64, synod::Error> {
+    loop {
+        match node.propose_once(RequestId { client, sequence }, 5).await {
+            Err(error) if error.kind() == ErrorKind::Retry && node.status().stopped.is_none() => {
+                tokio::time::sleep(std::time::Duration::from_millis(100)).await;
+            }
+            outcome => return outcome,
+        }
+    }
+}
+
+async fn join() -> Result<Node<Counter>, synod::Error> {
+    let config = Config::join("data", "10.0.0.4:7001", ["10.0.0.2:7001"]);
+    Node::start(config.tls("node.pem", "node.key", "ca.pem"), Counter::default()).await
+}
+
+#[test]
+fn the_guide_has_compiled_code_and_the_whole_service() {
+    let guide = include_str!("../../../../docs/library.md");
+    let service = include_str!("../../src/bin/kv_service.rs");
+    assert!(service.lines().count() < 200);
+    let mut not_shown = service.to_owned();
+    for rest in guide.split("```rust\n").skip(1) {
+        let (block, _) = rest.split_once("```").expect("the block ends");
+        let is_compiled = service.contains(block) || include_str!("guide.rs").contains(block);
+        assert!(is_compiled, "this block differs from its source:\n{block}");
+        not_shown = not_shown.replace(block, "");
+    }
+    assert!(
+        not_shown.lines().all(|line| line.is_empty() || line.starts_with("//!")),
+        "{not_shown}"
+    );
+}
