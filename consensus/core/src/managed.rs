@@ -158,6 +158,8 @@ impl Level {
     pub const NAMED: Level = Level(5);
     /// A witness for two voters.
     pub const WITNESS: Level = Level(6);
+    /// Requests to demote a voter, which came with the witness.
+    pub const DEMOTIONS: Level = Level::WITNESS;
     /// This release.
     pub const CURRENT: Level = Level::WITNESS;
 }

@@ -20,17 +20,38 @@ use crate::failures::{data_lost, unusable};
 use crate::joining::candidate::{Admission, Candidate, LISTEN_FIRST, Obstacle};
 use crate::joining::page::{CLUSTER_PAGE, Page};
 use crate::joining::remote;
-use crate::{Config, Error, ErrorKind, Position, peer_port};
+use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Position, peer_port};
 
 /// Generated IDs have this many bits, so that they survive as numbers in JSON.
 const ID_BITS: u32 = 53;
 
-/// Returns the configuration with this node's real ID and the founders. `position` reads the
-/// position of the state machine's files.
+/// What the state machine holds before the node's first start.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum StateFiles {
+    /// Nothing, as far as the state machine can tell.
+    New,
+    /// Data that belongs to no cluster.
+    OwnData,
+    /// The state of a member.
+    Replicated,
+}
+
+impl StateFiles {
+    pub(crate) fn of<S: DiskStateMachine>(machine: &S) -> Result<StateFiles, BoxError> {
+        let position = machine.applied_position()?;
+        if position.index > 0 {
+            return Ok(StateFiles::Replicated);
+        }
+        let is_own = position == Position::default() && machine.has_data()? == Some(true);
+        Ok(if is_own { StateFiles::OwnData } else { StateFiles::New })
+    }
+}
+
+/// Returns the configuration with this node's real ID and the founders.
 pub(crate) async fn resolve(
     protocol: &'static ProtocolType,
     config: Config,
-    position: impl FnOnce() -> Result<Position, Error> + Send + 'static,
+    inspect: impl FnOnce() -> Result<StateFiles, BoxError> + Send + 'static,
 ) -> Result<Config, Error> {
     let no_thread =
         |error| Error::Start(ErrorKind::Retry.caused_by("cannot start a thread", error));
@@ -41,7 +62,7 @@ pub(crate) async fn resolve(
         let outcome = runtime.map_err(no_thread).and_then(|runtime| {
             runtime.block_on(async {
                 tokio::select! {
-                    found = find(protocol, config, position) => found,
+                    found = find(protocol, config, inspect) => found,
                     () = sender.closed() => Err(Error::start("the start was cancelled")),
                 }
             })
@@ -56,7 +77,7 @@ pub(crate) async fn resolve(
 async fn find(
     protocol: &'static ProtocolType,
     mut config: Config,
-    position: impl FnOnce() -> Result<Position, Error>,
+    inspect: impl FnOnce() -> Result<StateFiles, BoxError>,
 ) -> Result<Config, Error> {
     if (config.replaces_itself || config.accepts_joins) && !manages_members(&protocol.properties) {
         return Err(Error::start(format!(
@@ -82,16 +103,18 @@ async fn find(
     if stored.is_some() && has_log {
         return Ok(config);
     }
-    // Any trace of an earlier run overrides the configuration: such a node must not found a
-    // cluster.
-    let past = if stored.is_some() || position()?.index > 0 {
+    let files = inspect().map_err(|error| {
+        Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
+    })?;
+    // A node with any trace of an earlier run must not found a cluster.
+    let past = if stored.is_some() || files == StateFiles::Replicated {
         Past::HasRun
     } else if config.contacts.is_none() && config.addresses()?.0.contains_key(&config.id) {
         Past::MayCreate
     } else {
         Past::MustJoin
     };
-    ask_cluster(protocol, config, past, stored.as_ref()).await
+    ask_cluster(protocol, config, past, files, stored.as_ref()).await
 }
 
 /// Takes the ID that an earlier start with this configuration has got.
@@ -118,6 +141,7 @@ async fn ask_cluster(
     protocol: &'static ProtocolType,
     config: Config,
     past: Past,
+    files: StateFiles,
     stored: Option<&NodeFile>,
 ) -> Result<Config, Error> {
     let own = config.own_address()?;
@@ -160,12 +184,23 @@ async fn ask_cluster(
     let mut is_replacement = false;
     let check = |page: &Page| {
         check_cluster(protocol, &config, &founders, page)?;
-        let Some(holder) = candidate.holder(page) else { return Ok(()) };
-        if holder.id != candidate.id && holder.has_run() {
+        if let Some(holder) = candidate.holder(page)
+            && holder.id != candidate.id
+            && holder.has_run()
+        {
             if !config.replaces_itself {
                 return Err(data_lost(holder.id.0, &config.data_dir));
             }
             is_replacement = true;
+        }
+        // A refusal after the admission would leave the cluster with a member that never starts.
+        let is_foreign =
+            files == StateFiles::OwnData || files == StateFiles::Replicated && !is_replacement;
+        if is_foreign && page.leads == Some(true) {
+            return Err(Error::start(
+                "the state machine's files hold data that the cluster does not know; check their \
+                 path, or move them away",
+            ));
         }
         Ok(())
     };

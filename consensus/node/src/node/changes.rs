@@ -12,8 +12,8 @@
 use std::collections::VecDeque;
 
 use synod_core::{
-    Change, Coordinator, Managed as _, MemberAttributes, Members, NodeCommand, NodeId, Order,
-    Refusal, Time, mutant,
+    Change, Coordinator, Level, Managed as _, MemberAttributes, Members, NodeCommand, NodeId,
+    Order, Refusal, Time, mutant,
 };
 
 use super::Node;
@@ -127,7 +127,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         if !self.protocol.changes_members {
             return Err(Decline::Unsupported);
         }
+        let coordinator_level = self.status().coordinator.and_then(|id| self.roster.level_of(id));
         match change.edit {
+            // An older coordinator would ignore the request, and the client would get a timeout.
+            Edit::Demote(_) if coordinator_level.is_some_and(|level| level < Level::DEMOTIONS) => {
+                return Err(Decline::Unsupported);
+            }
             // This member may not know the learner yet, so the coordinator decides.
             Edit::Promote(id) if !self.roster.in_force().learners.contains(&id) => return Ok(()),
             Edit::Promote(id) if !self.roster.has_started(id) => return Err(Decline::NotReady),

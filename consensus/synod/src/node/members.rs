@@ -63,8 +63,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// hands over its leadership. Demoting a learner does nothing.
     ///
     /// # Errors
-    /// [`Error::Refused`] if no quorum of connected voters would remain. [`Error::Timeout`] if the
-    /// leader runs Synod 0.3, which ignores the request.
+    /// [`Error::Refused`] if no quorum of connected voters would remain, or the leader runs Synod
+    /// 0.3.
     ///
     /// # Example
     /// ```no_run

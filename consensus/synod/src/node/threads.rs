@@ -45,12 +45,8 @@ impl Threads {
     ) -> Result<Threads, Error> {
         let reservation = config.transport.as_ref().map(Transport::reserve).transpose()?;
         let files = machine.clone();
-        let position = move || {
-            files.read(S::applied_position).map_err(|error| {
-                Error::Start(ErrorKind::Application.caused_by("cannot read its position", error))
-            })
-        };
-        let config = identity::resolve(protocol, config, position).await?;
+        let inspect = move || files.read(identity::StateFiles::of);
+        let config = identity::resolve(protocol, config, inspect).await?;
         let shared = Arc::new(Shared::new(config, Application::of::<S>())?);
         let theirs = shared.clone();
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));

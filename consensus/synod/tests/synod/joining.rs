@@ -94,6 +94,22 @@ async fn a_cluster_outlives_its_founder() {
     assert_eq!(voters(&join(4, 3).await).len(), 3);
 }
 
+/// A node with another cluster's database is refused before the leader adds it.
+#[tokio::test]
+async fn foreign_files_do_not_join() {
+    let sites = [1, 1].map(Site::with_founders);
+    let mut nodes = Vec::new();
+    for site in &sites {
+        let node = Node::start(site.config(1).accept_joins(), ledger(site, 1)).await.unwrap();
+        node.propose(1).await.unwrap();
+        nodes.push(node);
+    }
+    nodes[1].shutdown().await.unwrap();
+    let config = joiner(&sites[0], 2, 1).auto_replace();
+    fails_with(Node::start(config, ledger(&sites[1], 1)).await, &["the cluster does not know"]);
+    assert_eq!(nodes[0].status().members.len(), 1);
+}
+
 #[tokio::test]
 async fn a_join_without_an_answer_can_be_retried() {
     let site = Site::with_founders(1);
