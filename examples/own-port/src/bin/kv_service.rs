@@ -164,7 +164,7 @@ impl Service {
 
 #[tokio::main(flavor = "current_thread")]
 async fn main() -> Result<(), BoxError> {
-    const USAGE: &str = "usage: kv-service ID DIRECTORY ADDRESS...";
+    const USAGE: &str = "usage: kv_service ID DIRECTORY ADDRESS...";
     let mut arguments = std::env::args().skip(1);
     let id: u64 = arguments.next().ok_or(USAGE)?.parse()?;
     let directory = PathBuf::from(arguments.next().ok_or(USAGE)?);

@@ -4,7 +4,7 @@
 //! ```sh
 //! export PEER_TOKEN=secret
 //! for id in 1 2 3; do
-//!   cargo run --bin two-groups -- $id data/$id 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003 &
+//!   cargo run --bin two_groups -- $id data/$id 127.0.0.1:8001 127.0.0.1:8002 127.0.0.1:8003 &
 //! done
 //! curl -X POST 127.0.0.1:8001/orders
 //! curl 127.0.0.1:8002/orders 127.0.0.1:8003/visits
@@ -28,7 +28,7 @@ use synod::{BoxError, Config, ErrorKind, Node, StateMachine, Transport};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::task::JoinSet;
 
-const USAGE: &str = "usage: PEER_TOKEN=SECRET two-groups ID DIRECTORY ADDRESS...";
+const USAGE: &str = "usage: PEER_TOKEN=SECRET two_groups ID DIRECTORY ADDRESS...";
 const GROUPS: [&str; 2] = ["orders", "visits"];
 
 struct Counter(u64);

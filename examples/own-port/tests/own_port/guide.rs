@@ -1,4 +1,4 @@
-//! Every Rust block of `docs/library.md` is an excerpt of this file or of `kv-service`, so it
+//! Every Rust block of `docs/library.md` is an excerpt of this file or of `kv_service`, so it
 //! compiles.
 
 #![allow(dead_code, reason = "the check is that this code compiles")]

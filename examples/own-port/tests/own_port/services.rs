@@ -76,7 +76,7 @@ impl Drop for Cluster {
 
 #[test]
 fn the_service_of_the_guide_survives_a_lost_disk_and_a_restart() {
-    let mut cluster = Cluster::new(env!("CARGO_BIN_EXE_kv-service"));
+    let mut cluster = Cluster::new(env!("CARGO_BIN_EXE_kv_service"));
     for id in 1..=3 {
         cluster.expect(id, &format!("put key{id} value{id}\n"), "ok");
     }
@@ -89,7 +89,7 @@ fn the_service_of_the_guide_survives_a_lost_disk_and_a_restart() {
 #[test]
 fn two_groups_share_an_http_port() {
     let http = |line: &str| format!("{line} HTTP/1.0\r\n\r\n");
-    let mut cluster = Cluster::new(env!("CARGO_BIN_EXE_two-groups"));
+    let mut cluster = Cluster::new(env!("CARGO_BIN_EXE_two_groups"));
     for id in 1..=3 {
         cluster.expect(id, &http("GET /visits"), "0");
         cluster.expect(id, &http("GET /orders"), &(id - 1).to_string());
