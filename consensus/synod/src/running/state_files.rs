@@ -29,6 +29,8 @@ pub(crate) fn examine(
     }
     let is_only_founder = founders.all().eq([NodeId(shared.config.id)]);
     let start = match directory {
+        // Only the successor of a replaced member may bring files with commands to a new directory.
+        DirectoryState::New if position.index > 0 => StartKind::Restart(None),
         DirectoryState::New if is_only_founder => StartKind::OnlyFounder,
         DirectoryState::New | DirectoryState::Restored => StartKind::NewMember,
         _ => StartKind::Restart(recorded),
