@@ -1,13 +1,12 @@
 //! Reads the [named format](super::tag). It drops no data: an unknown field is an error unless its
 //! value is empty.
 
-use std::collections::BTreeSet;
-
 use serde::de::value::BorrowedStrDeserializer;
-use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, IgnoredAny, Visitor};
+use serde::de::{self, Deserialize, DeserializeSeed, Deserializer, Visitor};
 use serde::forward_to_deserialize_any;
 
 use super::tag::{self, Error};
+use super::value::begins_with_empty;
 
 /// Levels of nesting in a command of the library; a deeper one is refused.
 const DEPTH_MAX: usize = 256;
@@ -16,15 +15,29 @@ const DEPTH_MAX: usize = 256;
 pub(super) struct Reader<'de> {
     pub(super) rest: &'de [u8],
     depth: usize,
-    /// Whether a map was read whose type has not listed its fields, as with tagged enums and
-    /// `flatten`.
+    /// Whether the type may have ignored a field or a variant, as is possible with tagged enums,
+    /// `flatten` and `other`.
     pub(super) has_unchecked_fields: bool,
+    /// Whether unknown fields of structs are passed to the type, and not refused.
+    is_lenient: bool,
+    /// Whether the next value is the name that a struct with `#[serde(tag)]` writes and ignores.
+    is_at_struct_tag: bool,
 }
 
 impl<'de> Reader<'de> {
     #[inline]
     pub(super) fn new(bytes: &'de [u8]) -> Self {
-        Reader { rest: bytes, depth: 0, has_unchecked_fields: false }
+        Reader {
+            rest: bytes,
+            depth: 0,
+            has_unchecked_fields: false,
+            is_lenient: false,
+            is_at_struct_tag: false,
+        }
+    }
+
+    pub(super) fn lenient(bytes: &'de [u8]) -> Self {
+        Reader { is_lenient: true, ..Reader::new(bytes) }
     }
 
     #[inline]
@@ -89,19 +102,6 @@ impl<'de> Reader<'de> {
         matches!(self.rest, [tag::SHORT_TEXT..tag::UNIT | tag::TEXT, ..])
     }
 
-    /// Whether the next value is what `Default` gives for the standard types.
-    fn is_at_empty(&self) -> bool {
-        use tag::{BYTE, BYTE_LIST, BYTES, END, F32, F64, FALSE, MAP, NONE, SHORT_TEXT, UNIT};
-        matches!(
-            self.rest,
-            [0 | SHORT_TEXT | UNIT | NONE | FALSE, ..]
-                | [BYTE | BYTES | BYTE_LIST, 0, ..]
-                | [MAP, END, ..]
-                | [F32, 0, 0, 0, 0, ..]
-                | [F64, 0, 0, 0, 0, 0, 0, 0, 0, ..]
-        )
-    }
-
     /// Runs `read` one level deeper. The depth is limited so that no input overflows the stack.
     fn nested<T>(&mut self, read: impl FnOnce(&mut Self) -> Result<T, Error>) -> Result<T, Error> {
         if self.depth == DEPTH_MAX {
@@ -129,29 +129,22 @@ impl<'de> Reader<'de> {
         if list.0.is_empty() { Ok(value) } else { Err(too_many_items()) }
     }
 
-    /// Consumes the next value, and adds the text keys of all maps in it, at any depth, to `names`.
-    /// A key with an empty value is left out, because dropping it loses nothing.
-    pub(super) fn names(&mut self, names: &mut BTreeSet<&'de str>) -> Result<(), Error> {
-        while self.skip(tag::SOME) {}
-        let is_map = self.skip(tag::MAP);
-        if !is_map && !self.skip(tag::LIST) {
-            return IgnoredAny::deserialize(self).map(drop);
+    /// Fails if the next value would be lost because the struct `name` does not have this field.
+    fn check_unknown_field(&mut self, name: &str, field: &str) -> Result<(), Error> {
+        if self.is_lenient || begins_with_empty(self.rest) {
+            return Ok(());
         }
-        self.enclosed(|reader| {
-            while !reader.is_at(tag::END) {
-                if is_map && reader.is_at_text() {
-                    let name = reader.text()?;
-                    if !reader.is_at_empty() {
-                        names.insert(name);
-                    }
-                } else if is_map {
-                    reader.names(names)?;
-                }
-                reader.names(names)?;
-            }
-            Ok(())
-        })
+        self.is_at_struct_tag = self.clone().text().is_ok_and(|value| value == name);
+        if self.is_at_struct_tag { Ok(()) } else { Err(Error::unknown_field(field)) }
     }
+}
+
+/// Refuses a number that an `f32` cannot hold exactly. Serde would round it silently.
+pub(super) fn narrow(wide: f64) -> Result<f32, Error> {
+    if wide.is_nan() || f64::from(wide as f32) == wide {
+        return Ok(wide as f32);
+    }
+    Err(Error::new(format_args!("{wide:e} does not fit into an f32")))
 }
 
 fn too_many_items() -> Error {
@@ -193,17 +186,31 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
         }
     }
 
-    /// Refuses a number that an `f32` cannot hold exactly. Serde would round it silently.
     fn deserialize_f32<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
         if self.is_at(tag::F32) {
             return self.deserialize_any(visitor);
         }
-        match f64::deserialize(self)? {
-            wide if wide.is_nan() || f64::from(wide as f32) == wide => {
-                visitor.visit_f32(wide as f32)
-            }
-            wide => Err(Error::new(format_args!("{wide:e} does not fit into an f32"))),
+        visitor.visit_f32(narrow(f64::deserialize(self)?)?)
+    }
+
+    /// A map keeps all its entries, so it needs no further check.
+    fn deserialize_map<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        if !self.skip(tag::MAP) {
+            return self.deserialize_any(visitor);
         }
+        self.enclosed(|reader| visitor.visit_map(reader))
+    }
+
+    /// A struct with `flatten` asks for a map, too, but reads the keys as identifiers.
+    fn deserialize_identifier<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.has_unchecked_fields = true;
+        self.deserialize_any(visitor)
+    }
+
+    fn deserialize_ignored_any<V: Visitor<'de>>(self, visitor: V) -> Result<V::Value, Error> {
+        self.has_unchecked_fields |= !self.is_at_struct_tag;
+        self.is_at_struct_tag = false;
+        self.deserialize_any(visitor)
     }
 
     /// A value may have become optional since it was written.
@@ -252,18 +259,20 @@ impl<'de> Deserializer<'de> for &mut Reader<'de> {
     fn deserialize_enum<V: Visitor<'de>>(
         self,
         _: &str,
-        _: &[&str],
+        variants: &[&str],
         visitor: V,
     ) -> Result<V::Value, Error> {
         if self.skip(tag::MAP) {
             return self.enclosed(|reader| visitor.visit_enum(reader));
         }
-        visitor.visit_enum(BorrowedStrDeserializer::new(self.text()?))
+        let variant = self.text()?;
+        self.has_unchecked_fields |= !variants.contains(&variant);
+        visitor.visit_enum(BorrowedStrDeserializer::new(variant))
     }
 
     forward_to_deserialize_any! {
         bool i8 i16 i32 i64 i128 u8 u16 u32 u64 u128 f64 char str string bytes byte_buf unit unit_struct
-        tuple_struct map identifier ignored_any
+        tuple_struct
     }
 }
 
@@ -344,10 +353,8 @@ impl<'de> de::MapAccess<'de> for Fields<'_, 'de> {
             return Ok(None);
         }
         let field = self.reader.text()?;
-        // A struct with `#[serde(tag)]` writes its own name.
-        let is_tag = || self.reader.clone().text().is_ok_and(|value| value == self.name);
-        if !self.fields.contains(&field) && !self.reader.is_at_empty() && !is_tag() {
-            return Err(Error::unknown_field(field));
+        if !self.fields.contains(&field) {
+            self.reader.check_unknown_field(self.name, field)?;
         }
         seed.deserialize(BorrowedStrDeserializer::new(field)).map(Some)
     }

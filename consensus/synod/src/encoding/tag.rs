@@ -4,6 +4,8 @@
 //! a map from its name to its content. Lengths and large numbers are LEB128; everything else is
 //! little-endian.
 
+use std::cell::RefCell;
+
 /// The tag `SHORT_TEXT + n` is followed by a text of `n` bytes, up to 31. A byte below `SHORT_TEXT`
 /// is not a tag, but a number from 0 to 127.
 pub(super) const SHORT_TEXT: u8 = 0x80;
@@ -54,6 +56,41 @@ impl serde::ser::Error for Error {
 
 impl serde::de::Error for Error {
     fn custom<T: std::fmt::Display>(text: T) -> Error {
+        ErrorLog::update(|log| log.count += 1);
         Error::new(text)
+    }
+
+    fn duplicate_field(name: &'static str) -> Error {
+        ErrorLog::update(|log| log.duplicates.push(name));
+        Self::custom(format_args!("duplicate field `{name}`"))
+    }
+}
+
+/// The errors that a type has raised while it was decoded, including those that it has suppressed.
+#[derive(Default)]
+pub(super) struct ErrorLog {
+    pub(super) count: usize,
+    /// The fields that have occurred twice.
+    pub(super) duplicates: Vec<&'static str>,
+}
+
+thread_local! {
+    /// Serde creates errors without access to the reader, so the log belongs to the thread.
+    static ERROR_LOG: RefCell<Option<ErrorLog>> = const { RefCell::new(None) };
+}
+
+impl ErrorLog {
+    pub(super) fn record<R>(decode: impl FnOnce() -> R) -> (R, ErrorLog) {
+        ERROR_LOG.set(Some(ErrorLog::default()));
+        let result = decode();
+        (result, ERROR_LOG.take().unwrap_or_default())
+    }
+
+    fn update(change: impl FnOnce(&mut ErrorLog)) {
+        ERROR_LOG.with_borrow_mut(|log| {
+            if let Some(log) = log {
+                change(log);
+            }
+        });
     }
 }

@@ -3,13 +3,40 @@
 use serde::ser::{self, Serialize};
 
 use super::tag::{self, Error};
+use super::value::Value;
 
 type WriteResult = Result<(), Error>;
 
 pub(super) struct Writer {
     pub(super) out: Vec<u8>,
-    /// Whether maps, hash sets and binary heaps are sorted, so that equal values have equal bytes.
-    pub(super) sorts: bool,
+    pub(super) sorting: Sorting,
+}
+
+/// What is sorted, so that equal values have equal bytes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Sorting {
+    None,
+    /// Maps, hash sets and binary heaps that are serialized as a whole. Members compare these bytes
+    /// with those of Synod 0.3, so they must never change.
+    Collections,
+    /// Also maps that are written entry by entry, as with `flatten`, and iterators of hash tables.
+    All,
+}
+
+impl Sorting {
+    /// Whether a list that comes from an `I` is sorted. Serde has no notion of a set, so unordered
+    /// collections are recognized by the names of their types.
+    #[inline]
+    fn applies_to<I>(self) -> bool {
+        if self == Sorting::None {
+            return false;
+        }
+        let name = std::any::type_name::<I>().split('<').next().unwrap_or_default();
+        let is_iterator = name.contains("::hash::set::") || name.contains("::hash::map::");
+        name.ends_with("HashSet")
+            || name.ends_with("BinaryHeap")
+            || (self == Sorting::All && is_iterator)
+    }
 }
 
 impl Writer {
@@ -55,7 +82,7 @@ impl Writer {
         let mut sorted = Vec::new();
         for item in items {
             write(item, self)?;
-            if self.sorts {
+            if self.sorting != Sorting::None {
                 sorted.push(self.out.split_off(start));
             }
         }
@@ -82,7 +109,7 @@ impl<'a> ser::Serializer for &'a mut Writer {
     type SerializeTuple = List<'a>;
     type SerializeTupleStruct = List<'a>;
     type SerializeTupleVariant = List<'a>;
-    type SerializeMap = Self;
+    type SerializeMap = Map<'a>;
     type SerializeStruct = Self;
     type SerializeStructVariant = Self;
 
@@ -208,13 +235,15 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 
     #[inline]
-    fn serialize_map(self, _: Option<usize>) -> Result<Self, Error> {
-        self.byte(tag::MAP).map(|()| self)
+    fn serialize_map(self, _: Option<usize>) -> Result<Map<'a>, Error> {
+        let start = self.out.len();
+        self.byte(tag::MAP)?;
+        Ok(Map { writer: self, start })
     }
 
     #[inline]
     fn serialize_struct(self, _: &str, _: usize) -> Result<Self, Error> {
-        self.serialize_map(None)
+        self.byte(tag::MAP).map(|()| self)
     }
 
     #[inline]
@@ -226,7 +255,7 @@ impl<'a> ser::Serializer for &'a mut Writer {
         _: usize,
     ) -> Result<Self, Error> {
         self.variant(variant)?;
-        self.serialize_map(None)
+        self.byte(tag::MAP).map(|()| self)
     }
 
     fn collect_map<K: Serialize, V: Serialize, I: IntoIterator<Item = (K, V)>>(
@@ -240,10 +269,7 @@ impl<'a> ser::Serializer for &'a mut Writer {
     }
 
     fn collect_seq<I: IntoIterator<Item: Serialize>>(self, items: I) -> WriteResult {
-        // Serde has no notion of a set, so unordered collections are recognized by the names of
-        // their types.
-        let is_unordered = |name: &str| name.ends_with("HashSet") || name.ends_with("BinaryHeap");
-        if self.sorts && std::any::type_name::<I>().split('<').next().is_some_and(is_unordered) {
+        if self.sorting.applies_to::<I>() {
             return self.collect(tag::LIST, items, |item, writer| item.serialize(writer));
         }
         let mut list = self.serialize_seq(None)?;
@@ -372,7 +398,8 @@ macro_rules! structs {
 
             #[inline]
             fn serialize_field<T: Serialize + ?Sized>(&mut self, name: &'static str, value: &T) -> WriteResult {
-                ser::SerializeMap::serialize_entry(self, name, value)
+                name.serialize(&mut **self)?;
+                value.serialize(&mut **self)
             }
 
             #[inline]
@@ -388,19 +415,39 @@ structs! {
     SerializeStructVariant [tag::END; 2];
 }
 
-impl ser::SerializeMap for &mut Writer {
+/// A map that is being written entry by entry.
+pub(super) struct Map<'a> {
+    writer: &'a mut Writer,
+    /// The offset of the map's tag in the output.
+    start: usize,
+}
+
+impl ser::SerializeMap for Map<'_> {
     type Ok = ();
     type Error = Error;
 
     fn serialize_key<T: Serialize + ?Sized>(&mut self, key: &T) -> WriteResult {
-        key.serialize(&mut **self)
+        key.serialize(&mut *self.writer)
     }
 
     fn serialize_value<T: Serialize + ?Sized>(&mut self, value: &T) -> WriteResult {
-        value.serialize(&mut **self)
+        value.serialize(&mut *self.writer)
     }
 
+    #[inline]
     fn end(self) -> WriteResult {
-        self.byte(tag::END)
+        self.writer.byte(tag::END)?;
+        if self.writer.sorting == Sorting::All {
+            sort_entries(&mut self.writer.out[self.start..]);
+        }
+        Ok(())
     }
+}
+
+/// Orders the entries of an encoded map by their encodings.
+fn sort_entries(map: &mut [u8]) {
+    let mut entries: Vec<_> = Value::new(map).entries().map(|entry| &map[entry.range()]).collect();
+    entries.sort_unstable();
+    let sorted = entries.concat();
+    map[1..][..sorted.len()].copy_from_slice(&sorted);
 }

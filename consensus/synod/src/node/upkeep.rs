@@ -9,8 +9,9 @@ use tokio::sync::oneshot;
 
 use super::handle::Node;
 use crate::failures::kind_of;
+use crate::running::previews::Previews;
 use crate::state::jobs::{Job, Purpose};
-use crate::state::payload::{GroupBuilder, Header};
+use crate::state::payload::{FULLY_SORTED, GroupBuilder, Header};
 use crate::state::replicated::SnapshotAttempts;
 use crate::{BoxError, DiskStateMachine, Error, ErrorKind, backup};
 
@@ -145,7 +146,7 @@ impl<S: DiskStateMachine> Node<S> {
     /// Has every node compute a digest of its whole state at one position of the log. Different
     /// digests show a state machine that is not deterministic, or damaged files.
     ///
-    /// The digest covers the bytes of a snapshot, in which [`encode`](crate::encode) sorts hash
+    /// The digest covers the bytes of a snapshot, in which [`encode`](crate::encode) sorts all
     /// maps and hash sets. So versions with different snapshots differ, too.
     ///
     /// # Errors
@@ -159,11 +160,24 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Ok(()) }
     /// ```
     pub async fn compare_states(&self) -> Result<Comparison, Error> {
+        let found = self.compare_digests(FULLY_SORTED).await?;
+        if !found.differs() || Previews::others(self.shared()).is_empty() {
+            return Ok(found);
+        }
+        // A member of Synod 0.3 sorts fewer maps, so an equal state may have another digest there.
+        // Equal digests in that release's order prove equal states, too.
+        let again = self.compare_digests(&[]).await?;
+        let have_all_answered = found.digests.keys().all(|id| again.digests.contains_key(id));
+        Ok(if have_all_answered && !again.differs() { again } else { found })
+    }
+
+    /// Commits a request for digests with this body, and collects the answers.
+    async fn compare_digests(&self, body: &[u8]) -> Result<Comparison, Error> {
         let shared = self.shared();
         shared.barrier().await?;
         let (number, mut answers) = shared.begin_comparison();
         let began = Instant::now();
-        shared.commit(Header::Compare(number).with(&[])).await?;
+        shared.commit(Header::Compare(number).with(body)).await?;
 
         let missing = shared
             .engine

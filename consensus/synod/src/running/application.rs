@@ -6,7 +6,7 @@ use std::hash::{DefaultHasher, Hash, Hasher};
 use std::io::{self, Read};
 
 use crate::disk_machine::Storage;
-use crate::encoding::{Format, MAGIC};
+use crate::encoding::{Format, MAGIC, preview};
 use crate::engine::entropy;
 use crate::state::version::Version;
 use crate::{BoxError, DiskStateMachine};
@@ -23,8 +23,10 @@ pub(crate) struct Application {
     pub(crate) name: &'static str,
     pub(crate) version: Version,
     pub(crate) storage: Storage,
-    /// Decodes a command as this version does, and encodes it again.
-    pub(super) reread: OfCommand<Vec<u8>>,
+    /// Returns how this version reads a peer's command, unless it reads exactly what was sent.
+    pub(super) reading: OfCommand<Option<Vec<u8>>>,
+    /// Whether a command, the first argument, differs from a peer's reading of it.
+    pub(super) is_misread: fn(&[u8], &[u8]) -> bool,
     /// Converts a command for nodes of 0.2.
     pub(super) to_postcard: OfCommand<Vec<u8>>,
 }
@@ -38,9 +40,8 @@ impl Application {
             name: type_name::<S>(),
             version: Version { level: S::FEATURE_LEVEL, build },
             storage: Storage::of::<S>(),
-            reread: |bytes| {
-                Format::Sorted.append(&Format::Named.command::<S::Command>(bytes)?, Vec::new())
-            },
+            reading: preview::reading::<S::Command>,
+            is_misread: preview::is_misread::<S::Command>,
             to_postcard: to_postcard::<S>,
         }
     }

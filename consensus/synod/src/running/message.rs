@@ -5,7 +5,7 @@ use bytes::Bytes;
 use serde::{Deserialize, Serialize};
 
 /// How a node has understood each command of a payload: the command decoded and encoded again, or
-/// `None` if that gives the same bytes. An error says why a command cannot be decoded.
+/// `None` if that gives the same value. An error says why a command cannot be decoded.
 pub(super) type Readings = Result<Vec<Option<Vec<u8>>>, String>;
 
 /// A message in the postcard format, which stores a variant by its number. New variants go at the

@@ -8,7 +8,7 @@ pub(crate) mod long_file;
 mod message;
 pub(crate) mod outbox;
 pub(crate) mod peer_pages;
-mod previews;
+pub(crate) mod previews;
 pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod state_files;

@@ -40,7 +40,7 @@ struct Preview {
 
 /// The previews in progress. They end in the order in which they began.
 #[derive(Default)]
-pub(super) struct Previews {
+pub(crate) struct Previews {
     open: VecDeque<Preview>,
     /// The members that have failed to answer. They are still asked, but not waited for until they
     /// answer again, so that a member that is down does not delay every command.
@@ -50,7 +50,7 @@ pub(super) struct Previews {
 impl Previews {
     /// The members that run another program. Nodes of 0.2, whose build is 0, cannot be asked and
     /// are left out.
-    pub(super) fn others(shared: &Shared) -> Vec<(NodeId, Version)> {
+    pub(crate) fn others(shared: &Shared) -> Vec<(NodeId, Version)> {
         let members = shared.state.members.lock();
         let versions =
             members.iter().filter_map(|(id, member)| Some((NodeId(*id), Version::of(member)?)));
@@ -156,9 +156,8 @@ fn check_readings(
 ) -> Result<(), String> {
     let commands = Commands::of(&proposal.payload);
     for ((_, command), reading) in commands.iter().flat_map(Commands::iter).zip(readings) {
-        // The reading of a later version may have names that this one does not know.
-        if let Some(Ok(theirs)) = reading.as_deref().map(application.reread)
-            && (application.reread)(command).is_ok_and(|own| own != theirs)
+        if let Some(reading) = reading
+            && (application.is_misread)(command, reading)
         {
             return Err("would drop a field of the command, or change its value".to_owned());
         }

@@ -217,8 +217,8 @@ fn readings(application: &Application, payload: &Bytes) -> Readings {
     let commands = Commands::of(payload);
     let mut readings = Vec::new();
     for (_, command) in commands.iter().flat_map(Commands::iter) {
-        let reading = (application.reread)(command).map_err(|error| error.to_string())?;
-        readings.push((reading != command).then_some(reading));
+        let reading = (application.reading)(command).map_err(|error| error.to_string())?;
+        readings.push(reading);
     }
     Ok(readings)
 }

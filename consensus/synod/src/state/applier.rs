@@ -12,6 +12,7 @@ use std::sync::Arc;
 use synod_core::mutant;
 
 use super::batch;
+use super::install::install_checked;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::machine_lock::MachineLock;
 use super::mutants::Mutant;
@@ -301,7 +302,7 @@ impl<S: DiskStateMachine> Applier<S> {
                  `DiskStateMachine::has_data` to refuse files that are not empty"
             );
         }
-        let installed = self.machine.write(|machine| machine.install_snapshot(needed, &mut state));
+        let installed = self.machine.write(|machine| install_checked(machine, needed, &mut state));
         // A read error comes first: the application may have ignored it, or reported it as its own.
         if let Some(read_error) = state.error {
             return Err(read_error);
@@ -371,8 +372,10 @@ impl<S: DiskStateMachine> Applier<S> {
         };
         let view = match purpose {
             // Digests are comparable only if all nodes take them at the same position.
-            Purpose::Comparison if self.lead != Lead::None => Err("it is catching up".to_owned()),
-            Purpose::Comparison => view(Format::Sorted),
+            Purpose::Comparison(_) if self.lead != Lead::None => {
+                Err("it is catching up".to_owned())
+            }
+            Purpose::Comparison(format) => view(format),
             Purpose::Snapshot(format) if S::IS_IN_MEMORY => self.readable_view(format)?.map(Some),
             Purpose::Copy if S::IS_IN_MEMORY => self.readable_view(Format::Named)?.map(Some),
             Purpose::Copy => view(Format::Named),

@@ -50,7 +50,7 @@ pub(crate) enum Purpose {
     /// For a peer or a backup.
     Copy,
     /// For a digest that is compared with the digests of the other nodes.
-    Comparison,
+    Comparison(Format),
 }
 
 /// The state between two jobs.

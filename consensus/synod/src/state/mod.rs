@@ -12,6 +12,7 @@
 pub(crate) mod applier;
 mod batch;
 pub(crate) mod congestion;
+mod install;
 pub(crate) mod jobs;
 pub(crate) mod machine_lock;
 #[allow(unreachable_pub, dead_code, reason = "the macro makes public items")]

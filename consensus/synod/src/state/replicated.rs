@@ -20,7 +20,7 @@ use synod_node::Application;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::mutants::Mutant;
 use super::origin::{Origin, StartKind};
-use super::payload::{Commands, Header};
+use super::payload::{Commands, FULLY_SORTED, Header};
 use super::snapshot::{ClusterPart, SnapshotHead};
 use super::version::Version;
 use super::views::{StateCopy, without_panic};
@@ -45,7 +45,7 @@ pub(crate) trait StateHost: Send + Sync {
 
     /// Sends the node `_asker` a digest of the state after the jobs so far, for its comparison
     /// `_number`. A simulated node does not answer.
-    fn compare(&self, _asker: NodeId, _number: u64) {}
+    fn compare(&self, _asker: NodeId, _number: u64, _: Format) {}
 }
 
 /// What the state shares with the rest of the node.
@@ -276,7 +276,9 @@ impl Machine for Replicated {
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
                 self.use_format(Format::Named);
-                self.host.compare(logged.id.origin, number);
+                let format =
+                    if body == FULLY_SORTED { Format::Sorted } else { Format::PartlySorted };
+                self.host.compare(logged.id.origin, number, format);
             }
             _ => {
                 return Commands::new(&header, body)

@@ -19,5 +19,6 @@ mod site;
 mod slow;
 mod table;
 mod transport;
+mod type_changes;
 mod upgrades;
 mod versions;
