@@ -43,7 +43,9 @@ types! {
         attempts: u32,
         #[serde(default = "three")]
         priority: u32,
-        #[serde(alias = "id")]
+        // The field is required, or this struct would accept any map. The check of snapshots can
+        // wrongly refuse nested untagged enums with such a variant, as the manual says.
+        #[serde(alias = "id", deserialize_with = "Option::deserialize")]
         number: Option<u64>,
     }
     struct Removed { id: u32 }
