@@ -200,16 +200,12 @@ impl<'a> LossCheck<'a> {
     fn map(&mut self, stored: Value<'a>, rewritten: Value<'a>, place: Place) -> Result<(), Error> {
         let mut difference = MapDifference::between(stored, rewritten);
         for &(entry, value) in &difference.changed {
-            // A field with `skip_deserializing` keeps its name. In a state, that is a cache.
-            let is_emptied = value.is_empty() && !entry.value.is_empty();
-            if is_emptied && !matches!(self.subject, Subject::Snapshot) {
-                self.judge_key(entry, &difference, place)?;
-            }
             self.value(entry.value, value, place.below(entry.key))?;
         }
 
-        let do_empty_fields_matter =
-            matches!(self.subject, Subject::Preview(_)) || !difference.gained.is_empty();
+        // Stored data may lose an empty field. A proposal can still be refused without harm, so it
+        // is judged more strictly.
+        let do_empty_fields_matter = matches!(self.subject, Subject::Preview(_));
         let mut data = Vec::new();
         let mut ignored = Vec::new();
         for entry in std::mem::take(&mut difference.missing) {
@@ -291,9 +287,10 @@ impl<'a> LossCheck<'a> {
     }
 
     /// Fails if a text has changed because `#[serde(other)]` has replaced a variant. Members would
-    /// then apply different commands.
+    /// then apply different commands. In stored data the replacement is what the application has
+    /// asked for, so only a proposal fails.
     fn text(&mut self, stored: Value<'a>, rewritten: Value<'a>, place: Place) -> Result<(), Error> {
-        if matches!(self.subject, Subject::Snapshot) {
+        if !matches!(self.subject, Subject::Preview(_)) {
             return Ok(());
         }
         let (Some(old), Some(new)) = (stored.text(), rewritten.text()) else { return Ok(()) };

@@ -1,6 +1,6 @@
 //! Type changes in every representation of serde, with seeded values.
 
-use std::cell::Cell;
+use std::cell::{Cell, RefCell};
 use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::fmt::Debug;
 use std::hash::Hash;
@@ -192,7 +192,24 @@ fn a_removed_field_is_noticed_in_every_representation() {
 
 #[test]
 fn a_forgotten_alias_is_noticed_in_every_representation() {
-    check_change(|id, attempts| Forgotten { id, attempts }, |_| true);
+    for seed in seeds() {
+        let all_retries = RefCell::new(Vec::new());
+        let old = generate(seed, |id, retries| {
+            all_retries.borrow_mut().push(retries);
+            Job { id, retries }
+        });
+        let all_retries = all_retries.into_inner();
+        // As in release 0.3, stored data may lose an empty field. A proposal may not.
+        let loses_a_value = all_retries.iter().any(|retries| *retries != 0);
+        for result in [as_command::<Nest<Forgotten>>(&old), as_snapshot(&old)] {
+            assert_eq!(result.is_err(), loses_a_value, "seed {seed}: {old:?}");
+        }
+        assert_eq!(
+            passes_preview::<Nest<Forgotten>, _>(&old),
+            all_retries.is_empty(),
+            "seed {seed}"
+        );
+    }
 }
 
 #[test]
@@ -220,7 +237,13 @@ fn members_of_release_0_3_get_answers_that_they_judge_correctly() {
 }
 
 #[test]
-fn a_variant_may_have_an_alias_but_other_may_not_replace_it() {
+fn other_may_replace_a_variant_in_the_log_but_not_in_a_proposal() {
+    #[track_caller]
+    fn assert_only_replayed<New: Stored>(old: &impl Serialize, word: &str) {
+        assert!(as_command::<New>(old).is_ok());
+        let error = reading::<New>(&written(Format::Named, old)).unwrap_err().to_string();
+        assert!(error.contains(word), "{error}");
+    }
     types! {
         enum Mode { #[serde(alias = "Quick")] Fast, #[serde(other)] Unknown }
         #[serde(tag = "op")]
@@ -232,11 +255,11 @@ fn a_variant_may_have_an_alias_but_other_may_not_replace_it() {
     assert_eq!(as_command::<Op>(&put("Quick")).unwrap(), Op::Set { mode: Mode::Fast });
     assert_eq!(as_command::<Op>(&put("Unknown")).unwrap(), Op::Set { mode: Mode::Unknown });
     assert!(as_command::<Pair>(&json!({ "op": "Put", "data": "Quick" })).is_ok());
-    assert_refused::<Op>(&put("Slow"), "`Slow`");
-    assert_refused::<Mode>(&"Slow", "`Slow`");
-    assert_refused::<HashMap<Mode, u8>>(&json!({ "Slow": 0 }), "`Slow`");
-    assert_refused::<Op>(&json!({ "op": "Pause" }), "`Pause`");
-    assert_refused::<Pair>(&json!({ "op": "Pause" }), "`Pause`");
+    assert_only_replayed::<Op>(&put("Slow"), "`Slow`");
+    assert_only_replayed::<Mode>(&"Slow", "`Slow`");
+    assert_only_replayed::<HashMap<Mode, u8>>(&json!({ "Slow": 0 }), "`Slow`");
+    assert_only_replayed::<Op>(&json!({ "op": "Pause" }), "`Pause`");
+    assert_only_replayed::<Pair>(&json!({ "op": "Pause" }), "`Pause`");
     assert!(as_snapshot::<Op>(&json!({ "op": "Pause", "seconds": 1 })).is_err());
 }
 
@@ -279,11 +302,12 @@ fn only_the_chosen_variant_of_an_untagged_enum_counts() {
 }
 
 #[test]
-fn only_a_state_may_have_a_field_that_is_written_but_not_read() {
+fn a_field_may_be_written_but_not_read() {
     types! { struct Cache { #[serde(skip_deserializing)] total: u32 } }
     let value = Flat { inner: 1, own: Cache { total: 5 } };
     assert!(as_snapshot::<Flat<Cache, u8>>(&value).is_ok());
-    assert_refused::<Flat<Cache, u8>>(&value, "`total`");
+    assert!(as_command::<Flat<Cache, u8>>(&value).is_ok());
+    assert!(passes_preview::<Flat<Cache, u8>, _>(&value));
 }
 
 #[test]
