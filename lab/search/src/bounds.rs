@@ -26,6 +26,10 @@ pub enum Deliveries {
     /// schedules in which a follower catches up only in part, and so makes room for more members
     /// and more kinds of steps.
     Bulk,
+    /// The nodes with these numbers are one side of a partition that comes and goes. The nodes of
+    /// one side, or all nodes, exchange messages until there are no more, and a candidate reaches
+    /// its own side. That makes room for a failover among many members.
+    Sides(&'static [u64]),
 }
 
 /// The number of steps of each kind that a schedule may still take. Deliveries and syncs are not
@@ -112,8 +116,13 @@ impl fmt::Display for Bounds {
                 _ => write!(f, ", {count} {plural}")?,
             }
         }
-        if self.deliveries == Deliveries::Bulk {
-            write!(f, ", bulk deliveries")?;
+        match self.deliveries {
+            Deliveries::Single => {}
+            Deliveries::Bulk => write!(f, ", bulk deliveries")?,
+            Deliveries::Sides(side) => {
+                let names: Vec<String> = side.iter().map(|number| format!("n{number}")).collect();
+                write!(f, ", a partition around {}", names.join(" and "))?;
+            }
         }
         if !self.options.is_empty() {
             write!(f, ", with `{}`", self.options)?;

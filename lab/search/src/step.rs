@@ -21,6 +21,8 @@ pub(crate) enum Step {
     Deliver(Link, Reply),
     /// The two ends of a link exchange messages until there are no more.
     DeliverAll(Link),
+    /// These nodes exchange messages until there are no more.
+    DeliverAmong(Vec<NodeId>),
     /// The message at this place among the delayed ones arrives.
     DeliverDelayed(usize, Reply),
     /// All messages in flight on a link are lost.
@@ -76,18 +78,23 @@ impl Step {
                     steps.push(Step::DeliverAll(link));
                     steps.push(Step::Deliver(link, Reply::Delayed));
                 }
+                Deliveries::Sides(_) => {}
             }
             steps.push(Step::Lose(link));
             steps.push(Step::Delay(link));
+        }
+        if let Deliveries::Sides(side) = deliveries {
+            let (inside, outside) = cluster.ids().partition(|id| side.contains(&id.0));
+            steps.extend([inside, outside, cluster.ids().collect()].map(Step::DeliverAmong));
         }
         for place in 0..cluster.delayed_links().len() {
             steps.extend(replies.map(|reply| Step::DeliverDelayed(place, reply)));
         }
         if budget.elections > 0 {
-            steps.extend(Election::all(cluster).into_iter().map(Step::Elect));
+            steps.extend(elections(cluster, deliveries).into_iter().map(Step::Elect));
         }
         if budget.early_elections > 0 {
-            steps.extend(Election::all(cluster).into_iter().map(Step::ElectEarly));
+            steps.extend(elections(cluster, deliveries).into_iter().map(Step::ElectEarly));
         }
         steps.push(Step::Lapse);
 
@@ -133,6 +140,7 @@ impl Step {
             | Step::DeliverDelayed(_, Reply::Delayed) => &mut budget.delays,
             Step::Deliver(..)
             | Step::DeliverAll(_)
+            | Step::DeliverAmong(_)
             | Step::DeliverDelayed(..)
             | Step::ResumeDisk(_)
             | Step::Blackout(_) => {
@@ -174,6 +182,7 @@ impl Step {
             Step::ElectEarly(election) => return election.run_early(cluster),
             Step::Heartbeat(id) | Step::Timeout(id) => return cluster.time_out(*id),
             Step::DeliverAll(link) => cluster.exchange_until_quiet(*link),
+            Step::DeliverAmong(group) => deliver_among(cluster, group),
             Step::Lose(link) => cluster.lose(*link),
             Step::Delay(link) => cluster.delay(*link),
             Step::Transfer { leader, successor } => cluster.transfer(*leader, *successor),
@@ -200,6 +209,26 @@ impl Reply {
             Reply::Delayed => cluster.delay(link),
         }
         true
+    }
+}
+
+/// Returns the elections that the network allows.
+fn elections<P: Searchable>(cluster: &Cluster<P>, deliveries: Deliveries) -> Vec<Election> {
+    let Deliveries::Sides(side) = deliveries else { return Election::all(cluster) };
+    let mut elections = Vec::new();
+    for candidate in cluster.ids() {
+        let is_reached =
+            |id: &NodeId| *id != candidate && side.contains(&id.0) == side.contains(&candidate.0);
+        elections.push(Election { candidate, voters: cluster.ids().filter(is_reached).collect() });
+    }
+    elections
+}
+
+/// Delivers the messages within a group of nodes, and all that result.
+fn deliver_among<P: Searchable>(cluster: &mut Cluster<P>, group: &[NodeId]) {
+    let is_inside = |link: &Link| group.contains(&link.from) && group.contains(&link.to);
+    while let Some(link) = cluster.busy_links().into_iter().find(is_inside) {
+        cluster.exchange_until_quiet(link);
     }
 }
 
@@ -242,6 +271,7 @@ impl fmt::Display for Step {
                 write!(f, "{leader:?} is asked to transfer its leadership to {successor:?}.")
             }
             Step::Write(id) => write!(f, "A client writes at {id:?}."),
+            Step::DeliverAmong(group) => write!(f, "{group:?} exchange all their messages."),
             Step::Read(id) | Step::ReadAtFollower(id) => write!(f, "A client reads at {id:?}."),
             Step::Reconfigure(id, _) => write!(f, "{id:?} is asked to change the members."),
             Step::Heartbeat(id) => write!(f, "The heartbeat timer of {id:?} expires."),

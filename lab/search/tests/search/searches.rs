@@ -174,12 +174,20 @@ impl Search {
                 budget: Budget { elections: 1, writes: 1, follower_reads: 2, ..none },
                 ..plain
             },
-            Search::MixedReads => {
-                Bounds { budget: Budget { reads: 1, delays: 1, ..read_after_failover }, ..plain }
-            }
-            Search::ReadOfFive => Bounds { voters: 5, budget: read_after_failover, ..plain },
+            Search::MixedReads => Bounds {
+                deliveries: Deliveries::Sides(&[1]),
+                budget: Budget { reads: 1, delays: 1, ..read_after_failover },
+                ..plain
+            },
+            Search::ReadOfFive => Bounds {
+                voters: 5,
+                deliveries: Deliveries::Sides(&[1, 2]),
+                budget: read_after_failover,
+                ..plain
+            },
             Search::ReadInChange => Bounds {
                 has_spare: true,
+                deliveries: Deliveries::Sides(&[1, 4]),
                 budget: Budget { double_changes: 1, ..read_after_failover },
                 ..plain
             },

@@ -27,11 +27,11 @@ fn assert_passes<P: Searchable>(searches: &[Search]) {
     }
 }
 
-/// Two of the smallest searches, which take a second.
+/// Three of the smallest searches, which take seconds.
 #[test]
 fn both_protocols_pass_small_searches() {
-    assert_passes::<Raft>(&[Search::EarlyElection, Search::Growth]);
-    assert_passes::<MultiPaxos>(&[Search::EarlyElection, Search::Growth]);
+    assert_passes::<Raft>(&[Search::EarlyElection, Search::Growth, Search::ReadOfFive]);
+    assert_passes::<MultiPaxos>(&[Search::EarlyElection, Search::Growth, Search::ReadOfFive]);
 }
 
 /// Raft passes all searches.
