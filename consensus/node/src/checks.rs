@@ -70,7 +70,7 @@ fn check_addition(
     if members.all().count() >= MEMBERS_MAX {
         return Err(Decline::TooManyMembers);
     }
-    if is_learner && members.learners.len() >= change.learners_max {
+    if is_learner && roster.future_voters().count() >= change.learners_max {
         return Err(Decline::TooManyLearners);
     }
     // A new voter does not run yet, but counts at once. A cluster of one could never pass this

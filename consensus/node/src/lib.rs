@@ -59,6 +59,7 @@ mod numbered;
 mod pace;
 mod placement;
 mod quorum;
+mod read_replicas;
 mod rejection;
 mod roster;
 mod routes;

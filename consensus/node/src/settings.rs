@@ -21,6 +21,9 @@ pub struct Settings {
     pub leader_priority: u64,
     /// Whether this member, as leader, promotes every learner that has kept up.
     pub promotes_learners: bool,
+    /// Whether this member, while it is a learner, is a read replica: no leader promotes it or
+    /// removes it by itself.
+    pub is_read_replica: bool,
     /// Whether this member, as leader, admits processes at new addresses, and scales on request.
     pub scales: bool,
     /// Whether this member gives up a repair that stays blocked, because its host has it replaced.
@@ -88,6 +91,7 @@ impl Settings {
             detection: Detection::Adaptive,
             leader_priority: 0,
             promotes_learners: false,
+            is_read_replica: false,
             scales: false,
             replaces_itself: false,
             witness: None,

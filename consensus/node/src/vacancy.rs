@@ -41,11 +41,10 @@ impl Vacancy {
         Some(Vacancy { peer_urls: stored.peer_urls.clone(), successor, has_vote: voter.is_some() })
     }
 
-    /// The key in the table: FNV-1a of the address, so that a later vacancy there replaces this
-    /// one.
+    /// The key in the table. It depends only on the address, so that a later vacancy there replaces
+    /// this one.
     fn key(&self) -> NodeId {
-        let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
-        NodeId(self.peer_urls.join(",").bytes().fold(0xcbf2_9ce4_8422_2325, step))
+        key_for(&self.peer_urls.join(","))
     }
 
     /// The command that stores this vacancy.
@@ -66,8 +65,14 @@ pub(crate) fn store_wanted(peer_urls: &[String]) -> NodeCommand {
     entry(WANTED, "wanted members".to_owned(), peer_urls)
 }
 
+/// A key in the table of members for an entry that is no member: FNV-1a of `text`.
+pub(crate) fn key_for(text: &str) -> NodeId {
+    let step = |hash: u64, byte: u8| (hash ^ u64::from(byte)).wrapping_mul(0x100_0000_01b3);
+    NodeId(text.bytes().fold(0xcbf2_9ce4_8422_2325, step))
+}
+
 /// The command that stores an entry without client URLs in the table of members.
-fn entry(key: NodeId, name: String, peer_urls: &[String]) -> NodeCommand {
+pub(crate) fn entry(key: NodeId, name: String, peer_urls: &[String]) -> NodeCommand {
     NodeCommand::Publish(
         key,
         MemberAttributes { name, client_urls: Vec::new(), peer_urls: peer_urls.to_vec() },

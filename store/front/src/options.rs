@@ -25,6 +25,8 @@ pub struct Options {
     pub gateway_calls_max: u32,
     /// The most learners (`--max-learners`).
     pub learners_max: usize,
+    /// Whether this member serves all calls while it is a learner (`--read-replica`).
+    pub is_read_replica: bool,
     /// The etcd version to report; clients choose features by it.
     pub version: &'static str,
     /// Tokens and password hashes.
@@ -53,6 +55,7 @@ impl Default for Options {
             progress_interval: Duration::from_secs(600),
             gateway_calls_max: u32::MAX,
             learners_max: 1,
+            is_read_replica: false,
             version: ETCD_VERSION,
             auth: AuthOptions::default(),
             interceptor: None,

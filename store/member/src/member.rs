@@ -474,6 +474,7 @@ fn engine_settings(
         leader_priority: protocol::leader_priority(&settings.protocol_flags)
             .map_err(|wrong| MemberError::Options(wrong.to_string()))?,
         promotes_learners: settings.auto_promote,
+        is_read_replica: settings.serving.calls.is_read_replica,
         scales: settings.auto_scale,
         replaces_itself: settings.auto_replace,
         token: settings.founding.cluster.token.clone(),

@@ -7,6 +7,7 @@ mod failover;
 mod leadership;
 mod outages;
 mod pressure;
+mod read_replicas;
 mod repair;
 mod replacement;
 mod salvage;

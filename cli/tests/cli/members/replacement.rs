@@ -163,6 +163,7 @@ fn other_protocols_refuse_the_flags() {
     for (protocol, flag, why) in [
         ("paxos", "--auto-replace", "needs a leader"),
         ("causal", "--auto-promote", "needs a leader"),
+        ("paxos", "--read-replica", "needs a leader"),
         ("raft", "--auto-scale", "needs --auto-replace"),
     ] {
         let cluster = Cluster::prepare(1, &[&format!("--protocol={protocol}")]);

@@ -5,7 +5,7 @@ use synod_replica::Opening;
 
 use super::Node;
 use crate::roster::Context;
-use crate::{Application, Greeting, Host, LinkEvent, Rejection, Report};
+use crate::{Application, Greeting, Host, LinkEvent, Rejection, Report, read_replicas};
 
 impl<M: Application, H: Host<M>> Node<M, H> {
     /// Decides about a peer of this cluster that connects. If it is admitted, the host has been
@@ -101,6 +101,9 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             assert!(!self.roster.is_member(id), "only a member that has left gets a tombstone");
             for cleanup in self.with_state(|state| state.cleanup_after(id)) {
                 self.submit_own(now, cleanup, None);
+            }
+            if self.roster.has_replica_registration(id) {
+                self.submit_own(now, M::State::encode(read_replicas::deregister(id)), None);
             }
             let tombstone = NodeCommand::Publish(id, MemberAttributes::default());
             self.submit_own(now, M::State::encode(tombstone), None);

@@ -4,7 +4,7 @@ use synod_core::{Managed as _, MemberAttributes, NodeCommand, Time};
 
 use super::Node;
 use crate::waiters::{BarrierPurpose, Reader, Writer};
-use crate::{Application, Failure, Host, Report, Settings};
+use crate::{Application, Failure, Host, Report, Settings, read_replicas};
 
 /// The publication of this member's attributes in the present run.
 pub(super) struct Publication {
@@ -20,6 +20,8 @@ enum Stage {
     Due(Time),
     /// An attempt waits for its barrier or its command.
     Waiting,
+    /// An attempt waits for the command that registers or deregisters a read replica.
+    Registering,
     Published,
 }
 
@@ -79,6 +81,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             // Stored peer URLs take precedence over the flags: an operator may have updated them.
             attributes.peer_urls = peer_urls.clone();
         }
+        // The registration comes first: once a learner has published, a leader may promote it.
+        if let Some(command) = self.registration_command(&attributes.peer_urls) {
+            self.publication.stage = Stage::Registering;
+            self.submit_own(now, M::State::encode(command), Some(Writer::Publish));
+            return;
+        }
         if stored.as_ref() == Some(&attributes) {
             self.on_published(now, Ok(()));
             return;
@@ -88,10 +96,31 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.submit_own(now, payload, Some(Writer::Publish));
     }
 
+    /// The command that stores whether this member is a read replica, unless the state is right.
+    fn registration_command(&mut self, peer_urls: &[String]) -> Option<NodeCommand> {
+        let me = self.id();
+        let key = read_replicas::key(me);
+        let is_registered = self.with_state(|state| state.member_table().contains_key(&key.0));
+        match (self.settings.is_read_replica, is_registered) {
+            (true, false) => Some(read_replicas::register(me, peer_urls)),
+            (false, true) => Some(read_replicas::deregister(me)),
+            _ => None,
+        }
+    }
+
     /// Ends an attempt, and schedules another if it has failed.
     pub(super) fn on_published(&mut self, now: Time, outcome: Result<(), Failure>) {
         match outcome {
+            Ok(()) if self.publication.stage == Stage::Registering => {
+                self.publication.stage = Stage::Due(now);
+            }
             Ok(()) => {
+                if self.settings.is_read_replica && self.roster.in_force().is_voter(self.id()) {
+                    tracing::warn!(
+                        "this member is a voter, although it runs with --read-replica; remove the \
+                         flag, or remove the member and add it as a learner"
+                    );
+                }
                 self.outside.host.report(Report::Published);
                 self.publication.stage = Stage::Published;
             }

@@ -140,7 +140,7 @@ impl Succession {
         if view.leads() {
             self.note_leadership(view);
             let may_promote =
-                view.settings.promotes_learners && !view.roster.in_force().learners.is_empty();
+                view.settings.promotes_learners && view.roster.future_voters().next().is_some();
             self.has_work = may_promote || view.roster.vacancies().next().is_some();
         }
         if !self.has_work {
@@ -175,10 +175,11 @@ impl Succession {
         change: &MemberChange,
     ) -> bool {
         match (&change.edit, change.guard) {
-            (Edit::Promote(_), _) => true,
+            (Edit::Promote(id), _) => !view.roster.is_read_replica(*id),
             // Only scaling removes a member with this guard.
             (Edit::Remove(id), Guard::Quorum) => {
                 !scaling::is_wanted(view, view.roster.addresses(*id))
+                    && !view.roster.is_read_replica(*id)
             }
             (edit, _) => {
                 let steps = self.due_steps(view, liveness);
@@ -219,7 +220,7 @@ impl Succession {
         }
         if let Some(round) = self.round {
             let has_kept_up = |peer: &&Peer| {
-                view.roster.in_force().learners.contains(&peer.id)
+                view.roster.future_voters().any(|id| id == peer.id)
                     && peer.matched.0 >= round.goal
                     && peer.silent.is_some_and(|silent| silent < timeout)
                     && view.roster.has_started(peer.id)
@@ -245,7 +246,7 @@ impl Succession {
     fn step_for(&self, view: &View, liveness: &Liveness, vacancy: Vacancy) -> Option<Step> {
         let id = vacancy.successor;
         let members = view.roster.in_force();
-        if vacancy.has_vote && members.learners.contains(&id) {
+        if vacancy.has_vote && members.learners.contains(&id) && !view.roster.is_read_replica(id) {
             return self.kept_up.contains(&id).then_some(Step::Change(Edit::Promote(id)));
         }
         // The vacancy is filled, or an operator has removed the successor.

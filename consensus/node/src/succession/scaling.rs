@@ -3,7 +3,7 @@
 //!
 //! The list is committed first, so that a removed member that is restarted cannot join again.
 //! Members are removed only while a client repeats its request: one that an operator adds later
-//! stays.
+//! stays. So do read replicas, which the list need not name.
 
 use std::collections::BTreeSet;
 
@@ -76,7 +76,7 @@ impl Succession {
             return Err(Decline::Busy);
         }
         // Learners and voters that are down go first, because no quorum needs them.
-        let surplus = members.all().filter(|id| !stays(*id));
+        let surplus = members.all().filter(|id| !stays(*id) && !roster.is_read_replica(*id));
         let Some(next) = surplus.min_by_key(|id| members.is_voter(*id) && is_up(*id)) else {
             return Ok(());
         };

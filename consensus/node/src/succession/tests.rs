@@ -8,7 +8,7 @@ use super::Succession;
 use crate::effects::{Effect, Effects};
 use crate::fixture::{A, B, C, ELECTION, Fixture, attributes, urls};
 use crate::liveness::Liveness;
-use crate::{Applicant, Decline, Edit, LinkEvent};
+use crate::{Applicant, Decline, Edit, LinkEvent, read_replicas};
 
 /// The ID under which C applies after it has lost its data.
 const NEW_C: NodeId = NodeId(33);
@@ -157,4 +157,30 @@ fn scaling_keeps_a_quorum_and_a_leader() {
     }
     assert_eq!(a.node.status.leader, Some(B));
     assert_eq!(a.node.roster.in_force().voters, [A, B].into());
+}
+
+/// A read replica that keeps up is neither promoted nor scaled away, until it deregisters.
+#[test]
+fn a_read_replica_stays_a_learner() {
+    let mut a = Leader::new();
+    a.node.settings.promotes_learners = true;
+    a.link(C, LinkEvent::Gone);
+    assert_eq!(a.application("m3"), Err(Decline::Busy));
+    a.step();
+    a.step();
+    a.node.apply(read_replicas::register(NEW_C, &urls(C)));
+    a.node.apply(NodeCommand::Publish(NEW_C, attributes(C)));
+    a.link(NEW_C, LinkEvent::Up(Level::CURRENT));
+    let silent = Some(Duration::ZERO);
+    a.node.followers = vec![Peer { id: NEW_C, matched: Index(10), silent, snapshotting: false }];
+    assert_eq!([a.step(), a.step()], [None, None]);
+    assert_eq!(a.vacancies(), 0, "the vacancy's vote is not forced on a read replica");
+
+    a.link(B, LinkEvent::Up(Level::CURRENT));
+    assert_eq!(a.scale(&[A, B]), Err(Decline::Busy));
+    assert_eq!(a.scale(&[A, B]), Ok(()));
+    assert!(a.node.roster.is_read_replica(NEW_C));
+
+    a.node.apply(read_replicas::deregister(NEW_C));
+    assert_eq!([a.step(), a.step()], [None, Some(Edit::Promote(NEW_C))]);
 }

@@ -14,7 +14,6 @@ use std::sync::Arc;
 
 use bytes::{Bytes, BytesMut};
 use synod_api::etcdserverpb as pb;
-use synod_core::Role;
 use synod_kv::op::{DeleteRange, Op, OpReply, RangeRequest, Txn, TxnOp};
 use synod_kv::operands::Operands;
 use synod_kv::range::{RangeCursor, StreamPace};
@@ -525,8 +524,8 @@ impl Service {
         let body = inbox.first().await?;
         let range = request::range(body)?;
         range.validate_stream()?;
-        if self.backend.status().role == Role::Learner && !range.serializable {
-            return Err(status::learner());
+        if !range.serializable {
+            self.refuse_learner()?;
         }
         self.ready_to_read(metadata, range.serializable, kind_of_read(range.revision)).await?;
         let view = self.freeze_for(&self.identify(metadata).await?, &range)?;

@@ -420,10 +420,12 @@ impl Service {
         }
     }
 
-    /// Fails on a learner. As in etcd, a learner serves little more than its status, snapshots and
-    /// stale reads.
+    /// Fails on a learner that is not a read replica. As in etcd, such a learner serves little more
+    /// than its status, snapshots and stale reads.
     fn refuse_learner(&self) -> Result<(), Status> {
-        if self.backend.status().role == Role::Learner { Err(status::learner()) } else { Ok(()) }
+        let is_refused =
+            !self.options.is_read_replica && self.backend.status().role == Role::Learner;
+        if is_refused { Err(status::learner()) } else { Ok(()) }
     }
 
     /// A response header with this revision.

@@ -4,7 +4,6 @@ use bytes::Bytes;
 use synod_api::health::{
     HealthCheckRequest, HealthCheckResponse, health_check_response::ServingStatus,
 };
-use synod_core::Role;
 use synod_kv::op::{AlarmKind, Content, RangeRequest};
 
 use super::{Service, decode};
@@ -78,10 +77,9 @@ impl Service {
             Check::LinearizableRead => {
                 self.readable().await.map_err(|status| status.message.into_owned())
             }
-            Check::NonLearner => match self.backend.status().role {
-                Role::Learner => Err("not supported for learner".to_owned()),
-                _ => Ok(()),
-            },
+            Check::NonLearner => {
+                self.refuse_learner().map_err(|_| "not supported for learner".to_owned())
+            }
         }
     }
 

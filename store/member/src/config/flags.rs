@@ -128,8 +128,11 @@ const HONOURED: &[Flag] = honoured! {
     "listen-client-http-urls" = "",
     /// Serve the JSON gateway
     "enable-grpc-gateway" = "true",
-    /// Maximum number of learners in the cluster
+    /// Maximum number of learners in the cluster, without read replicas
     "max-learners" = "1",
+    /// Synod: as a learner, serve all reads and watches, forward writes, and never be promoted
+    /// automatically
+    "read-replica" = "false",
     /// Synod: a member that lost its data joins again as a learner, catches up, and takes over its
     /// old vote
     "auto-replace" = "false",

@@ -59,6 +59,7 @@ impl Serving {
             request_bytes_max: values.integer("max-request-bytes", 1, REQUEST_BYTES_MAX)? as usize,
             gateway_calls_max: values.integer("max-concurrent-streams", 1, u32::MAX.into())? as u32,
             learners_max: values.integer("max-learners", 0, 31)? as usize,
+            is_read_replica: values.boolean("read-replica")?,
             strict_reconfig: values.boolean("strict-reconfig-check")?,
             progress_interval,
             election_timeout,

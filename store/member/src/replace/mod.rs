@@ -114,14 +114,15 @@ pub(crate) async fn prepare(
 
 fn check_flags(settings: &Settings) -> Result<(), MemberError> {
     let flags = [
-        ("replace", settings.auto_replace),
-        ("promote", settings.auto_promote),
-        ("scale", settings.auto_scale),
+        ("auto-replace", settings.auto_replace),
+        ("auto-promote", settings.auto_promote),
+        ("auto-scale", settings.auto_scale),
+        ("read-replica", settings.serving.calls.is_read_replica),
     ];
     match flags.into_iter().find(|(_, is_set)| *is_set) {
         Some((flag, _)) if !manages_members(settings.protocol.properties()) => {
             Err(MemberError::Options(format!(
-                "--auto-{flag} needs a leader that can change the members, which --protocol={} \
+                "--{flag} needs a leader that can change the members, which --protocol={} \
                  does not have: remove the flag, or use raft, multipaxos or primary-backup",
                 settings.protocol.row.name
             )))
