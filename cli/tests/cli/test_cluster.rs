@@ -100,6 +100,21 @@ fn a_correct_cluster_is_valid() {
     assert!(check.status.success(), "{}", text(&check.stdout));
 }
 
+/// All workloads hold with clients at read replicas that are cut off, killed and replaced.
+#[test]
+fn read_replicas_are_valid() {
+    let schedule =
+        "partition:one-alone@0.5+1:n3,kill@1.5+0.5:n4,kill@2.5+0.5:busiest,members@3.5+1:n3";
+    let arguments = format!(
+        "--read-replicas 2 --time-limit 4 --seed 1 --schedule {schedule} -- --strict-reconfig-check=false"
+    );
+    let result = result(&Sandbox::new().run(SYNOD, &arguments), 0);
+    assert!(
+        result["faults"].to_string().contains("n3-1, which joined as a read replica"),
+        "{result}"
+    );
+}
+
 /// A member that loses its data in a restart is found, and the report says how to replay the run.
 #[test]
 fn lost_writes_are_invalid() {

@@ -15,6 +15,8 @@ use crate::events::excerpt;
 
 /// What the names of members begin with.
 const NAME_PREFIX: &str = "n";
+/// The flag that makes a learner a read replica.
+const READ_REPLICA_FLAG: &str = "--read-replica";
 /// The pause before a new member that could not join is started again.
 const JOIN_RETRY: Duration = Duration::from_millis(300);
 /// The lines of a log that a verdict quotes.
@@ -26,6 +28,8 @@ pub(super) struct Cluster {
     /// only.
     pub(super) rig: synod_rig::Cluster,
     states: Mutex<Vec<MemberState>>,
+    /// The number of voters. The members after them are read replicas.
+    voters: usize,
 }
 
 #[derive(Default)]
@@ -44,7 +48,7 @@ struct MemberState {
 pub(super) enum Role {
     /// None: if it exits, it has crashed.
     #[default]
-    Voter,
+    Established,
     /// It is being removed, and exits when it learns of that.
     Leaving,
     /// The cluster does not know it yet, so it must not start.
@@ -68,13 +72,13 @@ pub(super) fn node_name(number: usize) -> String {
 }
 
 impl Cluster {
-    /// Starts `count` members, without waiting for them. Their logs are kept in `logs`.
+    /// Starts `count` voters, without waiting for them. Their logs are kept in `logs`.
     pub(super) fn start(program: &Program, count: usize, logs: &Path) -> Result<Cluster> {
         let builder = synod_rig::Cluster::builder(program, count);
         let rig =
             builder.name_prefix(NAME_PREFIX).relayed(Latency::default()).logs(logs).prepare()?;
         let states = (0..count).map(|_| MemberState::default()).collect();
-        let cluster = Cluster { rig, states: Mutex::new(states) };
+        let cluster = Cluster { rig, states: Mutex::new(states), voters: count };
         (0..count).try_for_each(|number| cluster.restart(number))?;
         Ok(cluster)
     }
@@ -82,6 +86,18 @@ impl Cluster {
     /// The number of members, running or not.
     pub(super) fn size(&self) -> usize {
         self.rig.size()
+    }
+
+    pub(super) fn is_read_replica(&self, number: usize) -> bool {
+        number >= self.voters
+    }
+
+    /// Creates one more member, which is to join as a read replica, and returns its number.
+    pub(super) fn create_read_replica(&self) -> Result<usize> {
+        let mut states = self.states.lock();
+        self.rig.add_member()?.add_flags([READ_REPLICA_FLAG]);
+        states.push(MemberState { role: Role::Unannounced, ..MemberState::default() });
+        Ok(states.len() - 1)
     }
 
     /// The client port of a member.
@@ -123,7 +139,7 @@ impl Cluster {
         for (number, state) in self.states.lock().iter_mut().enumerate() {
             if let Some(status) = self.rig.member(number).take_exit() {
                 match state.role {
-                    Role::Voter => {
+                    Role::Established => {
                         let crash =
                             Crash { name: self.name(number), status, log: self.log_tail(number) };
                         return Err(crash.into());
@@ -141,7 +157,7 @@ impl Cluster {
 
     /// The member that is leaving or joining.
     pub(super) fn changing(&self) -> Option<usize> {
-        self.states.lock().iter().position(|state| state.role != Role::Voter)
+        self.states.lock().iter().position(|state| state.role != Role::Established)
     }
 
     pub(super) fn set_role(&self, number: usize, role: Role) {
@@ -156,7 +172,11 @@ impl Cluster {
     pub(super) fn create_successor(&self, number: usize) -> Result<()> {
         let state = &mut self.states.lock()[number];
         let predecessors = state.predecessors + 1;
-        self.rig.replace_member(number, &format!("{}-{predecessors}", node_name(number)))?;
+        let successor =
+            self.rig.replace_member(number, &format!("{}-{predecessors}", node_name(number)))?;
+        if self.is_read_replica(number) {
+            successor.add_flags([READ_REPLICA_FLAG]);
+        }
         *state = MemberState { role: Role::Unannounced, predecessors, ..MemberState::default() };
         Ok(())
     }

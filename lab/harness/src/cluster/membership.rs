@@ -1,5 +1,5 @@
 //! Replaces a member, as an operator would: removes it, adds a new one, starts that, and promotes
-//! it.
+//! it. A read replica joins in the same way, but is not promoted.
 //!
 //! Other faults continue meanwhile, so any call can fail or time out. Each step reads the member
 //! list, and repeats its request until the list shows the result.
@@ -26,6 +26,7 @@ const RETRY: Duration = Duration::from_millis(50);
 pub(super) enum Entry {
     Voter,
     Learner,
+    ReadReplica,
 }
 
 /// One replacement in progress.
@@ -40,7 +41,7 @@ pub(super) struct Replacement<'a> {
 }
 
 impl Replacement<'_> {
-    /// Returns when the new member is a voter and serves reads.
+    /// Returns when the new member has its final role and serves reads.
     ///
     /// # Errors
     /// If it is cancelled, or there are no ports for the new member.
@@ -51,25 +52,37 @@ impl Replacement<'_> {
             Some(pb::MemberRemoveRequest { id: listed?.id })
         })?;
         cluster.create_successor(number)?;
+        self.join(client)
+    }
+
+    /// Adds the new member, and returns when it serves reads. Another thread must
+    /// [supervise](Cluster::supervise) the cluster, which starts the member.
+    ///
+    /// # Errors
+    /// If it is cancelled.
+    pub(super) fn join(&self, client: &mut Client) -> Result<()> {
+        let Replacement { cluster, number, .. } = *self;
         let add = pb::MemberAddRequest {
             peer_urls: vec![cluster.peer_url(number)],
-            is_learner: self.entry == Entry::Learner,
+            is_learner: self.entry != Entry::Voter,
         };
         self.change(client, "adding", Method::MemberAdd, |listed| {
             listed.is_none().then(|| add.clone())
         })?;
         cluster.set_role(number, Role::Joining);
-        self.change(client, "promoting", Method::MemberPromote, |listed| {
-            listed
-                .filter(|member| member.is_learner)
-                .map(|member| pb::MemberPromoteRequest { id: member.id })
-        })?;
+        if self.entry != Entry::ReadReplica {
+            self.change(client, "promoting", Method::MemberPromote, |listed| {
+                listed
+                    .filter(|member| member.is_learner)
+                    .map(|member| pb::MemberPromoteRequest { id: member.id })
+            })?;
+        }
         self.repeat("reading from", |_| {
             let read =
                 client.call(cluster.endpoint(number), Method::Range, &get("ready"), LIST_TIMEOUT);
             read.map(|_: pb::RangeResponse| true)
         })?;
-        cluster.set_role(number, Role::Voter);
+        cluster.set_role(number, Role::Established);
         Ok(())
     }
 

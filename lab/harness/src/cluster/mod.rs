@@ -46,6 +46,10 @@ pub struct Args {
     /// the workloads register,watch,lease,lock together
     #[arg(long, value_name = "PROGRAM", help_heading = "Real clusters")]
     pub cluster: Option<PathBuf>,
+    /// Add this many read replicas to the --node-count voters of a Synod cluster. Clients and
+    /// faults treat them like the other members
+    #[arg(long, value_name = "N", requires = "cluster", help_heading = "Real clusters")]
+    pub read_replicas: Option<usize>,
 }
 
 impl Subject for ClusterTest {
@@ -62,7 +66,7 @@ impl Subject for ClusterTest {
             [FaultKind::Partition, FaultKind::Kill, FaultKind::Pause, FaultKind::Members];
         // PBFT's members are fixed by their keys. With fewer than three, a removal leaves no
         // majority of the old ones.
-        if self.program.needs_keys || self.members < 3 { &KINDS[..3] } else { &KINDS }
+        if self.program.needs_keys || self.voters < 3 { &KINDS[..3] } else { &KINDS }
     }
 
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {

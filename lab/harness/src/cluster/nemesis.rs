@@ -161,8 +161,13 @@ impl<'a> Nemesis<'a> {
         let Some(_changing) = self.changing.try_lock() else { return Ok(None) };
         let cluster = self.load.cluster;
         let is_cancelled = &|| self.load.is_finished();
-        let (entry, role) =
-            if rng.chance(0.5) { (Entry::Learner, "learner") } else { (Entry::Voter, "voter") };
+        let (entry, role) = if cluster.is_read_replica(number) {
+            (Entry::ReadReplica, "read replica")
+        } else if rng.chance(0.5) {
+            (Entry::Learner, "learner")
+        } else {
+            (Entry::Voter, "voter")
+        };
         let result =
             Replacement { cluster, number, entry, status: &self.change_status, is_cancelled }.run();
         let status = std::mem::take(&mut *self.change_status.lock());

@@ -47,6 +47,13 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
     Ok(program.with_flags(flags))
 }
 
+/// Whether the protocol that these flags choose has learners.
+pub(super) fn has_learners(flags: &[String]) -> bool {
+    let flags = flags.join("=");
+    let Some((_, chosen)) = flags.rsplit_once("-protocol=") else { return true };
+    ["raft", "multipaxos", "primary-backup"].iter().any(|name| chosen.starts_with(name))
+}
+
 /// The name in `--name`, `-name` or `--name=value`.
 fn flag_name(word: &str) -> Option<&str> {
     word.strip_prefix('-')?.trim_start_matches('-').split('=').next()

@@ -1,11 +1,12 @@
 //! One run: start the members, run clients and faults until the time limit, and require that the
 //! cluster recovers.
 
-use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
+use parking_lot::Mutex;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_core::Rng;
 use synod_rig::interrupted;
@@ -13,6 +14,7 @@ use synod_rig::interrupted;
 use super::client::{Client, Failure};
 use super::history::History;
 use super::members::{Cluster, Crash};
+use super::membership::{Entry, Replacement};
 use super::nemesis::Nemesis;
 use super::requests::{get, list, put, revision, text};
 use super::session::{Load, Session};
@@ -38,9 +40,12 @@ struct Stall(String);
 
 /// Executes a trial.
 pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
-    let cluster = Cluster::start(&test.program, test.members, &trial.directory)?;
+    let cluster = Cluster::start(&test.program, test.voters, &trial.directory)?;
     let mut warnings = Vec::new();
     let workloads = prepare(test, &cluster, &mut warnings)?;
+    for _ in test.voters..test.members {
+        add_read_replica(&cluster).context("cannot add a read replica")?;
+    }
 
     let path = trial.directory.join("history.jsonl");
     let cannot_write = || format!("cannot write {}", path.display());
@@ -155,6 +160,27 @@ fn prepare(
         workloads.retain(|workload| !needs_leases(workload));
     }
     Ok(workloads)
+}
+
+/// Adds a read replica before the clients start, and waits until it serves.
+fn add_read_replica(cluster: &Cluster) -> Result<()> {
+    let number = cluster.create_read_replica()?;
+    let began = Instant::now();
+    let has_failed = AtomicBool::new(false);
+    let is_cancelled =
+        &|| has_failed.load(Relaxed) || interrupted() || began.elapsed() > RECOVERY_MAX;
+    let status = &Mutex::default();
+    let addition = Replacement { cluster, number, entry: Entry::ReadReplica, status, is_cancelled };
+    thread::scope(|scope| {
+        let joining = scope.spawn(|| addition.join(&mut Client::new()?));
+        while !joining.is_finished() {
+            // The scope waits for the other thread, so an error here must cancel that thread.
+            cluster.supervise().inspect_err(|_| has_failed.store(true, Relaxed))?;
+            thread::sleep(TICK);
+        }
+        let joined = joining.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
+        joined.with_context(|| format!("{}\n{}", status.lock(), cluster.log_tail(number)))
+    })
 }
 
 /// Stops the threads of a run, however it ends.

@@ -7,7 +7,7 @@ use std::time::Duration;
 use anyhow::{Result, anyhow, ensure};
 use synod_rig::Program;
 
-use super::program::identify;
+use super::program::{has_learners, identify};
 use crate::args::{Common, Concurrency};
 
 /// The most members in a run of `synod test --cluster`.
@@ -53,7 +53,10 @@ impl Workload {
 /// A test of real members.
 pub(crate) struct ClusterTest {
     pub(super) program: Program,
+    /// The number of voters and read replicas together.
     pub(super) members: usize,
+    /// The number of voters, which are the first members.
+    pub(super) voters: usize,
     /// The workloads that the user has named; if none, all that the cluster supports.
     pub(super) workloads: Vec<Workload>,
     /// The number of register clients.
@@ -67,15 +70,29 @@ impl ClusterTest {
     pub(crate) fn new(
         path: &Path,
         workloads: &str,
+        read_replicas: usize,
         flags: &[String],
         common: &Common,
     ) -> Result<ClusterTest> {
         let (workloads, program) = (Workload::parse_list(workloads)?, identify(path, flags)?);
         // PBFT needs 3f + 1 members.
-        let members = common.node_count.unwrap_or(if program.needs_keys { 4 } else { 3 });
+        let voters = common.node_count.unwrap_or(if program.needs_keys { 4 } else { 3 });
+        ensure!(
+            voters <= CLUSTER_MEMBERS_MAX,
+            "--node-count {voters}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
+        );
+        let members = voters.saturating_add(read_replicas);
         ensure!(
             members <= CLUSTER_MEMBERS_MAX,
-            "--node-count {members}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
+            "--read-replicas {read_replicas}: the limit with --cluster is {CLUSTER_MEMBERS_MAX} members, including the voters"
+        );
+        ensure!(
+            read_replicas == 0 || program.is_synod(),
+            "--read-replicas needs Synod: the learners of etcd do not serve clients"
+        );
+        ensure!(
+            read_replicas == 0 || has_learners(flags),
+            "--read-replicas needs the protocol raft, multipaxos or primary-backup"
         );
         let clients = common.concurrency.unwrap_or(Concurrency::PerNode(3)).clients(members)?;
         ensure!(
@@ -86,6 +103,7 @@ impl ClusterTest {
         Ok(ClusterTest {
             program,
             members,
+            voters,
             workloads,
             clients,
             interval: Duration::from_secs_f64(seconds),
