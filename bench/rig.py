@@ -94,6 +94,11 @@ class Cluster:
             sys.exit(f"synod-rig: {name}: {answer['error']}")
         return answer
 
+    def add(self) -> "Member":
+        """Prepares one more member. The caller announces it to the cluster, and starts it."""
+        self.members.append(Member(self, len(self.members), **self.command("add")))
+        return self.members[-1]
+
     def await_ready(self) -> None:
         self.command("ready")
 
@@ -186,14 +191,22 @@ def find_rig(program: Path) -> str:
 
 @contextmanager
 def prepared(
-    program: Path | str, *flags: str, size: int = 3, directory: Path | str | None = None, logs: Path | None = None, tls: bool = False
+    program: Path | str,
+    *flags: str,
+    size: int = 3,
+    directory: Path | str | None = None,
+    logs: Path | None = None,
+    tls: bool = False,
+    network: Json | None = None,
 ) -> Iterator[Cluster]:
     """A cluster of Synod or etcd whose members have not started. At the end they are killed.
 
     Data and logs are in a temporary directory, unless the caller provides its own.
     With `tls`, all ports use mutual TLS: clients need the cluster's `tls_flags`, and `Member.call` does not work.
+    `network` has the rig's settings for relays between the members, such as `round_trip_ms`.
     """
     settings = {"program": program, "members": size, "flags": ["--log-level=error", *flags], "directory": directory, "logs": logs}
+    settings.update(network or {})
     if tls:
         settings["tls"] = True
     command = [find_rig(Path(program).absolute())]

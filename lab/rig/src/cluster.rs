@@ -426,6 +426,12 @@ impl Cluster {
         self.partition(|member| member == number);
     }
 
+    /// Puts the first `count` members at one site: links among them have no latency. Call it before
+    /// they start.
+    pub fn set_local_members(&self, count: usize) {
+        self.network().set_local_members(count);
+    }
+
     /// Heals all links.
     pub fn heal(&self) {
         self.set_cuts([]);

@@ -32,6 +32,9 @@ enum Command {
     /// URL, data directory and log file. With TLS, `tls` has the files that a client needs:
     /// `cacert`, `cert` and `key`.
     Create(Settings),
+    /// Prepares one more member, and describes it as `create` does. The caller announces it to the
+    /// cluster, and starts it.
+    Add,
     /// Starts a member and answers with its `pid`, without waiting until it serves. Another program
     /// and further flags stay in effect.
     Start {
@@ -79,6 +82,12 @@ struct Settings {
     /// Whether peers connect through relays, which cuts need.
     #[serde(default)]
     relayed: bool,
+    /// The round trip between relayed members, in milliseconds.
+    #[serde(default)]
+    round_trip_ms: u32,
+    /// So many of the first members are at one site, without that round trip between them.
+    #[serde(default)]
+    local_members: usize,
     /// Whether clients and peers use mutual TLS.
     #[serde(default)]
     tls: bool,
@@ -95,6 +104,10 @@ struct Session {
 impl Session {
     fn create(settings: Settings) -> Result<Session> {
         ensure!(settings.members > 0, "a cluster needs at least one member");
+        ensure!(
+            settings.relayed || settings.round_trip_ms == 0,
+            "a round trip needs \"relayed\": true"
+        );
         let program = identify(&settings.program)?.with_flags(settings.flags);
         let mut builder = Cluster::builder(&program, settings.members);
         if let Some(directory) = &settings.directory {
@@ -104,31 +117,22 @@ impl Session {
             builder = builder.logs(logs);
         }
         if settings.relayed {
-            builder = builder.relayed(Latency::default());
+            let delay = Duration::from_millis(settings.round_trip_ms.into()) / 2;
+            builder = builder.relayed(Latency { delay, ..Latency::default() });
         }
         if settings.tls {
             builder = builder.tls(Tls::Mutual);
         }
-        Ok(Session {
-            cluster: builder.prepare()?,
-            is_relayed: settings.relayed,
-            slow_disks: RefCell::default(),
-        })
+        let cluster = builder.prepare()?;
+        if settings.relayed {
+            cluster.set_local_members(settings.local_members);
+        }
+        Ok(Session { cluster, is_relayed: settings.relayed, slow_disks: RefCell::default() })
     }
 
     /// Returns the answer to `create`.
     fn describe(&self) -> Value {
-        let describe = |member: &Arc<Member>| {
-            json!({
-                "name": member.name,
-                "port": member.client.port(),
-            "peer_url": member.peer_url,
-                "data": member.data.to_string_lossy(),
-                "log": member.log_file.to_string_lossy(),
-            })
-        };
-        let mut description =
-            json!({"members": self.cluster.members().iter().map(describe).collect::<Value>()});
+        let mut description = json!({"members": self.cluster.members().iter().map(describe_member).collect::<Value>()});
         if let Some(certificate) = self.cluster.certificate() {
             description["tls"] = json!({
                 "cacert": certificate.authority.to_string_lossy(),
@@ -166,6 +170,7 @@ impl Session {
         match command {
             Command::Create(_) => bail!("the cluster exists already"),
             Command::Start { member, program, flags } => return self.start(member, program, flags),
+            Command::Add => return Ok(describe_member(&self.cluster.add_member()?)),
             Command::Leader => return Ok(json!({"member": self.cluster.await_leader()?})),
             Command::Running { member } => {
                 return Ok(json!({"running": is_running(&*self.member(member)?)}));
@@ -190,6 +195,16 @@ impl Session {
         }
         Ok(json!({}))
     }
+}
+
+fn describe_member(member: &Arc<Member>) -> Value {
+    json!({
+        "name": member.name,
+        "port": member.client.port(),
+        "peer_url": member.peer_url,
+        "data": member.data.to_string_lossy(),
+        "log": member.log_file.to_string_lossy(),
+    })
 }
 
 fn identify(path: &Path) -> Result<Program> {

@@ -9,7 +9,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering::Relaxed};
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
@@ -52,6 +52,8 @@ pub(crate) struct Network {
 /// What the relays share.
 struct Routes {
     latency: Latency,
+    /// Links among the members with numbers below this one have no latency.
+    local_members: AtomicUsize,
     cuts: watch::Sender<BTreeSet<Link>>,
     /// The process of each member.
     pids: Mutex<BTreeMap<usize, u32>>,
@@ -70,6 +72,7 @@ impl Network {
             .spawn(move || runtime.block_on(stopped))?;
         let routes = Routes {
             latency,
+            local_members: 0.into(),
             cuts: watch::Sender::default(),
             pids: Mutex::default(),
             stalls: 0.into(),
@@ -102,6 +105,11 @@ impl Network {
     /// Connections that this process opens belong to this member.
     pub(crate) fn set_process(&self, member: usize, pid: u32) {
         self.routes.pids.lock().insert(member, pid);
+    }
+
+    /// Exempts new connections among the first `count` members from the latency.
+    pub(crate) fn set_local_members(&self, count: usize) {
+        self.routes.local_members.store(count, Relaxed);
     }
 
     /// Cuts these links, and heals all others.
@@ -182,14 +190,13 @@ async fn forward(
     link: Link,
     routes: &Routes,
 ) -> io::Result<()> {
+    let is_local = link.0.max(link.1) < routes.local_members.load(Relaxed);
+    let latency = if is_local { Latency::default() } else { routes.latency };
     // Without a delay there is no reason to read ahead: during a cut the data waits in the kernel's
     // buffers.
-    let capacity = if routes.latency == Latency::default() { 1 } else { CHUNKS_IN_FLIGHT_MAX };
+    let capacity = if latency == Latency::default() { 1 } else { CHUNKS_IN_FLIGHT_MAX };
     let (sender, receiver) = mpsc::channel(capacity);
-    tokio::try_join!(
-        read_chunks(from, sender, routes.latency),
-        write_chunks(receiver, to, link, routes)
-    )?;
+    tokio::try_join!(read_chunks(from, sender, latency), write_chunks(receiver, to, link, routes))?;
     Ok(())
 }
 
