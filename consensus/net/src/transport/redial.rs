@@ -154,7 +154,12 @@ impl Redialler {
 
     /// Shortens the pause if the peer may be restarting, and passes a refusal on to the node.
     fn on_dial_error(&mut self, error: &DialError) {
-        if error.is_closed_port() && self.link.channel == Channel::Messages {
+        // An application's streams may report a stopped peer with any error. That peer must be
+        // dialled often, because a founder that has lost its disk listens only briefly.
+        let is_supplied = self.dialler.identity.security.supplier.is_some();
+        let may_be_restarting =
+            error.is_closed_port() || (is_supplied && matches!(error, DialError::Io(_)));
+        if may_be_restarting && self.link.channel == Channel::Messages {
             self.backoff = self.backoff.min(CLOSED_PORT_BACKOFF_MAX);
         }
         let DialError::Refused { wire_text, .. } = error else { return };

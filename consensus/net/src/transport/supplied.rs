@@ -58,13 +58,10 @@ impl Supplier {
     }
 
     pub(super) async fn dial(&self, address: &Address) -> io::Result<SuppliedStream> {
-        // Any failure counts as a closed port, which is dialled again soon. A founder that has lost
-        // its disk listens only briefly for the members of its old cluster.
-        let closed = |error| io::Error::new(io::ErrorKind::ConnectionRefused, error);
         // A panic of the application must fail only this attempt, and not end the link's task.
         let mut attempt = tokio::task::JoinSet::new();
         attempt.spawn((self.dial)(address.authority()));
-        attempt.join_next().await.expect("a task was spawned")?.map_err(closed)
+        attempt.join_next().await.expect("a task was spawned")?.map_err(io::Error::other)
     }
 }
 

@@ -93,11 +93,7 @@ async fn a_wiped_founder_creates_no_second_cluster() {
     let deaf = site.config(1).transport(network.attach("another address"));
     fails_with(Node::start(deaf, ledger(&site, 1)).await, &["Transport::accept"]);
     let start = Node::start(network.config(&site, 1), ledger(&site, 1)).await;
-    // On a busy machine the peer may dial too late for the start. The founder then stops.
-    let error = match start {
-        Ok(node) => node.stopped().await.unwrap_err(),
-        Err(error) => error,
-    };
+    let error = start.unwrap_err();
     assert_eq!(error.kind(), ErrorKind::Removed, "{error}");
 }
 
