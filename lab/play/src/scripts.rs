@@ -25,6 +25,7 @@ pub(super) const GOLDEN: &[(&str, &str)] = golden! {
         "ballot-durable" "change-refused" "checkpoint" "forward" "gap" "highest" "leader-removed"
         "learner" "lease-read" "lease-transfer" "members-unprepared" "members" "own-disk" "parallel"
         "phases" "preempted" "probe" "promise-kept" "quorum-lost" "read-new-leader" "read-round"
+        "follower-read" "read-five-voters"
         "hint-under-lease" "restart" "seal" "snapshot" "transfer";
     "paxos":
         "accept-promises" "adopted" "ballots-of-a-life" "compacted" "crash-all" "duel-jitter" "duel"
@@ -47,6 +48,7 @@ pub(super) const GOLDEN: &[(&str, &str)] = golden! {
         "change-too-early" "check-quorum" "commit-unverified" "crash-restart" "election" "figure-7"
         "figure-8" "figure-8e" "forward" "higher-term" "joint-snapshot" "joint" "leader-removed"
         "learner" "lease-read" "lease-transfer" "lost-disk" "pipelining" "pre-vote" "read-index"
+        "follower-read" "read-five-voters" "read-joint" "read-slow-link"
         "early-election" "hint-under-lease" "read-new-leader" "restart-all" "slow-follower" "snapshot" "stuck-disk" "transfer";
 };
 
