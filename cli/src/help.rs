@@ -29,7 +29,7 @@ const USAGE: &str = "synod [OPTIONS] [COMMAND]";
 /// The headings with their commands, in the order of the help.
 const GROUPS: &[(&str, &[&str])] = &[
     ("Start here", &["tour", "demo", "play"]),
-    ("Run a cluster", &["serve", "proxy", "keygen", "contract"]),
+    ("Run a cluster", &["serve", "witness", "proxy", "keygen", "contract"]),
     ("Keys, leases and locks", &["put", "get", "del", "txn", "watch", "lease", "lock", "elect"]),
     ("Monitoring", &["status", "top", "usage", "endpoint", "hashkv", "alarm", "chain"]),
     (

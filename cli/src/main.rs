@@ -16,7 +16,7 @@ use clap::{Args, CommandFactory, FromArgMatches, Parser, Subcommand};
 
 use synod_ctl::target::Target;
 use synod_ctl::words::{self, Dialect};
-use synod_server::{contract, demo, descriptors, keygen, proxy, recover, scale, serve};
+use synod_server::{contract, demo, descriptors, keygen, proxy, recover, scale, serve, witness};
 
 /// glibc's allocator takes a fifth of a busy event loop, in its search among free blocks of many
 /// sizes.
@@ -70,6 +70,7 @@ enum Command {
     Proxy(proxy::Options),
     Recover(recover::Options),
     Scale(scale::Options),
+    Witness(witness::Options),
     #[command(flatten)]
     Client(synod_ctl::Command),
     #[command(flatten)]
@@ -203,6 +204,7 @@ fn main() -> ExitCode {
         Command::Bench(options) => bench::run(&cli.target, &options),
         Command::Proxy(options) => proxy::run(&cli.target, &options),
         Command::Scale(options) => scale::run(&options),
+        Command::Witness(options) => witness::run(&options),
         Command::Recover(options) => recover::run(&options),
         Command::Client(synod_ctl::Command::Version) => synod_ctl::version(VERSION),
         Command::Client(command) => synod_ctl::run(&cli.target, &command),

@@ -16,7 +16,7 @@ use serde_json::json;
 use synod_api::synod::Words;
 use synod_core::{NodeId, Wire as _};
 use synod_protocols::pbft::{Digest, Keys, Subject};
-use synod_proxy::witness::messages::{Ask, Item, Testimony, encode_items, statement};
+use synod_proxy::testimony::messages::{Ask, Item, Testimony, encode_items, statement};
 use synod_rig::Program;
 
 use crate::common::authority::Authority;

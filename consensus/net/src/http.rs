@@ -69,6 +69,12 @@ impl Connection {
         Ok(Connection { sender, host, timeout, _driver: driver })
     }
 
+    /// Whether the server is known to have closed the connection.
+    #[must_use]
+    pub fn is_closed(&self) -> bool {
+        self.sender.is_closed()
+    }
+
     /// Sends a request, whose URI is a path, and reads the whole response.
     ///
     /// # Errors

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::net::SocketAddr;
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use synod_net::{Address, PeerTls};
@@ -11,6 +12,8 @@ use synod_replica::CompactionPolicy;
 
 use crate::Error;
 use crate::transport::Transport;
+use crate::witness::Store;
+use crate::witness::options::WitnessOptions;
 
 /// The longest request timeout of a library node. A longer one is shortened, so that sums of times
 /// cannot overflow.
@@ -39,6 +42,7 @@ pub struct Config {
     election_timeout: Option<Duration>,
     request_timeout: Option<Duration>,
     leader_priority: u64,
+    pub(crate) witness: WitnessOptions,
     snapshot_bytes: Option<u64>,
     moved: Vec<(u64, String)>,
     pub(crate) backup: Option<PathBuf>,
@@ -83,6 +87,7 @@ impl Config {
             election_timeout: None,
             request_timeout: None,
             leader_priority: 0,
+            witness: WitnessOptions::default(),
             snapshot_bytes: None,
             moved: Vec::new(),
             backup: None,
@@ -180,6 +185,40 @@ impl Config {
     /// Leadership moves to the healthy node with the highest priority; the default is 0.
     pub fn leader_priority(self, priority: u64) -> Config {
         Config { leader_priority: priority, ..self }
+    }
+
+    /// Lets either of two voters continue when the other fails. `url` is that of a `synod witness`
+    /// on a third machine, such as `https://witness:2390`. Both members need it. Only with Raft.
+    pub fn witness(mut self, url: impl Into<String>) -> Config {
+        self.witness.location = Some(url.into());
+        self
+    }
+
+    /// As [`Config::witness`], in a bucket or in a store of your own. The `name` is logged and
+    /// replicated. To move the witness, call this for the old store, and then for the new store
+    /// with another name.
+    pub fn witness_store(mut self, name: &str, store: impl Store) -> Config {
+        self.witness.stores.opened.insert(name.to_owned(), Arc::new(store));
+        self.witness(name)
+    }
+
+    /// The client certificate for a `synod witness`, its key, and the CA of the server's
+    /// certificate, as PEM files. By default the system's CAs are trusted.
+    pub fn witness_tls(
+        mut self,
+        certificate: impl Into<PathBuf>,
+        key: impl Into<PathBuf>,
+        ca: impl Into<PathBuf>,
+    ) -> Config {
+        self.witness.tls = Some(PeerTls::new(certificate, key, ca));
+        self
+    }
+
+    /// With a witness, how long [`Node::shutdown`](crate::Node::shutdown) waits until the other
+    /// member can continue alone; by default 20 s.
+    pub fn witness_stop_timeout(mut self, timeout: Duration) -> Config {
+        self.witness.stop_timeout = Some(timeout);
+        self
     }
 
     /// Takes a snapshot after this many bytes of commands, or twice the last snapshot's size if
@@ -315,6 +354,7 @@ impl Config {
         settings.scales = self.accepts_joins;
         settings.request_timeout = self.request_timeout.unwrap_or(settings.request_timeout);
         settings.leader_priority = self.leader_priority;
+        settings.witness.clone_from(&self.witness.location);
         let default = CompactionPolicy::default();
         let bytes_min = self.snapshot_bytes.unwrap_or(default.bytes_min);
         settings.limits.compaction = CompactionPolicy { deliveries_min: 1, bytes_min, ..default };

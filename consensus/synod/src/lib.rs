@@ -75,12 +75,13 @@ pub mod sim;
 mod start;
 mod state;
 mod transport;
+pub mod witness;
 
 pub use config::Config;
 pub use disk_machine::{Commit, DiskStateMachine, Position, StateView};
 pub use encoding::{decode, encode};
 pub use error::{BoxError, Error, ErrorKind};
 pub use machine::StateMachine;
-pub use node::{Comparison, Follower, Member, Node, Status, StatusChanges};
+pub use node::{Comparison, Follower, Member, Node, Status, StatusChanges, WitnessStatus};
 pub use state::sessions::RequestId;
 pub use transport::Transport;

@@ -48,6 +48,7 @@ pub(crate) async fn open(
 ) -> Result<impl Future<Output = Result<(), engine::Error>> + use<>, Error> {
     let Shared { config, engine, application, .. } = &**shared;
     check_protocol(protocol)?;
+    let witness_stores = config.witness.open(protocol).map_err(Error::start)?;
     let (mut founders, mut own) = config.addresses()?;
     let mut settings = config.settings()?;
     // The digest covers the original addresses, so it stays the same when a node moves.
@@ -193,6 +194,7 @@ pub(crate) async fn open(
         config: protocol_config,
         settings,
         peers: file.peers(),
+        witness_stores,
         log,
         applied,
         directories: vec![directory.clone()],

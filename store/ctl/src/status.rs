@@ -31,11 +31,13 @@ type Answer = (String, pb::StatusResponse);
 pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<ExitCode> {
     let (answers, code) = ask(connection, asked).await?;
     let mut software = Vec::new();
+    let mut witness = Vec::new();
     for (endpoint, _) in &answers {
         software.push(software_at(connection, endpoint).await);
+        witness.push(extension_at(connection, endpoint).await.unwrap_or_default().witness);
     }
     if connection.format == Format::Json {
-        print_json(&answers, &software)?;
+        print_json(&answers, &software, &witness)?;
         return Ok(code);
     }
     let backup = backup(connection, &answers).await;
@@ -49,7 +51,25 @@ pub(super) async fn run(connection: &Connection, asked: &StatusArgs) -> Result<E
     if let Some(backup) = backup {
         print::say(&format!("backup: {backup}"));
     }
+    print_witness(&answers, &witness);
     Ok(code)
+}
+
+/// Prints what the endpoints say about their witness: once if they agree. Empty lines stand for
+/// none.
+fn print_witness(answers: &[Answer], lines: &[String]) {
+    let all_agree = lines.iter().all(|line| *line == lines[0]);
+    for ((endpoint, _), line) in answers.iter().zip(lines).filter(|(_, line)| !line.is_empty()) {
+        if all_agree {
+            return print::say(&format!("witness: {line}"));
+        }
+        print::say(&format!("witness: {line} [at {endpoint}]"));
+    }
+}
+
+async fn extension_at(connection: &Connection, endpoint: &str) -> Option<StatusExtension> {
+    let mut client = connection.connect_at(&Endpoint::parse(endpoint).ok()?).await.ok()?;
+    connection.ask(&mut client, Method::Status, &pb::StatusRequest {}).await.ok()
 }
 
 async fn software_at(connection: &Connection, endpoint: &str) -> Option<Software> {
@@ -74,14 +94,17 @@ fn status_row((endpoint, answer): &Answer, software: Option<Software>) -> Vec<St
 }
 
 /// Prints the answers for a program. Only plain JSON under the name `synod` has room for the
-/// protocol and the release.
-fn print_json(answers: &[Answer], software: &[Option<Software>]) -> Result<()> {
+/// protocol, the release and the witness.
+fn print_json(answers: &[Answer], software: &[Option<Software>], witness: &[String]) -> Result<()> {
     if Style::get().is_etcdctl || Style::get().format != Format::Json {
         return print::json_of_each("Status", Method::Status, answers);
     }
     let written = response::written_of_each("Status", Method::Status, answers)?;
     let mut entries: Vec<serde_json::Value> = serde_json::from_slice(&written)?;
-    for (entry, software) in entries.iter_mut().zip(software) {
+    for ((entry, software), witness) in entries.iter_mut().zip(software).zip(witness) {
+        if !witness.is_empty() {
+            entry["Witness"] = witness.as_str().into();
+        }
         if let Some(software) = software {
             entry["Protocol"] = software.protocol.as_str().into();
             entry["Release"] = software.release.as_str().into();
@@ -95,11 +118,8 @@ fn print_json(answers: &[Answer], software: &[Option<Software>]) -> Result<()> {
 /// the endpoints.
 async fn backup(connection: &Connection, answers: &[Answer]) -> Option<String> {
     let ask = async |endpoint: &str| {
-        let mut client = connection.connect_at(&Endpoint::parse(endpoint).ok()?).await.ok()?;
-        let answer = connection
-            .ask::<StatusExtension>(&mut client, Method::Status, &pb::StatusRequest {})
-            .await;
-        answer.ok().map(|answer| answer.backup).filter(|line| !line.is_empty())
+        let answer = extension_at(connection, endpoint).await;
+        answer.map(|answer| answer.backup).filter(|line| !line.is_empty())
     };
     let mut has_backup = false;
     for (endpoint, _) in answers {

@@ -185,6 +185,16 @@ pub trait Backend: Send + Sync + 'static {
         None
     }
 
+    /// One line about the witness of a two-member cluster, if there is one. It may lock the store.
+    fn witness_status(&self) -> Option<String> {
+        None
+    }
+
+    /// Whether the witness has yet to confirm that this member has caught up with its peer.
+    fn awaits_witness(&self) -> bool {
+        false
+    }
+
     /// The page `/chain`: the best chain's blocks from a height downward, as JSON. `u64::MAX`
     /// starts at the tip. `None` for a protocol without blocks.
     fn chain(&self, _height: u64) -> BoxFuture<'_, Option<String>> {

@@ -22,7 +22,7 @@ use synod_front::spans::Tracer;
 use synod_front::values::Address;
 use synod_kv::op::MemberAttributes;
 use synod_net::{PeerSecurity, TlsPort};
-use synod_proxy::witness::signer::WitnessSigner;
+use synod_proxy::testimony::signer::AnswerSigner;
 use synod_replica::{CompactionPolicy, Halt, Limits};
 use tokio::runtime;
 use tokio::sync::{mpsc, oneshot, watch};
@@ -315,6 +315,7 @@ async fn serve(
         config,
         settings: node_settings,
         peers: known_peers(&membership),
+        witness_stores: settings.witness.stores.clone(),
         log,
         applied,
         directories: vec![
@@ -442,7 +443,7 @@ fn protocol_config(
 /// Lets the member sign its answers to a proxy, if the protocol has keys.
 fn enable_signing(settings: &Settings, options: &AnyOptions, node: &Handle) {
     let Some(signing) = (settings.protocol.signing)(options) else { return };
-    let signer = WitnessSigner::new(settings.name.clone(), node.identity().cluster, signing);
+    let signer = AnswerSigner::new(settings.name.clone(), node.identity().cluster, signing);
     let is_first_signer = node.0.signer.set(Arc::new(signer)).is_ok();
     assert!(is_first_signer, "a member has one voice");
     node.store().write().keep_answers();
@@ -476,6 +477,7 @@ fn engine_settings(
         promotes_learners: settings.auto_promote,
         is_read_replica: settings.serving.calls.is_read_replica,
         scales: settings.auto_scale,
+        witness: settings.witness.url.clone(),
         replaces_itself: settings.auto_replace,
         token: settings.founding.cluster.token.clone(),
         request_timeout: (settings.protocol.patience)(&settings.protocol_flags)
@@ -543,6 +545,9 @@ async fn shut_down(
         node.engine().stop();
         return flatten(event_loop.await);
     }
+    node.engine()
+        .await_peer_before_stop(node.identity().member, settings.witness.stop_timeout)
+        .await;
     // Without a transfer, the cluster would have no leader until it has detected the loss.
     let hand_over =
         tokio::time::timeout(settings.timing.election_timeout * 2, node.engine().hand_over());

@@ -18,7 +18,7 @@
 //! | `event_queue` | the events that wait for a client |
 //! | `backend` | the proxy as a backend of the services |
 //! | `calls` | the calls that the proxy answers itself |
-//! | [`witness`] | the signed answers of members |
+//! | [`testimony`] | the signed answers of members |
 //! | [`keys`] | the key files |
 
 mod backend;
@@ -28,8 +28,8 @@ pub mod keys;
 mod link;
 mod settings;
 mod state;
+pub mod testimony;
 pub mod vote;
-pub mod witness;
 
 use std::collections::BTreeMap;
 use std::io::Read as _;

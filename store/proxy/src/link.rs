@@ -13,7 +13,7 @@ use synod_tls::client::ClientSide;
 use tokio::sync::mpsc;
 
 use crate::settings::Endpoint;
-use crate::witness::messages::{Ask, Testimony};
+use crate::testimony::messages::{Ask, Testimony};
 
 /// The timeout of connecting.
 const CONNECT_MAX: Duration = Duration::from_secs(5);

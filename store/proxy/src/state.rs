@@ -26,7 +26,7 @@ use super::link::talk;
 use super::vote::{Lie, News, Poll, Tally, Voter};
 use crate::event_queue::{EventSender, Overflow, WatchEvent};
 use crate::settings::{Endpoint, Settings};
-use crate::witness::messages::{Ask, Item, Testimony, decode_items, statement};
+use crate::testimony::messages::{Ask, Item, Testimony, decode_items, statement};
 
 /// Decided requests whose late answers are still compared.
 const PAST_MAX: usize = 4096;

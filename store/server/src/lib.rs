@@ -13,6 +13,7 @@ pub mod proxy;
 pub mod recover;
 pub mod scale;
 pub mod serve;
+pub mod witness;
 
 use std::process::ExitCode;
 

@@ -146,3 +146,25 @@ fn wrong_actions_are_explained() {
     }
     assert_eq!(shell.run("synod demo status").matches("healthy").count(), 3);
 }
+
+/// A pair survives any one fault of a member, the link or the witness, but not two.
+#[test]
+fn a_pair_and_its_witness_can_be_broken() {
+    let (shell, _) = demo("--members 2 --witness");
+    for (fault, expected) in [
+        ("cut m1", "lets m2 decide alone"),
+        ("cut link", "decide alone"),
+        ("stop witness", "a quorum without the witness"),
+    ] {
+        assert_has(&shell.run(&format!("synod demo {fault}")), expected);
+        shell.run("synod put seat sold");
+        shell.run("synod demo heal");
+    }
+    assert_has(&shell.run("synod demo stop witness,m2"), "there is no quorum");
+    assert_has(&shell.run("synod demo start witness"), "lets m1 decide alone");
+    shell.run("synod demo stop m1");
+    assert_has(&shell.run("synod demo start m2"), "m1 has decided alone");
+    shell.fail("synod get seat");
+    shell.run("synod demo heal");
+    assert!(shell.run("synod demo check").starts_with("linearizable\n"));
+}

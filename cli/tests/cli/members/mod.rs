@@ -13,6 +13,7 @@ mod replacement;
 mod salvage;
 mod second_cluster;
 mod volumes;
+mod witness;
 
 use std::{fs, thread};
 

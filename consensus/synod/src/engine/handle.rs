@@ -53,6 +53,7 @@ impl<W: Send + 'static> Engine<W> {
             signals: watch::Sender::default(),
             counters: Counters::default(),
             disk: Arc::default(),
+            witness_outcome: Mutex::default(),
         }))
     }
 
@@ -83,6 +84,7 @@ impl<W: Send + 'static> Engine<W> {
             shared: self.0.clone(),
             service,
             low_priority_since: None,
+            witness_stores: parts.witness_stores,
             files,
         };
         let node =

@@ -8,13 +8,17 @@ use std::time::Instant;
 
 use synod_core::{AnyMessage, AnyRecord, Index, Lsn, Machine, NodeId, ReadJob, SnapshotRef};
 use synod_net::{Address, Channel, Transport};
-use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
+use synod_node::{
+    Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite, WitnessRequest,
+};
 use synod_replica::{Io, Packet, Piece};
 
 use super::Service;
 use super::disk::{DiskThreads, guarded};
 use super::inbox::{Answer, Event};
 use super::shared::Shared;
+use super::witness_requests;
+use crate::witness::Stores;
 
 type Frozen<S> = <<S as Service>::Machine as Machine>::Frozen;
 
@@ -24,6 +28,7 @@ pub(super) struct EngineHost<S: Service> {
     pub(super) disk: DiskThreads<AnyRecord, Frozen<S>>,
     pub(super) shared: Arc<Shared<S::Writer>>,
     pub(super) service: S,
+    pub(super) witness_stores: Stores,
     /// The data directory.
     pub(super) files: Arc<dyn synod_wal::Disk>,
     /// When the oldest message of low priority was queued that may not have been sent yet.
@@ -60,6 +65,10 @@ impl<S: Service> Host<S::Machine> for EngineHost<S> {
         addresses.retain(|id, urls| !urls.is_empty() && !barred.contains(id));
         self.transport.set_peers(&addresses);
         cluster.links = self.transport.numbers();
+    }
+
+    fn ask_witness(&mut self, request: WitnessRequest) {
+        witness_requests::send(self.shared.clone(), &mut self.witness_stores, request);
     }
 
     fn record(&mut self, write: RunWrite) {

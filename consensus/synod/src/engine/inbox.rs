@@ -9,7 +9,7 @@ use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId, Peer};
 use synod_node::{
     Caller, Credentials, DiskEvent, Failure, Greeting, LinkEvent, MemberReply, MemberRequest,
-    Place, Rejection,
+    Place, Rejection, WitnessAnswer,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -43,6 +43,8 @@ pub(crate) enum Event<W> {
     Credentials(NodeId, oneshot::Sender<Option<Credentials>>),
     /// The connection to a peer has changed.
     Link(NodeId, LinkEvent),
+    /// The witness has answered the request of this number.
+    Witness(u64, Box<WitnessAnswer>),
     /// A client requests a leadership transfer.
     MoveLeader(NodeId, Answer<()>),
     /// The member is about to stop, and transfers leadership first.
@@ -149,6 +151,11 @@ impl<W> Inbox<W> {
     /// Waits for a wake-up.
     pub(crate) async fn woken(&self) {
         self.arrived.notified().await;
+    }
+
+    /// Whether the event loop has ended.
+    pub(crate) fn is_closed(&self) -> bool {
+        self.queue.lock().closed
     }
 
     /// Closes the queue and drops its events; their senders see that the member stops.

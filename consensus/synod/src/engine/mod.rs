@@ -23,6 +23,8 @@ mod scrub;
 mod shared;
 mod startup;
 mod turn;
+mod witness_requests;
+mod witness_status;
 
 use std::io;
 use std::path::PathBuf;
@@ -129,6 +131,8 @@ pub struct Parts<S: Service> {
     pub config: synod_core::Config<AnyOptions>,
     /// The node's settings.
     pub settings: Settings,
+    /// The stores at which the node can reach a witness.
+    pub witness_stores: crate::witness::Stores,
     /// The peers as [saved](Service::save_peers) last, or the founders.
     pub peers: KnownPeers,
     /// The open log.

@@ -23,6 +23,15 @@ pub(super) struct Shared<W> {
     pub(super) signals: watch::Sender<Signals>,
     pub(super) counters: Counters,
     pub(super) disk: Arc<DiskNumbers>,
+    pub(super) witness_outcome: Mutex<WitnessOutcome>,
+}
+
+/// The outcome of the newest request to the witness that has ended.
+#[derive(Default)]
+pub(super) struct WitnessOutcome {
+    /// The request's number.
+    pub(super) number: u64,
+    pub(super) error: Option<String>,
 }
 
 /// The members and peers.
@@ -71,6 +80,12 @@ pub struct Counters {
     pub leases_expired: AtomicU64,
     /// Iterations of the event loop that took too long.
     pub slow_applies: AtomicU64,
+    /// Reads of the witness's object.
+    pub witness_reads: AtomicU64,
+    /// Conditional writes of the witness's object.
+    pub witness_writes: AtomicU64,
+    /// Requests to the witness that failed or timed out.
+    pub witness_failures: AtomicU64,
     /// Completed passes of the scrub.
     pub scrub_passes: AtomicU64,
     /// Bytes that the scrub has read.

@@ -254,6 +254,9 @@ impl<S: DiskStateMachine> Node<S> {
     /// It then drops a state machine with files, even if the node has failed or has other handles,
     /// so you can open the database again. A state in memory stays readable.
     ///
+    /// With a witness, it first [waits](crate::Config::witness_stop_timeout) until the other member
+    /// can continue alone.
+    ///
     /// # Errors
     /// As [`Node::stopped`].
     ///
@@ -265,6 +268,9 @@ impl<S: DiskStateMachine> Node<S> {
     /// # Ok(()) }
     /// ```
     pub async fn shutdown(&self) -> Result<(), Error> {
+        let config = &self.shared().config;
+        let me = synod_core::NodeId(config.id);
+        self.shared().engine.await_peer_before_stop(me, config.witness.stop_timeout()).await;
         // Without a successor the others hold an election.
         let _ = self.shared().engine.hand_over().await;
         self.shared().engine.stop();

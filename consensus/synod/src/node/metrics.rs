@@ -124,6 +124,7 @@ impl<S: DiskStateMachine> Node<S> {
             /// The duration of saving a snapshot.
             histogram "synod_snapshot_save_seconds" = &disk.snapshot_save;
         }
+        engine.write_witness_metrics(synod_core::NodeId(status.id), &mut page);
         let mut by_peer = |name, kind, help, values: Vec<(u64, u64)>| {
             page.family(name, kind, help);
             for (id, value) in values {

@@ -29,5 +29,5 @@ mod upkeep;
 
 pub use handle::Node;
 pub use metrics::Follower;
-pub use status::{Member, Status, StatusChanges};
+pub use status::{Member, Status, StatusChanges, WitnessStatus};
 pub use upkeep::Comparison;

@@ -5,6 +5,7 @@ use std::task::{Context, Poll};
 
 use futures_util::stream::{self, BoxStream, FusedStream, Stream, StreamExt};
 use synod_core::NodeId;
+use synod_node::WitnessState;
 
 use super::handle::Node;
 use crate::running::shared::Shared;
@@ -27,6 +28,8 @@ pub struct Status {
     pub members: Vec<Member>,
     /// The highest [feature level](crate::StateMachine::feature_level) that all members know.
     pub feature_level: u64,
+    /// The [witness](crate::Config::witness), if there is one.
+    pub witness: Option<WitnessStatus>,
     /// Why this node has stopped, if it has. It then knows no leader.
     pub stopped: Option<String>,
 }
@@ -41,6 +44,20 @@ pub struct Member {
     pub address: String,
     /// Whether it receives the log without a vote.
     pub is_learner: bool,
+}
+
+/// A member's view of its witness.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, serde::Serialize, serde::Deserialize)]
+#[non_exhaustive]
+pub struct WitnessStatus {
+    /// Whether either member could continue without the other now.
+    pub can_lose_member: bool,
+    /// The member that decides alone, and so has the only copy of new commands.
+    pub holder: Option<u64>,
+    /// Whether this member's last request to the witness has succeeded.
+    pub is_reachable: bool,
+    /// One line for operators, with the reason if the witness is not in use.
+    pub summary: String,
 }
 
 /// The stream of [`Node::status_changes`]. It does not keep the node running.
@@ -97,6 +114,16 @@ fn status_of(shared: &Shared) -> Status {
         .filter_map(Version::of)
         .map(|version| version.level)
         .min();
+    let summary = engine.describe_witness(|id| format!("member {}", id.0));
+    let witness = summary.map(|summary| WitnessStatus {
+        can_lose_member: status.witness.can_lose_member && !progress.is_closed,
+        holder: match status.witness.state {
+            WitnessState::Alone(holder) => Some(holder.0),
+            _ => None,
+        },
+        is_reachable: status.witness.is_reachable,
+        summary,
+    });
     // The engine's status is no longer updated once the node stops.
     let leader = if progress.is_closed { None } else { status.leader };
     Status {
@@ -106,6 +133,7 @@ fn status_of(shared: &Shared) -> Status {
         applied: progress.applied,
         members: members.all().map(member).collect(),
         feature_level: feature_level.unwrap_or(0),
+        witness,
         stopped,
     }
 }

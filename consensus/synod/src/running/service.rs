@@ -164,6 +164,10 @@ impl Library {
     /// Whether proposals must wait for slow state machines.
     fn is_congested(&self, status: &NodeStatus) -> bool {
         let Shared { engine, state, .. } = &*self.shared;
+        // With the witness's grant this node is a quorum, so no peer can hold it back.
+        if status.witness.decides_alone {
+            return state.jobs.is_congested();
+        }
         let members = || Members::clone(&engine.members());
         let is_connected = |id| {
             let peers = engine.peer_numbers();

@@ -22,3 +22,4 @@ mod transport;
 mod type_changes;
 mod upgrades;
 mod versions;
+mod witness;

@@ -33,6 +33,14 @@ impl Location {
     pub fn open(&self) -> Result<Arc<dyn Storage>, Error> {
         Ok(Arc::new(Provider { store: provider::client(self)?, location: self.clone() }))
     }
+
+    /// The provider's client, without time limits or retries, and the URL's path in the bucket.
+    ///
+    /// # Errors
+    /// If the provider's variables are invalid.
+    pub fn bare_client(&self) -> Result<(Box<dyn ObjectStore>, Path), Error> {
+        Ok((provider::client(self)?, self.prefix.clone()))
+    }
 }
 
 impl Provider {

@@ -43,7 +43,13 @@ pub(super) async fn serve(
     Some(match page {
         "health" => health(service, query).await,
         "livez" => checks(service, "livez", &Check::LIVE, only, query).await,
-        "readyz" => checks(service, "readyz", &Check::READY, only, query).await,
+        "readyz" => {
+            let mut all = Check::READY.to_vec();
+            if service.backend().witness_status().is_some() {
+                all.push(Check::Witness);
+            }
+            checks(service, "readyz", &all, only, query).await
+        }
         "version" => version(service),
         "metrics" => metrics(service).await,
         "dashboard" => match &service.options().interceptor {

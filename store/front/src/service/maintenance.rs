@@ -57,6 +57,9 @@ pub struct StatusExtension {
     /// of the API.
     #[prost(string, tag = "1002")]
     pub release: String,
+    /// One line about the witness of a two-member cluster; empty without one.
+    #[prost(string, tag = "1003")]
+    pub witness: String,
 }
 
 impl Service {
@@ -64,6 +67,7 @@ impl Service {
     pub(super) fn status(&self, body: Bytes) -> Result<Payload, Status> {
         let request: StatusRequestExtension = decode(body)?;
         let status = self.backend.status();
+        let witness = self.backend.witness_status().unwrap_or_default();
         let store = self.backend.store().read();
         let mut errors = Vec::new();
         if status.coordinator.is_none() {
@@ -92,7 +96,7 @@ impl Service {
             downgrade_info: Some(pb::DowngradeInfo::default()),
         };
         let backup = self.backend.backup_status().unwrap_or_default();
-        let mut extension = StatusExtension { backup, ..StatusExtension::default() };
+        let mut extension = StatusExtension { backup, witness, ..StatusExtension::default() };
         if request.wants_software {
             self.backend.contract().protocol.clone_into(&mut extension.protocol);
             env!("CARGO_PKG_VERSION").clone_into(&mut extension.release);

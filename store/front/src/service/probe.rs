@@ -21,7 +21,7 @@ pub enum Freshness {
     Linearizable,
 }
 
-/// A check of `/livez` or `/readyz`. The checks and their names are etcd's.
+/// A check of `/livez` or `/readyz`. All but the last are etcd's, with its names.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Check {
     /// There is no CORRUPT alarm.
@@ -32,6 +32,9 @@ pub enum Check {
     LinearizableRead,
     /// This member is a voter.
     NonLearner,
+    /// The peer does not decide alone, so a rolling update may stop it next. It is a check of
+    /// `/readyz` only at a member with a witness.
+    Witness,
 }
 
 impl Check {
@@ -53,6 +56,7 @@ impl Check {
             Check::SerializableRead => "serializable_read",
             Check::LinearizableRead => "linearizable_read",
             Check::NonLearner => "non_learner",
+            Check::Witness => "witness",
         }
     }
 }
@@ -80,6 +84,10 @@ impl Service {
             Check::NonLearner => {
                 self.refuse_learner().map_err(|_| "not supported for learner".to_owned())
             }
+            Check::Witness if self.backend.awaits_witness() => {
+                Err("the other member may still decide alone".to_owned())
+            }
+            Check::Witness => Ok(()),
         }
     }
 

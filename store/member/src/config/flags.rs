@@ -144,6 +144,18 @@ const HONOURED: &[Flag] = honoured! {
     /// Synod: let ETCD_* variables override the command line, instead of refusing to start; useful
     /// if a container image sets default flags
     "prefer-environment" = "false",
+    /// Synod: let either of two members continue alone, with a witness in s3://BUCKET/PREFIX, gs://
+    /// or az://, or at the URL of a `synod witness`
+    "witness-url" = "",
+    /// Synod: the client certificate for a `synod witness`
+    "witness-cert-file" = "",
+    /// Synod: the key of --witness-cert-file
+    "witness-key-file" = "",
+    /// Synod: the CAs for the certificate of a `synod witness` [default: those of the system]
+    "witness-trusted-ca-file" = "",
+    /// Synod: with a witness, how long a planned stop waits until the other member can continue
+    /// alone
+    "witness-stop-timeout" = "20s",
     /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or
     /// https://; the same on all members
     "backup-url" = "",

@@ -23,6 +23,7 @@ pub(crate) mod tls;
 mod unsupported;
 mod upkeep;
 mod values;
+mod witness;
 
 pub use crate::flag::{Flag, Kind, Support};
 pub use backup::{BackupOptions, RestoreOptions, age, time};
@@ -37,5 +38,6 @@ pub use serving::{Observability, Serving};
 pub use settings::{Settings, SnapshotSpacing, Timing};
 pub use upkeep::{AutoCompaction, CorruptionChecks, Upkeep};
 pub use values::Values;
+pub use witness::WitnessOptions;
 
 pub use synod_front::values::{Address, ConfigError};

@@ -14,6 +14,7 @@ use super::serving::{Observability, Serving};
 use super::tls::{self, Tls};
 use super::upkeep::Upkeep;
 use super::values::Values;
+use super::witness::WitnessOptions;
 use crate::layout::has_member;
 use crate::protocol::{self, Chosen, ServedProtocol};
 
@@ -43,6 +44,8 @@ pub struct Settings {
     pub backup: Option<Result<backup::BackupOptions, ConfigError>>,
     /// The backup that a member without data starts from.
     pub restore: Option<backup::RestoreOptions>,
+    /// The witness of a cluster of two members.
+    pub witness: WitnessOptions,
     /// The replication protocol.
     pub protocol: &'static ServedProtocol,
     /// The values of the protocol's own flags.
@@ -132,6 +135,7 @@ impl Settings {
             auto_scale: values.boolean("auto-scale")?,
             backup: backup::read(values, &data_dir, protocol, &protocol_flags)?,
             restore,
+            witness: WitnessOptions::read(values, protocol)?,
             stops_abruptly: false,
             wal_dir: values.path("wal-dir"),
             #[cfg(feature = "mutants")]

@@ -42,7 +42,8 @@ use synod_front::fairness::{ClientId, Flow};
 use synod_front::metrics::Page;
 use synod_front::options::Options;
 use synod_kv::op::Op;
-use synod_proxy::witness;
+use synod_node::{WitnessObstacle, WitnessState};
+use synod_proxy::testimony;
 use tokio::sync::{Notify, oneshot, watch};
 
 use self::proposals::{Proposal, Proposals};
@@ -224,6 +225,21 @@ impl Backend for Handle {
         self.0.backup.get().map(|backup| backup.health().to_string())
     }
 
+    fn witness_status(&self) -> Option<String> {
+        self.engine().describe_witness(|id| self.0.describe(&self.0.store.read(), id, false).name)
+    }
+
+    fn awaits_witness(&self) -> bool {
+        let status = self.engine().status().witness;
+        match status.state {
+            WitnessState::Alone(holder) => holder != self.0.identity.member,
+            // The peer may decide alone. But a lost witness must not take both members out of
+            // service.
+            WitnessState::Unused(WitnessObstacle::Unread) => status.is_reachable,
+            _ => false,
+        }
+    }
+
     fn chain(&self, height: u64) -> BoxFuture<'_, Option<String>> {
         Box::pin(async move {
             let page =
@@ -308,7 +324,7 @@ impl Backend for Handle {
         Ok(match self.0.signer.get() {
             Some(signer) => {
                 let node = Arc::new(self.clone());
-                Box::pin(witness::testify(
+                Box::pin(testimony::testify(
                     node,
                     signer.clone(),
                     options.clone(),
@@ -317,7 +333,7 @@ impl Backend for Handle {
                 ))
             }
             None => {
-                let refusal = witness::refused_without_keys(self.0.contract.protocol);
+                let refusal = testimony::refused_without_keys(self.0.contract.protocol);
                 Box::pin(std::future::ready(Err(refusal)))
             }
         })
@@ -327,5 +343,6 @@ impl Backend for Handle {
         numbers::write(&self.0, page);
         scrub::write_metrics(&self.0, page);
         backup::write_metrics(&self.0, page);
+        self.engine().write_witness_metrics(self.0.identity.member, page);
     }
 }

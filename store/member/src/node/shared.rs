@@ -9,7 +9,7 @@ use synod_front::backend::{Identity, MemberInfo, SharedStore};
 use synod_front::call::wakers::WatchWakers;
 use synod_front::contract::Contract;
 use synod_kv::Store;
-use synod_proxy::witness::signer::WitnessSigner;
+use synod_proxy::testimony::signer::AnswerSigner;
 use tokio::sync::{Notify, watch};
 
 use super::proposals::{Proposal, Proposals};
@@ -34,7 +34,7 @@ pub(crate) struct Shared {
     pub(crate) values_lost: AtomicU64,
     pub(crate) wakers: Arc<WatchWakers>,
     /// Signs this member's answers to a proxy; set only under a protocol with keys.
-    pub(crate) signer: OnceLock<Arc<WitnessSigner>>,
+    pub(crate) signer: OnceLock<Arc<AnswerSigner>>,
     /// The continuous backup, if there is one.
     pub(crate) backup: OnceLock<Arc<synod_backup::Backup>>,
 }

@@ -22,7 +22,7 @@ pub use synod_core::Coordinator;
 use synod_core::{AnyOptions, AnyRecord, Described, Members, NodeId, Properties, ProtocolType};
 use synod_front::contract::Offer;
 use synod_front::values::{Address, ConfigError};
-use synod_proxy::witness::signer::Signing;
+use synod_proxy::testimony::signer::Signing;
 
 pub use self::chosen::Chosen;
 use crate::flag::Flag;

@@ -13,7 +13,7 @@ use synod_front::contract::{Cell, Offer};
 use synod_front::values::ConfigError;
 use synod_protocols::pbft::{Digest, Keys, Options, Pbft, Subject};
 use synod_proxy::keys::{read_public, read_secret};
-use synod_proxy::witness::signer::Signing;
+use synod_proxy::testimony::signer::Signing;
 
 use super::{Chosen, OptionSources, Served, Sizes};
 use crate::flag::Flag;

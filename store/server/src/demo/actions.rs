@@ -10,10 +10,11 @@ use synod_ctl::demo_link::PROXY_NAME;
 use tokio::sync::{Mutex, MutexGuard};
 
 use super::cluster::Cluster;
-use super::faults::{Condition, name, names};
+use super::faults::{Condition, WITNESS, name, names};
 use super::history::shown;
 use super::lies::FORGED;
 use super::messages::{Action, Reply};
+use super::pair;
 use super::report::{self, Checker};
 
 /// How long an action of the demo waits for an election, or for a member to catch up.
@@ -40,6 +41,16 @@ fn agree<'a>(members: &[usize], singular: &'a str, plural: &'a str) -> &'a str {
     if members.len() == 1 { singular } else { plural }
 }
 
+fn parse_delay(typed: &str) -> Result<Duration> {
+    match synod_front::values::duration("", typed) {
+        Ok(delay) if delay <= DELAY_MAX => Ok(delay),
+        _ => bail!(
+            "'{}' is no delay; expected a duration up to {DELAY_MAX:?} with its unit, such as 300ms or 2s",
+            shown(typed.as_bytes())
+        ),
+    }
+}
+
 impl Demo {
     pub(super) fn new(cluster: Cluster, checker: Option<Checker>) -> Demo {
         Demo { cluster, checker, acting: Mutex::new(()) }
@@ -51,9 +62,28 @@ impl Demo {
     }
 
     /// Carries out an action. A fault is also announced in the demo's own terminal.
-    pub(super) async fn perform(&self, action: Action) -> Result<Reply> {
+    pub(super) async fn perform(&self, mut action: Action) -> Result<Reply> {
         let _acting = self.hold_actions().await;
-        let reply = match action {
+        let mut faults = self.cluster.current_faults();
+        let pair_lines = pair::take_targets(&mut action, &mut faults);
+        let mut names_members = true;
+        if let Action::Cut { members }
+        | Action::Stop { members }
+        | Action::Start { members }
+        | Action::Heal { members } = &action
+            && !pair_lines.is_empty()
+        {
+            // An action with a wrong name must have no effect.
+            names_members = !self.resolve(members).await?.is_empty();
+        }
+        self.cluster.faults.send_replace(faults);
+        let mut reply = match action {
+            _ if !names_members => self.report_on_pair().await,
+            Action::Delay { member, duration }
+                if self.cluster.has_witness() && member.trim().eq_ignore_ascii_case(WITNESS) =>
+            {
+                self.delay_witness(parse_delay(&duration)?)
+            }
             Action::Cut { members } => self.cut(&self.resolve(&members).await?).await?,
             Action::Stop { members } => self.stop(&self.resolve(&members).await?).await,
             Action::Start { members } => self.start(&self.resolve_or_all(&members).await?).await,
@@ -67,8 +97,32 @@ impl Demo {
             Action::History => return Ok(report::history(&self.cluster)),
             Action::Forget => return Ok(report::forget(&self.cluster)),
         };
+        reply.lines.splice(..0, pair_lines);
         println!("\n{}", reply.lines.join("\n"));
         Ok(reply)
+    }
+
+    /// The reply to an action that names only the witness or the link.
+    async fn report_on_pair(&self) -> Reply {
+        let mut reply = Reply::default();
+        reply.say(self.describe_progress(None).await);
+        if self.cluster.current_faults().has_quorum() {
+            reply.suggest("put seat sold");
+        }
+        reply.suggest("demo heal");
+        reply
+    }
+
+    fn delay_witness(&self, delay: Duration) -> Reply {
+        self.cluster
+            .faults
+            .send_modify(|faults| faults.witness.get_or_insert_default().delay = delay);
+        let mut reply = Reply::default();
+        reply.say(format!(
+            "Messages to and from the witness now take {delay:?}. Only a failover waits for them."
+        ));
+        reply.suggest("demo stop leader");
+        reply
     }
 
     async fn resolve_or_all(&self, words: &[String]) -> Result<Vec<usize>> {
@@ -137,6 +191,7 @@ impl Demo {
         } else {
             ("are", "the other members", "them")
         };
+        let peers = if self.cluster.has_witness() { "its peer and the witness" } else { peers };
         let progress = self.describe_progress(leader_before).await;
         reply.say(format!(
             "{} {is} cut off from {peers}, but clients still reach {it}.",
@@ -153,7 +208,7 @@ impl Demo {
                 "put seat taken --member {outsider}{}",
                 report::write_flags(&self.cluster)
             ));
-        } else if faults.running_on(faults.main_side()).len() >= faults.quorum {
+        } else if faults.has_quorum() {
             reply.suggest("put seat sold");
             reply.suggest(format!("get seat --member {outsider}"));
         } else {
@@ -173,7 +228,7 @@ impl Demo {
         reply.say(format!("{} {} stopped.", names(members), agree(members, "has", "have")));
         reply.say(self.describe_progress(leader_before).await);
         let faults = self.cluster.current_faults();
-        if faults.running_on(faults.main_side()).len() >= faults.quorum {
+        if faults.has_quorum() {
             reply.suggest(format!("put seat sold{}", report::write_flags(&self.cluster)));
         }
         reply.suggest("demo start");
@@ -189,6 +244,9 @@ impl Demo {
                 names(members),
                 agree(members, "is", "are")
             ));
+            if self.cluster.has_witness() {
+                reply.say(self.describe_progress(None).await);
+            }
             reply.suggest("demo status");
             return reply;
         }
@@ -228,13 +286,7 @@ impl Demo {
     }
 
     async fn delay(&self, member: usize, typed: &str) -> Result<Reply> {
-        let delay = match synod_front::values::duration("", typed) {
-            Ok(delay) if delay <= DELAY_MAX => delay,
-            _ => bail!(
-                "'{}' is no delay; expected a duration up to {DELAY_MAX:?} with its unit, such as 300ms or 2s",
-                shown(typed.as_bytes())
-            ),
-        };
+        let delay = parse_delay(typed)?;
         let leader_before = self.cluster.leader().await;
         self.cluster.faults.send_modify(|faults| faults.members[member].delay = delay);
         let member = name(member);
@@ -343,7 +395,7 @@ impl Demo {
     /// The leader, after an election if one is in progress.
     async fn await_leader(&self) -> Option<usize> {
         let faults = self.cluster.current_faults();
-        if faults.running_on(faults.main_side()).len() >= faults.quorum {
+        if faults.has_quorum() {
             self.cluster
                 .wait_until(REACTION_MAX, async || self.cluster.leader().await.is_some())
                 .await;
@@ -365,6 +417,11 @@ impl Demo {
         }
         if self.cluster.needs_login().await {
             return NEEDS_LOGIN.to_owned();
+        }
+        if self.cluster.has_witness() {
+            let progress = pair::describe_progress(&self.cluster, REACTION_MAX).await;
+            self.await_noticing().await;
+            return progress;
         }
         self.await_noticing().await;
         if side.len() < faults.quorum {

@@ -21,15 +21,17 @@ use synod_front::values::Address;
 use synod_member::config::Settings;
 use synod_member::protocol::{Coordinator, ServedProtocol};
 use synod_member::{Member, MemberError, Stopper};
+use synod_net::{PeerSecurity, http};
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 
-use super::faults::{Faults, name};
+use super::faults::{Faults, WitnessCondition, name};
 use super::history::{History, OWN_SESSION};
 use super::hook::Hook;
 use super::options::Options;
 use super::ports::{Ports, url};
+use super::witness;
 
 /// The timeout of the demo's own calls to a member.
 const CALL_MAX: Duration = Duration::from_secs(2);
@@ -39,6 +41,8 @@ const POLL_EVERY: Duration = Duration::from_millis(25);
 const RESTART_AFTER: Duration = Duration::from_secs(1);
 /// How long the demo tries to make m1 the leader at its start.
 const FIRST_LEADER_MAX: Duration = Duration::from_secs(3);
+/// How long the demo waits at its start until its witness is in use.
+const FIRST_PROTECTION_MAX: Duration = Duration::from_secs(20);
 
 /// What a member says about itself.
 #[derive(Clone, Copy, Debug)]
@@ -84,15 +88,20 @@ impl Cluster {
         let count = ports.clients.len();
         let settings =
             (0..count).map(|member| options.settings(protocol, directory, &ports, member));
-        let settings: Vec<Settings> = settings.collect::<Result<_>>()?;
+        let mut settings: Vec<Settings> = settings.collect::<Result<_>>()?;
         let quorum = count - (protocol.row.losses_max)(count);
+        let faults = watch::Sender::new(Faults::none(count, quorum));
+        if options.witness {
+            faults.send_modify(|faults| faults.witness = Some(WitnessCondition::default()));
+            witness::attach(&mut settings, directory, &faults)?;
+        }
         let (failures, failed) = mpsc::unbounded_channel();
         Ok(Cluster {
             protocol,
             contract: synod_member::contract::of(protocol, &settings[0].protocol_flags),
             directory: std::path::absolute(directory)?,
             ports,
-            faults: watch::Sender::new(Faults::none(count, quorum)),
+            faults,
             history: Arc::default(),
             settings,
             processes: Mutex::new(
@@ -114,6 +123,10 @@ impl Cluster {
 
     pub(super) fn has_leaders(&self) -> bool {
         self.protocol.row.coordinator == Coordinator::Leader
+    }
+
+    pub(super) fn has_witness(&self) -> bool {
+        self.faults.borrow().witness.is_some()
     }
 
     /// Whether the members sign their answers, so that a proxy can compare them. Only PBFT does.
@@ -159,6 +172,9 @@ impl Cluster {
         // With a known leader, a user sees what the manual shows. Any other leader works as well.
         if self.has_leaders() && self.contract.offer.transfer == Cell::Yes {
             self.wait_until(FIRST_LEADER_MAX, async || self.hand_leadership_to_first().await).await;
+        }
+        if self.has_witness() {
+            self.await_protection(FIRST_PROTECTION_MAX).await;
         }
         Ok(())
     }
@@ -342,13 +358,49 @@ impl Cluster {
         })
     }
 
+    /// Whether a member answers, and all these metrics of it are 1.
+    pub(super) async fn has_gauges(&self, member: usize, names: &[&str]) -> bool {
+        let address = Address::from(socket(self.ports.clients[member]));
+        let answer =
+            timeout(CALL_MAX, http::get(&address, "/metrics", &PeerSecurity::default())).await;
+        let Ok(Ok((_, page))) = answer else { return false };
+        let page = String::from_utf8_lossy(&page);
+        names.iter().all(|name| page.contains(&format!("\n{name} 1\n")))
+    }
+
+    /// Finds the member that leads with the witness's grant, and notes it in the faults.
+    pub(super) async fn observe_holder(&self) -> Option<usize> {
+        let mut holder = None;
+        for member in 0..self.size() {
+            if self
+                .has_gauges(member, &["synod_witness_decides_alone", "etcd_server_is_leader"])
+                .await
+            {
+                holder = Some(member);
+            }
+        }
+        self.faults.send_modify(|faults| faults.holder = holder);
+        holder
+    }
+
+    /// Waits until the witness would let either member continue alone; returns whether it does.
+    pub(super) async fn await_protection(&self, patience: Duration) -> bool {
+        let gauge = ["synod_witness_can_lose_member"];
+        let both_agree =
+            async || self.has_gauges(0, &gauge).await && self.has_gauges(1, &gauge).await;
+        self.wait_until(patience, both_agree).await
+    }
+
     /// The leader that the members on the largest side of the partition agree on, if any. The
     /// others are ignored, because a member that is cut off may still believe that it is the
     /// leader.
     pub(super) async fn leader(&self) -> Option<usize> {
+        if self.has_witness() {
+            self.observe_holder().await;
+        }
         let faults = self.current_faults();
         let side = faults.running_on(faults.main_side());
-        if !self.has_leaders() || side.len() < faults.quorum {
+        if !self.has_leaders() || !faults.has_quorum() {
             return None;
         }
         // A delayed member learns of a new leader late, so it is not asked unless all members are

@@ -22,7 +22,7 @@ use tokio::task::spawn_local;
 
 use super::actions::Demo;
 use super::cluster::Cluster;
-use super::faults::name;
+use super::faults::{WITNESS, name};
 use super::ports::url;
 use super::relay::ACCEPT_PAUSE;
 use super::report;
@@ -155,9 +155,20 @@ async fn state(cluster: &Cluster) -> Value {
             "isCut": faults.is_cut(member),
             "isStopped": condition.is_stopped,
             "isLying": condition.is_lying,
+            "reachesWitness": faults.reaches_witness(member),
         })
     });
-    json!({ "home": home_url(cluster), "mayLie": cluster.has_proxy(), "members": Value::from_iter(members) })
+    let witness = faults.witness.map(|witness| {
+        json!({
+            "name": WITNESS,
+            "description": report::describe_witness(witness),
+            "delayMs": witness.delay.as_millis(),
+            "isWitness": true,
+            "isCut": witness.is_cut,
+            "isStopped": witness.is_stopped,
+        })
+    });
+    json!({ "home": home_url(cluster), "witness": witness, "mayLie": cluster.has_proxy(), "members": Value::from_iter(members) })
 }
 
 fn refusal(status: StatusCode, message: &str) -> Response<Full<Bytes>> {

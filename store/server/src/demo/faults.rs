@@ -3,6 +3,9 @@
 use std::cmp::Reverse;
 use std::time::Duration;
 
+/// The name of the witness.
+pub(super) const WITNESS: &str = "witness";
+
 /// The name of a member.
 pub(super) fn name(member: usize) -> String {
     format!("m{}", member + 1)
@@ -27,6 +30,16 @@ pub(super) struct Condition {
     pub(super) delay: Duration,
     pub(super) is_stopped: bool,
     pub(super) is_lying: bool,
+    pub(super) is_cut_from_witness: bool,
+}
+
+/// The faults of the witness. The default is a healthy witness.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) struct WitnessCondition {
+    /// The time that its traffic with each member takes, in each direction.
+    pub(super) delay: Duration,
+    pub(super) is_stopped: bool,
+    pub(super) is_cut: bool,
 }
 
 /// The faults of all members.
@@ -35,11 +48,15 @@ pub(super) struct Faults {
     pub(super) members: Vec<Condition>,
     /// The number of members that the protocol needs to make progress.
     pub(super) quorum: usize,
+    /// `None` in a demo without a witness.
+    pub(super) witness: Option<WitnessCondition>,
+    /// The member that was last observed to decide alone, with the witness's grant.
+    pub(super) holder: Option<usize>,
 }
 
 impl Faults {
     pub(super) fn none(count: usize, quorum: usize) -> Faults {
-        Faults { members: vec![Condition::default(); count], quorum }
+        Faults { members: vec![Condition::default(); count], quorum, witness: None, holder: None }
     }
 
     /// The members whose condition passes a test.
@@ -52,13 +69,18 @@ impl Faults {
         let new_side = self.members.iter().map(|member| member.side).max().unwrap_or(0) + 1;
         for member in members {
             self.members[*member].side = new_side;
+            self.members[*member].is_cut_from_witness = true;
         }
     }
 
-    /// The side with the most running members; among equals the oldest one.
+    /// The side with the most running members; among equals the one with a quorum, or the oldest.
     pub(super) fn main_side(&self) -> usize {
         let sides = self.members.iter().map(|member| member.side);
-        sides.max_by_key(|side| (self.running_on(*side).len(), Reverse(*side))).unwrap_or(0)
+        sides
+            .max_by_key(|side| {
+                (self.running_on(*side).len(), self.has_quorum_on(*side), Reverse(*side))
+            })
+            .unwrap_or(0)
     }
 
     pub(super) fn running_on(&self, side: usize) -> Vec<usize> {
@@ -75,7 +97,22 @@ impl Faults {
     }
 
     pub(super) fn lacks_quorum(&self, member: usize) -> bool {
-        self.reached_by(member).len() < self.quorum
+        !self.has_quorum_on(self.members[member].side)
+    }
+
+    /// Whether any side can make progress.
+    pub(super) fn has_quorum(&self) -> bool {
+        self.has_quorum_on(self.main_side())
+    }
+
+    fn has_quorum_on(&self, side: usize) -> bool {
+        let running = self.running_on(side);
+        running.len() >= self.quorum || self.holder.is_some_and(|holder| running.contains(&holder))
+    }
+
+    pub(super) fn reaches_witness(&self, member: usize) -> bool {
+        let is_up = self.witness.is_some_and(|witness| !witness.is_stopped && !witness.is_cut);
+        is_up && !self.members[member].is_cut_from_witness
     }
 
     pub(super) fn is_link_cut(&self, one: usize, other: usize) -> bool {

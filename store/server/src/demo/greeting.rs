@@ -56,7 +56,9 @@ impl Greeting<'_> {
             steps.push(format!("demo cut {last}"));
             // Suggest a write only if the other members still form a quorum. In a cluster of two,
             // they may not.
-            if self.cluster.current_faults().quorum < self.cluster.size() {
+            if self.cluster.current_faults().quorum < self.cluster.size()
+                || self.cluster.has_witness()
+            {
                 steps.push(format!("put seat sold{flags}"));
             }
             steps.push(format!("get seat --member {last} --consistency eventual"));
@@ -73,6 +75,9 @@ impl fmt::Display for Greeting<'_> {
         let count = self.cluster.size();
         let members = if count == 1 { "1 member".to_owned() } else { format!("{count} members") };
         let survives = match (protocol.row.losses_max)(count) {
+            0 if self.cluster.has_witness() => {
+                "has a witness, and survives the loss of either".to_owned()
+            }
             0 => "tolerates no failure".to_owned(),
             1 => "survives the loss of any one".to_owned(),
             many => format!("survives the loss of any {many}"),
@@ -122,6 +127,9 @@ impl fmt::Display for Greeting<'_> {
             )?;
         }
         writeln!(out, "More faults:      {synod} demo --help")?;
+        if self.cluster.has_witness() {
+            writeln!(out, "With the witness: {synod} demo cut link; {synod} demo stop witness")?;
+        }
         writeln!(out, "What it promises: {synod} contract --protocol {}", protocol.row.name)?;
         write!(
             out,

@@ -9,25 +9,26 @@ use serde::{Deserialize, Serialize};
 pub(super) enum Action {
     /// Cut members off from their peers; clients still reach them
     Cut {
-        /// m1, m2, ... or leader. Members that are cut off together still reach each other
+        /// m1, m2, ... or leader. Members that are cut off together still reach each other. With
+        /// --witness also: witness, or link for only the link between the members
         #[arg(required = true, value_name = "MEMBER", value_delimiter = ',')]
         members: Vec<String>,
     },
     /// Stop members, as a crash would
     Stop {
-        /// m1, m2, ... or leader
+        /// m1, m2, ..., leader or witness
         #[arg(required = true, value_name = "MEMBER", value_delimiter = ',')]
         members: Vec<String>,
     },
     /// Start stopped members again
     Start {
-        /// m1, m2, ... [default: all that are stopped]
+        /// m1, m2, ... or witness [default: all that are stopped]
         #[arg(value_name = "MEMBER", value_delimiter = ',')]
         members: Vec<String>,
     },
     /// Delay all messages between a member and its peers
     Delay {
-        /// m1, m2, ... or leader
+        /// m1, m2, ..., leader or witness
         member: String,
         /// The delay in each direction, such as 300ms or 2s; 0 removes it
         #[arg(default_value = "1s")]

@@ -10,6 +10,7 @@
 //! | `cluster` | starts, stops and observes the members |
 //! | `faults` | which faults are in force, and what follows from them |
 //! | `relay` | cuts and delays the traffic between members |
+//! | `witness`, `pair` | with `--witness`: the witness behind its faults, and its part in the actions |
 //! | `hook`, `lies` | sees the calls of clients, and forges answers |
 //! | `history`, `export` | records the calls, and prepares them for the checker |
 //! | `actions`, `report` | what `synod demo cut` and the others do and say |
@@ -28,10 +29,12 @@ mod hook;
 mod lies;
 mod messages;
 mod options;
+mod pair;
 mod ports;
 mod relay;
 mod remote;
 mod report;
+mod witness;
 
 use std::fs;
 use std::process::ExitCode;

@@ -38,6 +38,9 @@ pub struct Options {
     /// Number of members [default: the protocol's usual size]
     #[arg(long, value_name = "COUNT")]
     members: Option<usize>,
+    /// Give two members a witness, so that either can continue alone
+    #[arg(long)]
+    pub(super) witness: bool,
     /// Data directory [default: synod/demo in the user's data directory]
     #[arg(long, value_name = "DIR")]
     data_dir: Option<PathBuf>,
@@ -108,6 +111,7 @@ impl Options {
             || self.data_dir.is_some()
             || self.log_level.is_some()
             || self.lose
+            || self.witness
             || self.any_ports
             || !self.flags.0.is_empty();
         if has_start_flags {
@@ -134,6 +138,12 @@ impl Options {
     }
 
     pub(super) fn member_count(&self, protocol: &ServedProtocol) -> Result<usize> {
+        if self.witness {
+            if self.members.is_some_and(|count| count != 2) || protocol.row.name != "raft" {
+                bail!("--witness needs --members=2 and --protocol=raft");
+            }
+            return Ok(2);
+        }
         let count = self.members.unwrap_or(protocol.row.sizes.usual);
         if !(1..=MEMBERS_MAX).contains(&count) {
             bail!("--members={count}: expected a whole number from 1 to {MEMBERS_MAX}");
@@ -153,6 +163,7 @@ impl Options {
         let data = variable("XDG_DATA_HOME")
             .or_else(|| variable("HOME").map(|home| home.join(".local/share")));
         let directory = match protocol.row.name {
+            "raft" if self.witness => "demo-witness".to_owned(),
             "raft" => "demo".to_owned(),
             other => format!("demo-{other}"),
         };

@@ -23,6 +23,8 @@
 
   const linkState = (one, other) => {
     if (one.isStopped || other.isStopped) return "down";
+    if (other.isWitness && !one.reachesWitness) return "cut";
+    if (other.isWitness) return other.delayMs ? "delayed" : "working";
     if (one.side !== other.side) return "cut";
     return one.delayMs || other.delayMs ? "delayed" : "working";
   };
@@ -45,7 +47,7 @@
       });
       const group = svgElement("g", { class: role(member), transform: `translate(${here.x} ${here.y})` });
       group.append(
-        svgElement("circle", { r: members.length > 10 ? 20 : 27 }),
+        svgElement("circle", { r: member.isWitness ? 40 : members.length > 10 ? 20 : 27 }),
         svgElement("text", { y: role(member) ? 0 : 5 }, member.name),
         svgElement("text", { y: 12, class: "role" }, role(member)),
       );
@@ -101,10 +103,13 @@
     const text = await (await fetch("/state")).text();
     if (text === drawnState) return;
     drawnState = text;
-    const { home, mayLie, members } = JSON.parse(text);
+    const { home, mayLie, members, witness } = JSON.parse(text);
     document.body.dataset.home = home;
-    drawPicture(members);
-    find("demo-members").replaceChildren(...members.map((member) => memberRow(member, mayLie)));
+    const everybody = witness ? [witness, ...members] : members;
+    find("demo").classList.toggle("with-witness", Boolean(witness));
+    find("demo-cut-link").hidden = !witness;
+    drawPicture(everybody);
+    find("demo-members").replaceChildren(...everybody.map((member) => memberRow(member, mayLie)));
   };
 
   const keepRefreshing = async () => {
@@ -114,7 +119,7 @@
   };
 
   for (const element of find("demo-actions").children) {
-    element.addEventListener("click", () => perform({ action: element.dataset.action, members: [] }));
+    element.addEventListener("click", () => perform({ action: element.dataset.action, members: element.dataset.members?.split(",") ?? [] }));
   }
   keepRefreshing();
 }

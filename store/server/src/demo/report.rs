@@ -10,7 +10,7 @@ use synod_front::contract::Cell;
 
 use super::cluster::Cluster;
 use super::export::{Export, export};
-use super::faults::{Faults, name};
+use super::faults::{Faults, WITNESS, WitnessCondition, name};
 use super::history::{CALLS_MAX, Value, shown};
 use super::messages::Reply;
 
@@ -41,8 +41,13 @@ pub(super) fn describe(faults: &Faults, member: usize, leader: Option<usize>) ->
     if leader == Some(member) {
         parts.push("leader".to_owned());
     }
+    if faults.holder == Some(member) {
+        parts.push("decides alone".to_owned());
+    }
     if faults.is_cut(member) {
         parts.push("cut off".to_owned());
+    } else if faults.witness.is_some() && condition.is_cut_from_witness {
+        parts.push("cut off from the witness".to_owned());
     }
     if !condition.is_stopped && faults.lacks_quorum(member) {
         parts.push("no quorum".to_owned());
@@ -56,9 +61,19 @@ pub(super) fn describe(faults: &Faults, member: usize, leader: Option<usize>) ->
     if parts.is_empty() { "healthy".to_owned() } else { parts.join(", ") }
 }
 
+/// The witness's worst fault in a few words.
+pub(super) fn describe_witness(witness: WitnessCondition) -> String {
+    match witness {
+        WitnessCondition { is_stopped: true, .. } => "stopped".to_owned(),
+        WitnessCondition { is_cut: true, .. } => "cut off".to_owned(),
+        WitnessCondition { delay, .. } if !delay.is_zero() => format!("delayed by {delay:?}"),
+        _ => "healthy".to_owned(),
+    }
+}
+
 pub(super) async fn status(cluster: &Cluster) -> Reply {
-    let faults = cluster.current_faults();
     let leader = cluster.leader().await;
+    let faults = cluster.current_faults();
     let mut reply = Reply::default();
     reply.say(format!(
         "This demo runs {} on Synod {}.",
@@ -71,6 +86,9 @@ pub(super) async fn status(cluster: &Cluster) -> Reply {
             name(member),
             describe(&faults, member, leader)
         ));
+    }
+    if let Some(witness) = faults.witness {
+        reply.say(format!("  {WITNESS:<21} {}", describe_witness(witness)));
     }
     if faults.can_converge() {
         reply.suggest(format!("demo cut {}", name(cluster.size() - 1)));

@@ -32,7 +32,7 @@ const READING_MAX: usize = 4096;
 pub type Signing = Arc<dyn Fn([u8; 32]) -> [u8; 64] + Send + Sync>;
 
 /// Keeps a member's recent results for each proxy, and signs the messages that carry them.
-pub struct WitnessSigner {
+pub struct AnswerSigner {
     name: String,
     cluster: u64,
     signing: Signing,
@@ -104,11 +104,11 @@ pub struct AnswerStream {
     pub changed: Arc<Notify>,
 }
 
-impl WitnessSigner {
+impl AnswerSigner {
     /// The signer for the member with this name.
     #[must_use]
-    pub fn new(name: String, cluster: u64, signing: Signing) -> WitnessSigner {
-        WitnessSigner {
+    pub fn new(name: String, cluster: u64, signing: Signing) -> AnswerSigner {
+        AnswerSigner {
             name,
             cluster,
             signing,
@@ -216,7 +216,7 @@ mod tests {
 
     #[test]
     fn only_disconnected_proxies_make_room_for_new_ones() {
-        let signer = WitnessSigner::new("n1".to_owned(), 1, Arc::new(|_: [u8; 32]| [0u8; 64]));
+        let signer = AnswerSigner::new("n1".to_owned(), 1, Arc::new(|_: [u8; 32]| [0u8; 64]));
         let connected = signer.listen(ClientId(0));
         for id in 1..10 * PROXIES_MAX {
             drop(signer.listen(ClientId(id as u128)));

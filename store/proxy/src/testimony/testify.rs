@@ -9,7 +9,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use prost::Message as _;
-use synod_api::{etcdserverpb as pb, synod as witness};
+use synod_api::{etcdserverpb as pb, synod as extension};
 use synod_core::Wire as _;
 use synod_front::backend::{Backend, HubStream, awaits_values};
 use synod_front::call::payload::Payload;
@@ -23,20 +23,20 @@ use synod_kv::op::Op;
 use synod_kv::watch::{StreamId, WatchOutput};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc};
 
-use crate::witness::messages::{Ask, Item};
-use crate::witness::signer::{AnswerStream, WitnessSigner};
+use crate::testimony::messages::{Ask, Item};
+use crate::testimony::signer::{AnswerSigner, AnswerStream};
 
 /// Bytes of events that a member signs at a time.
 const SAID_BYTES_MAX: usize = 1 << 20;
 
 /// Requests of one proxy that a member works on at a time; further ones are not read.
-const WITNESS_REQUESTS_MAX: usize = 4096;
+const TESTIFY_REQUESTS_MAX: usize = 4096;
 
 /// A proxy's stream at a member.
 struct ProxySession<B> {
     backend: Arc<B>,
     request_bytes_max: usize,
-    signer: Arc<WitnessSigner>,
+    signer: Arc<AnswerSigner>,
     client: ClientId,
     /// Carries the outcomes of spawned tasks back to the stream's loop.
     outcomes: mpsc::UnboundedSender<Item>,
@@ -57,7 +57,7 @@ pub fn refused_without_keys(protocol: &str) -> Status {
 /// If the proxy violates the protocol.
 pub async fn testify<B: Backend>(
     backend: Arc<B>,
-    signer: Arc<WitnessSigner>,
+    signer: Arc<AnswerSigner>,
     options: Options,
     mut inbox: Inbox,
     outbox: Outbox,
@@ -76,7 +76,7 @@ pub async fn testify<B: Backend>(
         client,
         outcomes,
     };
-    let in_flight = Arc::new(Semaphore::new(WITNESS_REQUESTS_MAX));
+    let in_flight = Arc::new(Semaphore::new(TESTIFY_REQUESTS_MAX));
     // The first message has no items: its signature authenticates this member to the proxy.
     let mut items = Vec::new();
     for place in 0.. {
@@ -84,7 +84,7 @@ pub async fn testify<B: Backend>(
             intercept(&**interceptor, &mut items);
         }
         let testimony = session.signer.say(client, nonce, place, &items);
-        outbox.send(Payload::encode(&witness::Words { words: testimony.to_bytes() })).await;
+        outbox.send(Payload::encode(&extension::Words { words: testimony.to_bytes() })).await;
         items.clear();
         loop {
             session.gather(&mut answers, stream, &mut items);
@@ -294,7 +294,7 @@ fn malformed() -> Status {
 }
 
 fn decode_request(body: Bytes) -> Result<Ask, Status> {
-    let words = witness::Words::decode(body).map_err(|_| malformed())?;
+    let words = extension::Words::decode(body).map_err(|_| malformed())?;
     Ask::decode_all(words.words).map_err(|_| malformed())
 }
 

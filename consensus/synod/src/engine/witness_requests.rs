@@ -1,0 +1,85 @@
+//! Carries the node's requests to its witness, each in a task of its own and at most once.
+
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+
+use synod_node::{WitnessAnswer, WitnessOperation, WitnessRequest};
+
+use super::inbox::Event;
+use super::shared::Shared;
+use crate::witness::race::{self, Lane, RaceError};
+use crate::witness::store::in_time;
+use crate::witness::{Store, Stores, SwapOutcome};
+
+/// Starts a request. Its answer arrives in the inbox.
+pub(super) fn send<W: Send + 'static>(
+    shared: Arc<Shared<W>>,
+    stores: &mut Stores,
+    request: WitnessRequest,
+) {
+    let store = stores.open(&request.location);
+    let counters = &shared.counters;
+    match request.operation {
+        WitnessOperation::Read => _ = counters.witness_reads.fetch_add(1, Relaxed),
+        WitnessOperation::Swap { .. } => _ = counters.witness_writes.fetch_add(1, Relaxed),
+        WitnessOperation::Verify { .. } => {}
+    }
+    tokio::spawn(async move {
+        let outcome = match store {
+            Ok(store) => perform(&*store, &request).await,
+            Err(error) => Err(error.into()),
+        };
+        record(&shared, &request, outcome.as_ref().err());
+        let answer = match outcome {
+            Ok(answer) => answer,
+            Err(RaceError::Refused(_)) => WitnessAnswer::Refused,
+            Err(RaceError::Failed(_)) => WitnessAnswer::Failed,
+        };
+        // The node may have stopped.
+        let _ = shared.inbox.push(Event::Witness(request.number, Box::new(answer)));
+    });
+}
+
+async fn perform(store: &dyn Store, request: &WitnessRequest) -> Result<WitnessAnswer, RaceError> {
+    let name = request.object_name();
+    Ok(match &request.operation {
+        WitnessOperation::Read => match in_time(store.read(&name)).await? {
+            Some(object) => {
+                WitnessAnswer::Found { version: object.version.into(), bytes: object.bytes.into() }
+            }
+            None => WitnessAnswer::Missing,
+        },
+        WitnessOperation::Swap { expected, bytes } => {
+            let expected = expected.as_deref().map(String::from_utf8_lossy);
+            match in_time(store.swap(&name, expected.as_deref(), bytes.to_vec())).await? {
+                SwapOutcome::Written(version) => WitnessAnswer::Written { version: version.into() },
+                SwapOutcome::Conflict => WitnessAnswer::Conflict,
+            }
+        }
+        WitnessOperation::Verify { is_first } => {
+            race::run(store, &name, if *is_first { Lane::First } else { Lane::Second }).await?;
+            WitnessAnswer::Verified
+        }
+    })
+}
+
+/// Keeps a request's error for the status, and logs the start and the end of an outage.
+fn record<W>(shared: &Shared<W>, request: &WitnessRequest, error: Option<&RaceError>) {
+    shared.counters.witness_failures.fetch_add(error.is_some().into(), Relaxed);
+    let url = &request.location;
+    let mut last = shared.witness_outcome.lock();
+    // A request that times out must not hide the outcome of a later one.
+    if request.number < last.number {
+        return;
+    }
+    match (error, &last.error) {
+        (Some(error @ RaceError::Refused(_)), _) => {
+            tracing::error!(url, %error, "refusing the witness")
+        }
+        (Some(error), None) => tracing::warn!(url, %error, "a request to the witness has failed"),
+        (None, Some(_)) => tracing::info!(url, "the witness answers again"),
+        _ => {}
+    }
+    last.number = request.number;
+    last.error = error.map(RaceError::to_string);
+}
