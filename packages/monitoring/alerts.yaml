@@ -183,3 +183,24 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} has damaged files that are not repaired; its log says what is missing"
           runbook: docs/runbooks.md#synodfilesdamaged
+      - alert: SynodWitnessUnreachable
+        expr: synod_witness_unreachable{job=~".*(synod|etcd).*"} == 1
+        for: 1m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} cannot reach its witness, so it cannot continue without its peer"
+          runbook: docs/runbooks.md#synodwitnessunreachable
+      - alert: SynodMemberDecidesAlone
+        expr: synod_witness_decides_alone{job=~".*(synod|etcd).*"} == 1
+        for: 2m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.instance }} decides alone, and has the only copy of new writes"
+          runbook: docs/runbooks.md#synodmemberdecidesalone
+      - alert: SynodWitnessNotInUse
+        expr: synod_witness_pending{job=~".*(synod|etcd).*"} == 1
+        for: 10m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.instance }} has a witness that is not in use; `synod status` says why"
+          runbook: docs/runbooks.md#synodwitnessnotinuse

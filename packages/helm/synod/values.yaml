@@ -30,6 +30,14 @@ tls:
   # For members among themselves. Must name *.RELEASE-members.NAMESPACE.svc.cluster.local.
   peerSecret: ""
 
+# With `replicas: 2`, a witness lets either member continue alone (docs/witness.md).
+witness:
+  url: ""  # Such as s3://bucket/prod, or https://HOST:2390 for `synod witness`. Empty: no witness.
+  # A secret with variables such as AWS_ACCESS_KEY_ID. Backup and witness share one environment.
+  credentialsSecret: ""
+  # For `synod witness`: a secret with tls.crt, tls.key and ca.crt.
+  tlsSecret: ""
+
 # Continuous backup.
 backup:
   url: ""  # Such as s3://bucket/prod. Empty: no backup.

@@ -1,4 +1,4 @@
-{{- if gt (int .Values.replicas) 2 }}
+{{- if or (gt (int .Values.replicas) 2) (and (eq (int .Values.replicas) 2) (.Values.witness | default dict).url) }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
 metadata:

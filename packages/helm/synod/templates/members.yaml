@@ -3,6 +3,9 @@
 {{- $hasBucket := or $backup.url $restore.url -}}
 {{- $backupKey := and $hasBucket $backup.keySecret -}}
 {{- $restoreKey := and $restore.url $restore.keySecret -}}
+{{- $witness := .Values.witness | default dict -}}
+{{- $witnessTls := and $witness.url $witness.tlsSecret -}}
+{{- if and $witness.url (ne .Values.protocol "raft") }}{{ fail "witness.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url (ne .Values.protocol "raft") }}{{ fail "restore.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url .Release.IsInstall (ne .Values.clusterState "new") }}{{ fail "restore.url needs clusterState=new" }}{{ end -}}
 {{- if and $restore.revision $restore.time }}{{ fail "set either restore.revision or restore.time" }}{{ end -}}
@@ -32,6 +35,10 @@ spec:
     spec:
       # Variables of other services must not look like etcd's.
       enableServiceLinks: false
+      {{- if $witness.url }}
+      # A member that decides alone waits for its peer before it stops.
+      terminationGracePeriodSeconds: 330
+      {{- end }}
       {{- with .Values.serviceAccountName }}
       serviceAccountName: {{ . | quote }}
       {{- end }}
@@ -71,9 +78,11 @@ spec:
             {{- with .Values.extraEnv }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-          {{- with and $hasBucket $backup.credentialsSecret }}
+          {{- with list (and $hasBucket $backup.credentialsSecret) (and $witness.url $witness.credentialsSecret) | compact | uniq }}
           envFrom:
+            {{- range . }}
             - secretRef: {name: {{ . | quote }}}
+            {{- end }}
           {{- end }}
           args:
             - serve
@@ -110,6 +119,15 @@ spec:
             - --peer-skip-client-san-verification
             {{- end }}
             {{- end }}
+            {{- with $witness.url }}
+            - {{ print "--witness-url=" . | quote }}
+            - --witness-stop-timeout=5m
+            {{- end }}
+            {{- if $witnessTls }}
+            - --witness-cert-file=/tls/witness/tls.crt
+            - --witness-key-file=/tls/witness/tls.key
+            - --witness-trusted-ca-file=/tls/witness/ca.crt
+            {{- end }}
             {{- if $backup.url }}
             {{- $flags := dict "backup-url" $backup.url "backup-interval" $backup.interval "backup-retention" $backup.retention }}
             {{- include "synod.flags" $flags | trim | nindent 12 }}
@@ -145,6 +163,7 @@ spec:
             httpGet: {path: /livez, port: metrics}
             periodSeconds: 10
             timeoutSeconds: 5
+          # A member is not ready while its peer decides alone, so a rolling update never stops that peer.
           readinessProbe:
             httpGet: {path: /readyz, port: metrics}
             periodSeconds: 5
@@ -168,13 +187,19 @@ spec:
             {{- if $restoreKey }}
             - {name: restore-key, mountPath: /restore, readOnly: true}
             {{- end }}
+            {{- if $witnessTls }}
+            - {name: witness-tls, mountPath: /tls/witness, readOnly: true}
+            {{- end }}
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey $restoreKey .Values.extraVolumes }}
+      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey $restoreKey $witnessTls .Values.extraVolumes }}
       volumes:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- with $witnessTls }}
+        - {name: witness-tls, secret: {secretName: {{ . | quote }}}}
         {{- end }}
         {{- with $restoreKey }}
         - {name: restore-key, secret: {secretName: {{ . | quote }}}}
