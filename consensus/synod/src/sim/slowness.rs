@@ -12,7 +12,7 @@ use crate::state::congestion::Congestion;
 use crate::state::jobs::Jobs;
 
 /// The share of waiting proposals with which a stall begins.
-const STALL_SHARE: f64 = 0.02;
+const STALL_SHARE: f64 = 0.1;
 /// The longest stall, in milliseconds.
 const STALL_MILLIS: u64 = 500;
 /// The size that each proposal seems to have during a stall.

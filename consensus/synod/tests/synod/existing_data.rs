@@ -140,7 +140,7 @@ fn the_simulator_runs_imports_backups_and_back_pressure() {
             *count += 1;
             *count - 1
         })
-        .seeds(1..=3)
+        .seeds(1..=8)
         .check();
     assert!(summary.imports > 0 && summary.backups > 0 && summary.holds > 0, "{summary:?}");
 }
