@@ -97,6 +97,16 @@ pub struct Space {
     pub holds_log: bool,
 }
 
+/// How the reads and writes of an open file reach the disk.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Access {
+    /// Through the page cache.
+    Cached,
+    /// With direct I/O. The offset, length and memory address of a write must be multiples of
+    /// 4,096. The write still needs a sync to be durable.
+    Direct,
+}
+
 /// An open file.
 pub trait DiskFile: Send + Sync {
     /// The file's length in bytes, including preallocated space.
@@ -144,6 +154,18 @@ pub trait DiskFile: Send + Sync {
     /// As [`DiskFile::write_at`].
     fn stream_at(&self, offset: u64, bytes: &[u8]) -> io::Result<()> {
         self.write_at(offset, bytes)
+    }
+
+    /// Changes how later calls on this handle reach the disk.
+    ///
+    /// # Errors
+    /// [`io::ErrorKind::Unsupported`] if the file system has no direct I/O that overwrites in
+    /// place. The access is then unchanged.
+    fn set_access(&self, access: Access) -> io::Result<()> {
+        match access {
+            Access::Cached => Ok(()),
+            Access::Direct => Err(io::ErrorKind::Unsupported.into()),
+        }
     }
 
     /// Makes every byte written so far durable, and the length, if it grew.

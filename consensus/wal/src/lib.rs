@@ -57,10 +57,11 @@
 //!
 //! 1. `disk.rs`: what survives a power failure. Every other rule follows from it.
 //! 2. `segment.rs`: the format, and how it tells a torn write from corruption.
-//! 3. `log.rs`: the order of writes, syncs and renames.
+//! 3. `log.rs`: the order of writes, syncs and renames. `appender.rs`: how a batch is written.
 //! 4. `recover.rs`, then `open.rs`: the restart.
 //! 5. `note.rs`, `outlined.rs` and `salvage.rs`: what a member knows about a damaged log.
 
+mod appender;
 mod checkpoint;
 mod disk;
 mod error;
@@ -85,7 +86,7 @@ mod snapshot_writer;
 mod window;
 
 pub use checkpoint::{BATCH_BYTES_MAX, RECORD_BYTES_MAX, Superseded};
-pub use disk::{Disk, DiskFile, Entry, EntryKind, Space};
+pub use disk::{Access, Disk, DiskFile, Entry, EntryKind, Space};
 pub use error::{Damage, LogError, is_full, is_media_error};
 pub use log::{Log, LogOptions, OnDamage, Statistics};
 pub use names::{has_log, log_bytes_on, snapshot_bytes_on, snapshots_on};

@@ -26,6 +26,7 @@ use bytes::BytesMut;
 use synod_core::repair::Condition;
 use synod_core::{Encode, Index, mutant};
 
+use crate::appender::Appender;
 use crate::checkpoint::{CreateError, Superseded, put_record, write_checkpoint};
 use crate::disk::{Disk, DiskFile};
 use crate::error::{Damage, LogError, is_full};
@@ -43,8 +44,6 @@ use crate::snapshot_file::SnapshotFile;
 
 /// A buffer that one huge batch made larger than this is freed.
 const BUFFER_KEPT_BYTES_MAX: usize = 8 << 20;
-/// A batch of this size is not kept in the page cache, and a restart reads it from the disk.
-const STREAMED_BYTES_MIN: usize = 1 << 20;
 
 /// A new segment preallocates at most the free space divided by this: snapshots and reclaiming need
 /// the rest.
@@ -101,7 +100,7 @@ impl Default for LogOptions {
 /// Recovery depends on three invariants:
 ///
 /// - At most one batch is written and not yet synced, so only the last batch can be torn.
-/// - No place in a file is written twice, so the missing parts of a torn batch read as zeros.
+/// - A batch only ever replaces zeros, so the missing parts of a torn batch read as zeros.
 /// - After a failed write or sync, every call returns that error, so no batch follows a hole.
 pub struct Log {
     pub(crate) disk: Arc<dyn Disk>,
@@ -143,12 +142,15 @@ struct ActiveSegment {
     salt: u32,
     /// The offset of the next batch.
     end: u64,
+    appender: Appender,
 }
 
 impl ActiveSegment {
     /// Returns a segment to which no batch was appended yet.
     fn new(file: Box<dyn DiskFile>, header: Header) -> ActiveSegment {
-        ActiveSegment { file, header, salt: header.salt(), end: header.batches_at() }
+        let end = header.batches_at();
+        let appender = Appender::new(end, header.capacity);
+        ActiveSegment { file, header, salt: header.salt(), end, appender }
     }
 
     /// Syncs the file, and never retries. After a failed sync, Linux may mark the unwritten pages
@@ -318,10 +320,7 @@ impl Log {
         let active = self.active.as_mut().expect("a segment was just made");
         let records = RecordRange { first: self.next, count: self.records };
         seal_batch(&mut self.buffer, Kind::Records, records, self.applied, active.salt, active.end);
-        let result = match self.buffer.len() {
-            ..STREAMED_BYTES_MIN => active.file.write_at(active.end, &self.buffer),
-            _ => active.file.stream_at(active.end, &self.buffer),
-        };
+        let result = active.appender.write(&*active.file, active.end, &self.buffer);
         let number = active.header.number;
         self.fail_on_error("writing", number, result)?;
         let active = self.active.as_mut().expect("it was not ended");
@@ -383,7 +382,8 @@ impl Log {
             return Ok(());
         }
         let number = active.header.number;
-        let result = active.file.write_at(at, &mark).and_then(|()| active.file.sync_data());
+        let written = active.appender.write(&*active.file, at, &mark);
+        let result = written.and_then(|()| active.file.sync_data());
         active.end = at + mark.len() as u64;
         self.fail_on_error("marking", number, result)?;
         self.statistics.bytes += mark.len() as u64;

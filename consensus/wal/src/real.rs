@@ -4,9 +4,12 @@ use std::fs::{self, File, OpenOptions, TryLockError};
 use std::io::{self, Read, Write};
 use std::os::unix::fs::{DirBuilderExt, FileExt, MetadataExt, OpenOptionsExt, PermissionsExt};
 use std::path::{Path, PathBuf};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 
 use rustix::fs::OFlags;
 
+#[cfg(target_os = "linux")]
+use crate::disk::Access;
 use crate::disk::{Disk, DiskFile, Entry, EntryKind, Space};
 use crate::error::{LogError, is_media_error};
 use crate::retired::Retired;
@@ -272,7 +275,7 @@ impl Disk for RealDisk {
         let file = self.open_file(name)?;
         // Some file systems have no direct reads.
         let is_direct = rustix::fs::fcntl_setfl(&file, OFlags::DIRECT).is_ok();
-        Ok(Box::new(RealFile { file, is_direct }))
+        Ok(Box::new(RealFile { file, is_direct: is_direct.into() }))
     }
 
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
@@ -318,8 +321,8 @@ impl Disk for RealDisk {
 /// library).
 struct RealFile {
     file: File,
-    /// Whether reads bypass the page cache, and so must be aligned.
-    is_direct: bool,
+    /// Whether reads and writes bypass the page cache, and so must be aligned.
+    is_direct: AtomicBool,
 }
 
 impl RealFile {
@@ -327,7 +330,7 @@ impl RealFile {
     fn shared(file: File) -> Box<dyn DiskFile> {
         // Where there are no locks, `Retired` gets none either.
         let _ = file.try_lock_shared();
-        Box::new(RealFile { file, is_direct: false })
+        Box::new(RealFile { file, is_direct: false.into() })
     }
 
     /// Reads from a file with `O_DIRECT`, which requires that the offset, the length and the
@@ -386,7 +389,7 @@ impl DiskFile for RealFile {
     }
 
     fn read_at(&self, offset: u64, buffer: &mut [u8]) -> io::Result<()> {
-        if self.is_direct {
+        if self.is_direct.load(Relaxed) {
             self.read_aligned(offset, buffer)
         } else {
             self.file.read_exact_at(buffer, offset)
@@ -426,6 +429,28 @@ impl DiskFile for RealFile {
             }
         }
         self.write_at(offset, bytes)
+    }
+
+    #[cfg(target_os = "linux")]
+    fn set_access(&self, access: Access) -> io::Result<()> {
+        const EXT4: rustix::fs::FsWord = 0xef53;
+        const XFS: rustix::fs::FsWord = 0x5846_5342;
+        match access {
+            Access::Cached => rustix::fs::fcntl_setfl(&self.file, OFlags::empty())?,
+            Access::Direct => {
+                // On a copy-on-write file system, such as Btrfs or ZFS, zeros that are written
+                // ahead would use up the space that was reserved for the batches.
+                let overwrites_in_place = rustix::fs::fstatfs(&self.file)
+                    .is_ok_and(|found| matches!(found.f_type, EXT4 | XFS));
+                if !overwrites_in_place {
+                    return Err(io::ErrorKind::Unsupported.into());
+                }
+                rustix::fs::fcntl_setfl(&self.file, OFlags::DIRECT)
+                    .map_err(|_| io::ErrorKind::Unsupported)?;
+            }
+        }
+        self.is_direct.store(access == Access::Direct, Relaxed);
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {

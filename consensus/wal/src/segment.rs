@@ -1,7 +1,7 @@
 //! The format of a log segment: one header, then batches, then zeros.
 //!
 //! A segment is a file that is preallocated to its full size (`capacity`), filled from the front
-//! and never written twice in the same place. All numbers are little-endian; every sum is CRC-32C.
+//! and never changed where it is filled. All numbers are little-endian; every sum is CRC-32C.
 //!
 //! ```text
 //! header, 128 bytes                          batch

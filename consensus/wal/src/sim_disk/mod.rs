@@ -27,7 +27,7 @@ use std::sync::{Arc, Mutex, MutexGuard};
 
 use synod_core::Rng;
 
-use crate::disk::{Disk, DiskFile, Entry, EntryKind};
+use crate::disk::{Access, Disk, DiskFile, Entry, EntryKind};
 use content::Content;
 pub use damage::Damage;
 use gate::Gate;
@@ -88,6 +88,8 @@ struct State {
     capacity: u64,
     /// Whether the log has a volume of its own, without a limit.
     is_log_apart: bool,
+    /// Whether files accept [`Access::Direct`].
+    has_direct_io: bool,
     rng: Rng,
     gate: Gate,
 }
@@ -157,10 +159,17 @@ impl SimDisk {
                 next_inode: 1,
                 capacity: u64::MAX,
                 is_log_apart: false,
+                has_direct_io: false,
                 rng: Rng::new(seed),
                 gate: Gate::default(),
             })),
         }
+    }
+
+    /// Lets files accept [`Access::Direct`], so that the log writes small batches as whole pages.
+    /// Until their sync, such writes are lost and torn like any others.
+    pub fn allow_direct_io(&self) {
+        self.state().has_direct_io = true;
     }
 
     fn state(&self) -> MutexGuard<'_, State> {
@@ -611,6 +620,13 @@ impl DiskFile for SimFile {
         file.writes.push(Write::Bytes { offset, bytes: bytes[..kept].to_vec() });
         passed?;
         gate.leave()
+    }
+
+    fn set_access(&self, access: Access) -> io::Result<()> {
+        if access == Access::Direct && !self.disk.state().has_direct_io {
+            return Err(io::ErrorKind::Unsupported.into());
+        }
+        Ok(())
     }
 
     fn sync_data(&self) -> io::Result<()> {

@@ -3,6 +3,7 @@
 
 mod applied;
 mod crash;
+mod direct;
 mod directory;
 mod mutation;
 mod rot;
