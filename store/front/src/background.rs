@@ -10,7 +10,8 @@
 use std::cell::Cell;
 use std::collections::VecDeque;
 use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
-use std::sync::{Condvar, LazyLock, Mutex, PoisonError};
+use std::sync::{LazyLock, Mutex, MutexGuard, PoisonError};
+use std::thread::Thread;
 
 use synod_net::priority;
 use tokio::sync::oneshot;
@@ -107,7 +108,7 @@ pub fn has_short_work() -> bool {
 
 /// Whether a new piece of work for [`run_short`] would wait behind several others.
 pub(crate) fn is_backlogged() -> bool {
-    POOL.queue.lock().unwrap_or_else(PoisonError::into_inner).len() > THREADS_MAX
+    POOL.queue().work.len() > THREADS_MAX
 }
 
 /// The number of pieces of work that all pools have accepted and not finished.
@@ -130,10 +131,17 @@ static UPKEEP: LazyLock<Pool> =
 
 #[derive(Default)]
 struct Pool {
-    queue: Mutex<VecDeque<Work>>,
-    ready: Condvar,
+    queue: Mutex<Queue>,
     /// Whether any thread could be started; if not, work runs inline.
     has_threads: bool,
+}
+
+#[derive(Default)]
+struct Queue {
+    work: VecDeque<Work>,
+    /// The parked threads. The one that has worked last is at the end, and is woken first: the
+    /// allocator keeps megabytes for each thread that has worked, so a light load should use few.
+    idle: Vec<Thread>,
 }
 
 impl Pool {
@@ -166,18 +174,40 @@ impl Pool {
             return;
         }
         UNFINISHED.fetch_add(1, Relaxed);
-        self.queue.lock().unwrap_or_else(PoisonError::into_inner).push_back(work);
-        self.ready.notify_one();
+        let mut queue = self.queue();
+        queue.work.push_back(work);
+        let idle = queue.idle.pop();
+        drop(queue);
+        if let Some(thread) = idle {
+            thread.unpark();
+        }
+    }
+
+    fn queue(&self) -> MutexGuard<'_, Queue> {
+        self.queue.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+
+    /// Waits for the next piece of work.
+    fn take(&self) -> Work {
+        let this = std::thread::current();
+        loop {
+            let mut queue = self.queue();
+            // After a spurious wake-up the thread is still listed.
+            queue.idle.retain(|thread| thread.id() != this.id());
+            if let Some(work) = queue.work.pop_front() {
+                return work;
+            }
+            queue.idle.push(this.clone());
+            drop(queue);
+            std::thread::park();
+        }
     }
 
     /// The main loop of each of the pool's threads.
     fn work(&self, niceness: i32) {
         priority::lower(niceness);
         loop {
-            let queue = self.queue.lock().unwrap_or_else(PoisonError::into_inner);
-            let waiting = self.ready.wait_while(queue, |queue| queue.is_empty());
-            let work = waiting.unwrap_or_else(PoisonError::into_inner).pop_front();
-            let work = work.expect("the queue is not empty");
+            let work = self.take();
             // The thread survives a panic. The panic hook has reported it, and the receiver sees a
             // closed channel.
             let _ = std::panic::catch_unwind(std::panic::AssertUnwindSafe(work));

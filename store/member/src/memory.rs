@@ -34,6 +34,12 @@ pub(crate) fn give_back() {
     mimalloc::collect(true);
 }
 
+/// As [`give_back`], but only for pages that have been free for a while. A busy member would take
+/// the others again at once, with a page fault for each.
+pub(crate) fn give_back_unused() {
+    mimalloc::collect(false);
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;

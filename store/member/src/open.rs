@@ -58,15 +58,18 @@ pub(crate) fn open(
         source,
     };
     let cache_bytes = settings.upkeep.cache_bytes;
+    let cache_bytes_min = settings.upkeep.cache_bytes_min;
     // Where peers may lie, members compare their snapshots byte for byte. A snapshot then cannot
     // refer to this member's own value files.
     let are_linked = settings.protocol.properties().peers_are_honest;
     let disk = Arc::new(disk);
     #[cfg(test)]
     let disk = crate::cold_reads::gated(disk);
-    let files =
-        Files::open(disk.clone(), Options { cache_bytes, are_linked, ..Options::default() })
-            .map_err(unreadable)?;
+    let files = Files::open(
+        disk.clone(),
+        Options { cache_bytes, cache_bytes_min, are_linked, ..Options::default() },
+    )
+    .map_err(unreadable)?;
     let ahead = |snapshot: &SnapshotFile| decoding.begin(snapshot.to_ref(), Some(files.clone()));
     let locked = Directory {
         disk,

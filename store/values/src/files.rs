@@ -151,7 +151,7 @@ impl Files {
 
     fn new(disk: Arc<dyn Disk>, options: Options, found: BTreeSet<u64>) -> Arc<Files> {
         let first_number = found.last().map_or(1, |last| last.saturating_add(1));
-        let cache = Cache::new(options.cache_bytes);
+        let cache = Cache::new(options.cache_bytes_min, options.cache_bytes);
         Arc::new(Files {
             options,
             disk,
@@ -180,6 +180,12 @@ impl Files {
     #[must_use]
     pub fn are_linked(&self) -> bool {
         self.options.are_linked
+    }
+
+    /// Shrinks the cache by a step; call it about twice a second. Reads that need the memory make
+    /// the cache grow again.
+    pub fn shrink_cache(&self) {
+        self.shared.cache.shrink();
     }
 
     /// The current figures.

@@ -16,8 +16,10 @@ pub struct Options {
     pub segment_bytes: u64,
     /// With more bytes waiting for their seal, the thread that appends values seals them.
     pub unsealed_bytes_max: u64,
-    /// The size of the cache of decompressed blocks.
+    /// The largest size of the cache of decompressed blocks.
     pub cache_bytes: usize,
+    /// The size of that cache while a larger one would save few reads. `cache_bytes` limits it.
+    pub cache_bytes_min: usize,
     /// Whether snapshots name sealed runs. Otherwise they hold all values, and are the same on
     /// every member.
     pub are_linked: bool,
@@ -32,6 +34,7 @@ impl Default for Options {
             segment_bytes: 32 << 20,
             unsealed_bytes_max: 32 << 20,
             cache_bytes: 32 << 20,
+            cache_bytes_min: 4 << 20,
             are_linked: true,
         }
     }

@@ -17,6 +17,7 @@ const SMALL: Options = Options {
     segment_bytes: 5000,
     unsealed_bytes_max: 4000,
     cache_bytes: 4000,
+    cache_bytes_min: 4000,
     are_linked: true,
 };
 

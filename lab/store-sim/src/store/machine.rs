@@ -86,6 +86,7 @@ impl SimulatedStore {
             segment_bytes,
             unsealed_bytes_max: 1 << 10,
             cache_bytes: 1 << 10,
+            cache_bytes_min: 1 << 10,
             are_linked,
         };
         self.store.keep_values_in(Files::open(disk, options)?);

@@ -23,8 +23,10 @@ const CACHE_SHARE: u64 = 16;
 pub struct Upkeep {
     /// The database size that raises the NOSPACE alarm; `None` for no limit.
     pub quota_bytes: Option<u64>,
-    /// The size of the cache of long values.
+    /// The largest size of the cache of long values.
     pub cache_bytes: usize,
+    /// The size to which that cache shrinks while it saves few reads.
+    pub cache_bytes_min: usize,
     /// The rate of the scrub, which reads the member's files to find damage; zero turns it off.
     pub scrub_bytes_per_second: u64,
     /// The pause between two passes of the scrub.
@@ -84,6 +86,11 @@ impl Upkeep {
             _ => values.integer("value-cache-bytes", 0, BYTES_MAX)?.unsigned_abs(),
         };
         let cache_bytes = usize::try_from(cache_bytes).unwrap_or(usize::MAX);
+        // An operator who sets a size expects the values to stay in memory.
+        let cache_bytes_min = match values.get("value-cache-bytes") {
+            "" => Options::default().cache_bytes_min,
+            _ => cache_bytes,
+        };
         let scrub_bytes_per_second = match values.get("scrub-bytes-per-second") {
             "" => SCRUB_DEFAULT,
             _ => values.integer("scrub-bytes-per-second", 0, BYTES_MAX)?.unsigned_abs(),
@@ -91,6 +98,7 @@ impl Upkeep {
         Ok(Upkeep {
             quota_bytes,
             cache_bytes,
+            cache_bytes_min,
             scrub_bytes_per_second,
             scrub_interval: values::duration("scrub-interval", values.get("scrub-interval"))?,
             compaction: auto_compaction(values)?,

@@ -78,6 +78,8 @@ pub(crate) async fn give_back(node: Handle, files: Arc<Files>, decoding: Decodin
                 drop(reclaimed);
                 memory::give_back();
             }
+            swept.shrink_cache();
+            memory::give_back_unused();
             swept.refresh_space();
             if may_sweep { swept.sweep() } else { Ok(0) }
         });
