@@ -21,8 +21,8 @@ use crate::segment::PAGE_BYTES;
 
 /// The largest batch of the log that is written with direct I/O.
 const DIRECT_BYTES_MAX: usize = 64 << 10;
-/// Direct writes begin after this many small batches in a row. Returning to the page cache costs a
-/// read from the disk, so a load with mixed sizes must not switch for every batch.
+/// Direct writes begin after this many small batches in a row. Beginning them costs a read from the
+/// disk, so a load with mixed sizes must not switch for every batch.
 const SMALL_BATCHES_MIN: usize = 16;
 /// The zeros that are written ahead at a time. One batch waits for them, and hundreds gain.
 const ZEROS_BYTES: u64 = 256 << 10;
@@ -75,23 +75,36 @@ impl Appender {
         // The file may end within a page. Writing that whole page would make the segment longer
         // than its capacity, which the scrub reports as damage.
         let has_whole_pages = end.next_multiple_of(PAGE) <= self.capacity;
-        if self.small_batches > SMALL_BATCHES_MIN && has_whole_pages && !self.is_direct_refused {
-            match self.write_direct(file, at, batch) {
-                Err(error) if is_refusal(&error) => self.is_direct_refused = true,
-                result => return result,
+        let wants_direct = self.small_batches > SMALL_BATCHES_MIN && has_whole_pages;
+        if wants_direct && self.pages.is_none() && !self.is_direct_refused {
+            self.pages = begin_direct(file, at)?;
+            self.is_direct_refused = self.pages.is_none();
+        }
+        let Some(mut pages) = self.pages.take() else { return write_cached(file, at, batch) };
+        if wants_direct {
+            match self.write_direct(file, pages.bytes(), at, batch) {
+                // The disk needs a larger alignment. Nothing was written, so this is no retry of a
+                // failed write.
+                Err(error) if error.kind() == io::ErrorKind::InvalidInput => {
+                    self.is_direct_refused = true;
+                }
+                result => {
+                    self.pages = Some(pages);
+                    return result;
+                }
             }
         }
-        if self.pages.take().is_some() {
-            file.set_access(Access::Cached)?;
-        }
-        match batch.len() {
-            ..STREAMED_BYTES_MIN => file.write_at(at, batch),
-            _ => file.stream_at(at, batch),
-        }
+        end_direct(file, pages.bytes(), at, batch)
     }
 
     /// Writes the pages that `batch` touches, and zeros ahead of them if they are due.
-    fn write_direct(&mut self, file: &dyn DiskFile, at: u64, batch: &[u8]) -> io::Result<()> {
+    fn write_direct(
+        &mut self,
+        file: &dyn DiskFile,
+        pages: &mut [u8],
+        at: u64,
+        batch: &[u8],
+    ) -> io::Result<()> {
         let earlier_bytes = (at % PAGE) as usize;
         let from = at - at % PAGE;
         let mut to = self.end.next_multiple_of(PAGE);
@@ -101,15 +114,6 @@ impl Appender {
             to = (from + ZEROS_BYTES).min(last_page);
         }
 
-        let pages = match &mut self.pages {
-            Some(pages) => pages.bytes(),
-            None => {
-                file.set_access(Access::Direct)?;
-                let pages = self.pages.insert(AlignedPages::new()).bytes();
-                file.read_at(from, &mut pages[..earlier_bytes])?;
-                pages
-            }
-        };
         let pages = &mut pages[..(to - from) as usize];
         let filled = earlier_bytes + batch.len();
         pages[earlier_bytes..filled].copy_from_slice(batch);
@@ -123,10 +127,38 @@ impl Appender {
     }
 }
 
-/// Whether the file system has no direct I/O, or needs a larger alignment. It has then written
-/// nothing, so the batch may still go through the page cache.
-fn is_refusal(error: &io::Error) -> bool {
-    matches!(error.kind(), io::ErrorKind::Unsupported | io::ErrorKind::InvalidInput)
+/// Switches the file to direct I/O, and returns the bytes before `at` in the page of `at`. If
+/// either step fails, it returns `None`, and the file stays with the page cache.
+fn begin_direct(file: &dyn DiskFile, at: u64) -> io::Result<Option<AlignedPages>> {
+    let Ok(()) = file.set_access(Access::Direct) else { return Ok(None) };
+    let mut pages = AlignedPages::new();
+    let earlier = &mut pages.bytes()[..(at % PAGE) as usize];
+    match file.read_at(at - at % PAGE, earlier) {
+        Ok(()) => Ok(Some(pages)),
+        Err(_) => file.set_access(Access::Cached).map(|()| None),
+    }
+}
+
+/// Switches the file back to the page cache, and writes `batch`.
+///
+/// The earlier bytes of the first page are written from `pages`. Otherwise the kernel would read
+/// them from the disk, or rely on a copy that a reader of the log has cached during a direct write.
+fn end_direct(file: &dyn DiskFile, pages: &mut [u8], at: u64, batch: &[u8]) -> io::Result<()> {
+    file.set_access(Access::Cached)?;
+    let earlier_bytes = (at % PAGE) as usize;
+    let (head, rest) = batch.split_at(batch.len().min(PAGE_BYTES - earlier_bytes));
+    let first_page = &mut pages[..earlier_bytes + head.len()];
+    first_page[earlier_bytes..].copy_from_slice(head);
+    file.write_at(at - at % PAGE, first_page)?;
+    write_cached(file, at + head.len() as u64, rest)
+}
+
+fn write_cached(file: &dyn DiskFile, at: u64, bytes: &[u8]) -> io::Result<()> {
+    match bytes.len() {
+        0 => Ok(()),
+        1..STREAMED_BYTES_MIN => file.write_at(at, bytes),
+        _ => file.stream_at(at, bytes),
+    }
 }
 
 /// Memory for the largest direct write, whose address must be aligned as its offset is.
