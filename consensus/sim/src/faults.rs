@@ -82,6 +82,13 @@ kinds! {
     MissedRestore "missed-restore" "A backup is restored on all members but one, or the founder of a restored cluster returns alone.",
     Revert "revert" "A running machine is reverted to a snapshot with its memory, or is cloned.",
     VolumeSnapshots "volume-snapshots" "Snapshots of all volumes, taken at different moments, are put back.",
+    WitnessSlow "witness-slow" "The witness answers one member slowly.",
+    WitnessCut "witness-cut" "One member cannot reach the witness.",
+    WitnessLoss "witness-loss" "The witness applies requests, and its answers are lost.",
+    WitnessLate "witness-late" "Requests reach the witness, or its answers the member, after their timeout.",
+    WitnessDeleted "witness-deleted" "The witness's object is deleted.",
+    WitnessPutBack "witness-put-back" "An older copy of the witness's object is put back.",
+    WitnessMoved "witness-moved" "A member restarts with another witness, or with none.",
 }
 
 /// The kinds that are an operator's accidents with a data directory.
@@ -99,6 +106,12 @@ impl FaultKind {
     #[must_use]
     pub fn is_accident(self) -> bool {
         ACCIDENTS.contains(&self)
+    }
+
+    /// Whether it occurs only in runs with a witness.
+    #[must_use]
+    pub fn needs_witness(self) -> bool {
+        (FaultKind::WitnessSlow..=FaultKind::WitnessMoved).contains(&self)
     }
 }
 
@@ -336,6 +349,8 @@ pub enum Fault {
     Members { draw: u64 },
     /// An accident with a data directory; the kind says which.
     Accident { target: Target, lasts: Duration, draw: u64 },
+    /// A fault of the witness, or of the way from `target` to it; the kind says which.
+    Witness { target: Target, lasts: Duration, draw: u64 },
     /// A transfer of leadership.
     Transfer { draw: u64 },
     /// All connections from and to a member close.

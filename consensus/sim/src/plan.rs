@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use synod_core::{AnyOptions, NodeId};
+use synod_core::{AnyOptions, Level, NodeId};
 use synod_node::Detection;
 
 use crate::any_family::AnyFamily;
@@ -86,6 +86,8 @@ pub struct Plan {
     pub detection: Detection,
     /// The members with a higher priority for leadership.
     pub preferred: Vec<NodeId>,
+    /// The usual time of one way to the witness; `None` in a run without a witness.
+    pub witness_delay: Option<Duration>,
     /// The bytes of memory that a member's writes may hold while they wait for its disk.
     pub unsynced_bytes_max: usize,
     /// The single faults, in the order of time.
@@ -103,6 +105,13 @@ impl Plan {
             || self.faults.has(FaultKind::Growth)
             || self.replaces_wiped()
             || self.has_accidents()
+            || self.witness_delay.is_some()
+    }
+
+    /// The feature level of this run's older release. Beside a witness it is the last release
+    /// without witnesses, which no other rule keeps out of the cluster.
+    pub(crate) fn older_level(&self) -> Level {
+        if self.witness_delay.is_some() { Level::NAMED } else { Level::UNANNOUNCED }
     }
 
     /// Whether operators have accidents with data directories in this run.

@@ -122,6 +122,9 @@ pub fn command(protocol: &str, seed: u64, wishes: &RunOptions) -> String {
     for (name, value) in &wishes.options {
         let _ = write!(line, " --option {name}={value}");
     }
+    if wishes.has_witness {
+        line.push_str(" --witness");
+    }
     if let Some(liars) = wishes.liars {
         let _ = write!(line, " --liars {liars}");
     }

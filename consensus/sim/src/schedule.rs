@@ -34,6 +34,7 @@ pub(crate) fn schedule(rng: &mut Rng, plan: &Plan) -> Vec<Planned> {
         // leaving a kind out does not move the faults of the others. Changing the exceptions would
         // change the plans of existing seeds.
         let forks_only_if_used = kind.is_accident()
+            || kind.needs_witness()
             || matches!(kind, FaultKind::Decay | FaultKind::ReadError | FaultKind::NearlyFull);
         if forks_only_if_used && !plan.faults.has(kind) {
             continue;
@@ -81,12 +82,17 @@ fn draw_pace(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Duration {
             (pace / 4).min(plan.safety / 6)
         }
         FaultKind::Growth => plan.election,
+        // These do little harm by themselves, and must overlap other faults.
+        FaultKind::WitnessSlow | FaultKind::WitnessLoss | FaultKind::WitnessLate => pace,
         FaultKind::Decay | FaultKind::ReadError => pace.min(plan.safety / 4),
         FaultKind::Members | FaultKind::Transfer | FaultKind::OlderRelease => pace,
         _ => {
             // The more kinds a seed has, the rarer each is: a cluster that never decides anything
             // reveals few bugs.
-            let crowding = (plan.faults.kinds().count() as u32).saturating_sub(4).max(4);
+            let crowding = (plan.faults.kinds().filter(|kind| !kind.needs_witness()).count()
+                as u32)
+                .saturating_sub(4)
+                .max(4);
             pace * crowding / 4
         }
     }
@@ -228,6 +234,13 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
         FaultKind::Rollback | FaultKind::LateMount | FaultKind::Clone | FaultKind::Revert => {
             Some(Fault::Accident { target, lasts, draw })
         }
+        FaultKind::WitnessSlow
+        | FaultKind::WitnessCut
+        | FaultKind::WitnessLoss
+        | FaultKind::WitnessLate
+        | FaultKind::WitnessDeleted
+        | FaultKind::WitnessPutBack
+        | FaultKind::WitnessMoved => Some(Fault::Witness { target, lasts, draw }),
         FaultKind::Bandwidth
         | FaultKind::MissedRestore
         | FaultKind::VolumeSnapshots

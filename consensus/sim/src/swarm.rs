@@ -42,6 +42,8 @@ pub struct RunOptions {
     /// The number of Byzantine replicas, which may exceed what the protocol tolerates, to test the
     /// oracles.
     pub liars: Option<usize>,
+    /// Whether the cluster begins as two members with a witness.
+    pub has_witness: bool,
 }
 
 impl Default for RunOptions {
@@ -53,6 +55,7 @@ impl Default for RunOptions {
             options: Vec::new(),
             keep: None,
             liars: None,
+            has_witness: false,
         }
     }
 }
@@ -78,6 +81,9 @@ pub enum RunOptionsError {
         /// The rule that they break.
         cause: String,
     },
+    /// A witness was requested for a cluster that cannot use one.
+    #[error("a witness needs the protocol raft, and two members")]
+    Witness,
     /// The protocol does not support this number of replicas.
     #[error("{protocol} cannot run on {nodes} replicas: {low} to {high} are possible")]
     Nodes {
@@ -104,7 +110,13 @@ pub fn draw<S: Subject>(
     // The world's generator starts from the plain seed. The constant gives the plan other numbers.
     let mut rng = Rng::new(seed ^ 0x5eed_0f5e_ed0f);
     let possible = family.nodes();
-    let nodes = match wishes.nodes {
+    if wishes.has_witness
+        && (family.name() != "raft" || wishes.nodes.is_some_and(|nodes| nodes != 2))
+    {
+        return Err(RunOptionsError::Witness);
+    }
+    let wanted_nodes = if wishes.has_witness { Some(2) } else { wishes.nodes };
+    let nodes = match wanted_nodes {
         Some(nodes) if possible.contains(&nodes) => nodes,
         Some(nodes) => {
             let low = *possible.start();
@@ -129,6 +141,9 @@ pub fn draw<S: Subject>(
     if intensity != Intensity::Calm && wishes.liars.is_none() && !forks_by_design {
         faults = with_accidents(faults, wishes.faults, seed);
     }
+    if wishes.has_witness && intensity != Intensity::Calm {
+        faults = with_witness_faults(faults, wishes.faults, seed);
+    }
     let has_one_history =
         family.order() == Order::Total && family.finality(&options) == Finality::Certain;
     if !has_one_history {
@@ -136,7 +151,7 @@ pub fn draw<S: Subject>(
     }
     // Most clusters have their size from the start, so that all faults meet them at once.
     let drew_growth = rng.chance(0.25);
-    let starts_alone = match wishes.nodes {
+    let starts_alone = match wanted_nodes {
         Some(nodes) => nodes == 1,
         None => drew_growth,
     };
@@ -154,7 +169,8 @@ pub fn draw<S: Subject>(
     if !properties.has_one_order {
         faults = faults.without(FaultKind::ReadError);
     }
-    let is_requested = rng.chance(0.5) || grows;
+    // Only the node knows which changes a witness allows.
+    let is_requested = rng.chance(0.5) || grows || wishes.has_witness;
     let mut older = pick_nodes(&mut rng.fork(), nodes, nodes as usize);
     older.truncate(rng.between(1, nodes) as usize);
     if !faults.has(FaultKind::OlderRelease) {
@@ -241,6 +257,7 @@ pub fn draw<S: Subject>(
         } else {
             64 << 20
         },
+        witness_delay: wishes.has_witness.then(|| rng.span(election / 400, election / 20)),
         planned: Vec::new(),
         defect,
         options,
@@ -310,7 +327,9 @@ impl Intensity {
 /// `allowed`, so that forbidding one kind does not change the choice of the others.
 fn draw_fault_kinds(rng: &mut Rng, intensity: Intensity, allowed: FaultSet, seed: u64) -> FaultSet {
     let mut faults = FaultSet::NONE;
-    for kind in FaultKind::ALL.iter().copied().filter(|kind| !kind.is_accident()) {
+    for kind in
+        FaultKind::ALL.iter().copied().filter(|kind| !kind.is_accident() && !kind.needs_witness())
+    {
         let is_drawn = match (intensity, kind) {
             (Intensity::Calm, _) => false,
             // These two kinds rule out the permanent loss of members, so even a full seed may lack
@@ -378,6 +397,17 @@ fn with_accidents(mut faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSe
     } else {
         faults
     }
+}
+
+/// Adds a random subset of the witness's faults.
+fn with_witness_faults(mut faults: FaultSet, allowed: FaultSet, seed: u64) -> FaultSet {
+    let mut rng = Rng::new(crate::machine::mix(12, seed));
+    for kind in FaultKind::ALL.iter().copied().filter(|kind| kind.needs_witness()) {
+        if rng.chance(0.4) && allowed.has(kind) {
+            faults = faults.with(kind);
+        }
+    }
+    faults
 }
 
 /// Draws a cluster size from `low` to `high`, with a bias towards the sizes that people deploy.
@@ -477,8 +507,11 @@ pub fn long_life<S: Subject>(
         FaultKind::Decay,
         FaultKind::ReadError,
     ];
-    plan.faults =
-        for_short_runs.into_iter().chain(ACCIDENTS).fold(FaultSet::all(), FaultSet::without);
+    plan.faults = for_short_runs
+        .into_iter()
+        .chain(ACCIDENTS)
+        .chain(FaultSet::all().kinds().filter(|kind| kind.needs_witness()))
+        .fold(FaultSet::all(), FaultSet::without);
     if family.clocks(&plan.options) != Clocks::Free {
         // As in `draw`: a jump would break the bound on clocks that the protocol assumes.
         plan.faults = plan.faults.without(FaultKind::Jump);

@@ -9,9 +9,10 @@ use std::hash::{Hash as _, Hasher as _};
 use std::rc::Rc;
 use std::sync::Arc;
 
+use bytes::Bytes;
 use synod_core::{
-    Change, Command, CommandId, Config, Hint, Index, Input, Lsn, Members, NodeId, ReadId, Status,
-    Time,
+    Change, Command, CommandId, Config, Grant, Hint, Index, Input, Lsn, Members, NodeId, ReadId,
+    Status, Time,
 };
 
 use crate::bounds::Bounds;
@@ -222,10 +223,15 @@ impl<P: Searchable> Cluster<P> {
     /// Submits a new write. The writes of a schedule are named `a`, `b` and so on.
     pub(crate) fn write(&mut self, id: NodeId) {
         let name = b'a' + self.writes;
-        self.writes += 1;
+
         self.write_down(format_args!("submit {id:?} {}", char::from(name)));
+        self.propose(id, vec![name].into());
+    }
+
+    pub(crate) fn propose(&mut self, id: NodeId, payload: Bytes) {
+        self.writes += 1;
         let command_id = CommandId { origin: id, number: u64::from(self.writes) };
-        let command = Command { id: command_id, payload: vec![name].into() };
+        let command = Command { id: command_id, payload };
         self.input(id, Input::Propose(Arc::from([command])));
     }
 
@@ -234,6 +240,13 @@ impl<P: Searchable> Cluster<P> {
         self.reads += 1;
         self.oracle.on_read(id, ReadId(self.reads));
         self.input(id, Input::Read(ReadId(self.reads)));
+    }
+
+    /// Gives or takes the grant of a witness. Scripts have no command for that.
+    pub(crate) fn set_grant(&mut self, id: NodeId, grant: Grant) {
+        let now = self.now;
+        self.member_mut(id).set_grant(now, grant);
+        self.finish_input(id);
     }
 
     pub(crate) fn transfer(&mut self, id: NodeId, successor: NodeId) {

@@ -33,6 +33,7 @@
 //! | `oracle`, `blackout` | the properties |
 //! | `fingerprint` | when two states count as the same |
 //! | `protocol` | what the search needs from a protocol |
+//! | `pair` | another search, of two voters with a witness |
 
 mod blackout;
 mod bounds;
@@ -41,11 +42,13 @@ mod election;
 mod fingerprint;
 mod member;
 mod oracle;
+mod pair;
 mod protocol;
 mod search;
 mod step;
 
 pub use bounds::{Bounds, Budget, Deliveries};
 pub use oracle::{Property, Violation};
+pub use pair::{PairBudget, search_pair};
 pub use protocol::Searchable;
 pub use search::{CounterExample, Report, search};

@@ -5,7 +5,8 @@ use std::hash::{Hash as _, Hasher as _};
 use std::rc::Rc;
 
 use synod_core::{
-    Answer, Config, Delivery, Input, Lsn, NodeId, Output, Recovered, Role, SendCondition, Time,
+    Answer, Config, Delivery, Grant, Input, Lsn, NodeId, Output, Recovered, Role, SendCondition,
+    Time,
 };
 
 use crate::fingerprint::Fingerprint;
@@ -87,6 +88,11 @@ impl<P: Searchable> Member<P> {
     /// Gives the replica one input. The caller must [flush](Member::flush) it.
     pub(crate) fn step(&mut self, now: Time, input: Input<P::Message>) {
         self.replica.step(now, input, &mut self.output);
+    }
+
+    /// Gives or takes a witness's grant. The caller must [flush](Member::flush) the replica.
+    pub(crate) fn set_grant(&mut self, now: Time, grant: Grant) {
+        self.replica.set_grant(now, grant, &mut self.output);
     }
 
     /// Makes all records durable, and tells the replica. The caller must [flush](Member::flush) it.

@@ -16,6 +16,7 @@
 //! | membership | a removed member never returns, and is told; every member has an address of its own |
 //! | bounded memory | a member queues only so much for its disk |
 //! | a member catches up; a leader outlasts a short pause | the trials of [`world`](crate::world) |
+//! | the grant is exclusive; one member of a pair continues | the witness and its trials in [`world`](crate::world) |
 //! | termination | the liveness phase of [`world`](crate::world) |
 
 pub mod leaders;

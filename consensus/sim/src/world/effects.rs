@@ -418,6 +418,9 @@ impl<S: Subject> World<S> {
         for answered in effects.answers.drain(..) {
             self.answer(id, answered);
         }
+        for request in effects.witness_requests.drain(..) {
+            self.send_to_witness(id, request);
+        }
         let mut ended = None;
         for (to, envelope) in effects.envelopes.drain(..) {
             if ended.is_some() {

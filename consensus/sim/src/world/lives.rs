@@ -64,6 +64,7 @@ impl<S: Subject> World<S> {
             steady_after: self.steady_after(),
             background_budget: BACKGROUND_BUDGET,
             level: node.level,
+            witness: self.witness_setting(id),
             // Publishing attributes takes a command, which would distort the counts of experiments
             // with fixed members.
             attributes: plan.changes_members().then(attributes),
@@ -227,7 +228,7 @@ impl<S: Subject> World<S> {
         let records = found.recovered.records.len();
         let from = found.recovered.snapshot.as_ref().map(|snapshot| snapshot.at);
         let known = found.recovered.applied;
-        let start = Start { node: id, seed, is_older: node.level < Level::CURRENT };
+        let start = Start { node: id, seed, is_older: node.level == Level::UNANNOUNCED };
         let mut machine = Audited::new(self.subject.machine(start));
         if let Err(error) = S::attach(
             &mut machine.inner,

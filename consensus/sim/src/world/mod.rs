@@ -30,7 +30,8 @@
 //! 2. A member: `lives` starts and crashes it, `outside` collects the effects of a flush, and
 //!    `effects` checks and executes them.
 //! 3. Its surroundings: `sending` and `connections` are the network, `disks` and `storage` the
-//!    disk, `callers` and `watchers` the clients.
+//!    disk, `callers` and `watchers` the clients. `witness` is the witness of a pair, and
+//!    `witness_trials` has its trials.
 //! 4. Faults: `nemesis` injects them, and `words` describes them. `decay` and `read_errors` damage
 //!    files; `requests`, `applicants` and `releases` change members; `accidents`, `reverts` and
 //!    `memory_copies` bring old state back; `lies` is for Byzantine replicas.
@@ -78,6 +79,8 @@ mod storage;
 mod trials;
 mod volume_snapshots;
 mod watchers;
+mod witness;
+mod witness_trials;
 mod words;
 
 use std::collections::{BTreeMap, VecDeque};
@@ -142,6 +145,7 @@ enum Event<S: Subject> {
     Accident(accidents::Step),
     Revert(Box<reverts::MachineSnapshot>),
     Heal(nemesis::PendingHeal),
+    Witness(Box<witness::Step>),
 }
 
 /// A packet in flight.
@@ -204,6 +208,7 @@ pub struct World<S: Subject> {
     /// All machines, including lost and removed ones. Machine `n` is at index `n - 1`.
     nodes: Vec<SimMachine<S>>,
     network: Network,
+    carriers: witness::Carriers,
     /// The time to transmit one byte: of a message at index 0, and of a snapshot chunk at index 1.
     /// Zero means unlimited bandwidth.
     time_per_byte: [Duration; 2],
@@ -330,6 +335,7 @@ impl<S: Subject> World<S> {
             network,
             time_per_byte: [time_per_chunk_byte / 64, time_per_chunk_byte],
             attempts: 0,
+            carriers: witness::Carriers::default(),
             membership: requests::Membership::founded_by(plan.nodes),
             occupants: BTreeMap::new(),
             clients,
@@ -440,7 +446,11 @@ impl<S: Subject> World<S> {
             address: id,
             known: KnownPeers::default(),
             has_published: false,
-            level: if self.plan.older.contains(&id) { Level::UNANNOUNCED } else { Level::CURRENT },
+            level: if self.plan.older.contains(&id) {
+                self.plan.older_level()
+            } else {
+                Level::CURRENT
+            },
             is_rolled_back: false,
             commands: 0,
             first_number: 0,
@@ -541,6 +551,7 @@ impl<S: Subject> World<S> {
             Event::Accident(step) => self.step_accident(step),
             Event::Revert(snapshot) => self.revert_among_faults(*snapshot),
             Event::Heal(heal) => self.apply_heal(heal),
+            Event::Witness(step) => self.step_witness(*step),
         }
     }
 

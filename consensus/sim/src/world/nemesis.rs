@@ -222,6 +222,7 @@ impl<S: Subject> World<S> {
             Fault::Kill { target, .. }
             | Fault::Reset { target }
             | Fault::Accident { target, .. }
+            | Fault::Witness { target, .. }
             | Fault::FalseHint { target, .. }
             | Fault::Upgrade { target, .. }
             | Fault::Power { target, .. }
@@ -383,6 +384,7 @@ impl<S: Subject> World<S> {
                 });
                 self.report_as_gone(id, lasts);
             }
+            Fault::Witness { lasts, draw, .. } => self.hit_witness(id, kind, lasts, draw),
             Fault::Accident { lasts, draw, .. } => self.accident(id, kind, lasts, draw),
             Fault::Upgrade { may_roll_back, down, .. } => {
                 self.change_release(id, may_roll_back, down)
@@ -617,6 +619,7 @@ impl<S: Subject> World<S> {
     pub(super) fn heal_everything(&mut self) {
         self.epoch += 1;
         self.network.heal_all();
+        self.carriers.heal();
         self.time_per_byte = [Duration::ZERO; 2];
         self.upgrade_all();
 

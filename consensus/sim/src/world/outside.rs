@@ -4,7 +4,9 @@ use std::collections::BTreeSet;
 
 use synod_core::{AnyRecord, CommandId, Index, Lsn, Members, NodeId, Refusal, SnapshotRef};
 use synod_node::workers::{LogJob, SnapshotJob};
-use synod_node::{Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite};
+use synod_node::{
+    Callers, Envelope, Failure, Host, KnownPeers, MemberReply, Report, RunWrite, WitnessRequest,
+};
 use synod_replica::{Io, Packet, Piece};
 
 use crate::machine::{Auditable, Audited, FrozenAudited, digest};
@@ -45,6 +47,7 @@ pub(crate) struct Effects<M: Auditable> {
     pub(crate) log: Vec<LogJob<AnyRecord>>,
     pub(crate) snapshots: Vec<SnapshotJob<FrozenAudited<M::Frozen>>>,
     pub(crate) envelopes: Vec<(NodeId, Envelope)>,
+    pub(crate) witness_requests: Vec<WitnessRequest>,
     pub(crate) answers: Vec<Answer<M::Reply>>,
     pub(crate) reports: Vec<OwnedReport>,
     /// The peers and the barred ones among them, if they have changed.
@@ -71,6 +74,7 @@ impl<M: Auditable> Default for Effects<M> {
             log: Vec::new(),
             snapshots: Vec::new(),
             envelopes: Vec::new(),
+            witness_requests: Vec::new(),
             answers: Vec::new(),
             reports: Vec::new(),
             peers: None,
@@ -88,6 +92,10 @@ impl<M: Auditable> Host<Audited<M>> for Effects<M> {
 
     fn set_peers(&mut self, peers: &KnownPeers, barred: &BTreeSet<NodeId>) {
         self.peers = Some((peers.clone(), barred.clone()));
+    }
+
+    fn ask_witness(&mut self, request: WitnessRequest) {
+        self.witness_requests.push(request);
     }
 
     fn record(&mut self, write: RunWrite) {

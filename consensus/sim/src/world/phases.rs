@@ -99,6 +99,9 @@ impl<S: Subject> World<S> {
         for id in 1..=self.nodes.len() as u64 {
             self.mount_own(NodeId(id));
         }
+        if self.violation.is_none() {
+            self.try_lone_survivor();
+        }
         let core = if self.violation.is_none() { self.choose_core() } else { None };
         let recovery =
             core.as_ref().map_or(Recovery::NotTried, |core| self.run_liveness_phase(core));
@@ -120,8 +123,12 @@ impl<S: Subject> World<S> {
         if self.violation.is_none()
             && let Some(core) = core
         {
-            self.run_trials(&core);
-            self.run_fork_trial();
+            if self.plan.witness_delay.is_some() {
+                self.run_witness_trials();
+            } else {
+                self.run_trials(&core);
+                self.run_fork_trial();
+            }
         }
         (recovery, judged)
     }

@@ -18,6 +18,7 @@ impl<S: Subject> World<S> {
     /// The member restarts after `down`; with zero, the caller must start it.
     pub(super) fn change_release(&mut self, id: NodeId, may_roll_back: bool, down: Duration) {
         let protocol = self.plan.properties();
+        let older_level = self.plan.older_level();
         let node = self.node(id);
         let is_older = node.level < Level::CURRENT;
         // A rolled-back member must stop at an unknown command. Where peers may lie, members do not
@@ -26,7 +27,7 @@ impl<S: Subject> World<S> {
         if !is_older && !can_roll_back {
             return;
         }
-        node.level = if is_older { Level::CURRENT } else { Level::UNANNOUNCED };
+        node.level = if is_older { Level::CURRENT } else { older_level };
         node.is_rolled_back = !is_older;
         let text = if is_older { "is upgraded" } else { "is rolled back to an older release" };
         self.record_fault(Some(id), FaultKind::OlderRelease, FaultDuration::AMoment, || {

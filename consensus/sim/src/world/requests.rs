@@ -7,7 +7,7 @@
 
 use std::collections::BTreeSet;
 
-use synod_core::{Index, Level, Managed as _, Members, NodeId, Role};
+use synod_core::{Index, Managed as _, Members, NodeId, Role};
 use synod_node::{Application as _, Edit, Guard, MemberChange, MemberRequest};
 
 use super::nemesis::{MACHINES_MAX, VOTERS_MAX};
@@ -62,7 +62,10 @@ impl<S: Subject> World<S> {
         let pick = |from: &BTreeSet<NodeId>| {
             from.iter().copied().nth((draw >> 8) as usize % from.len().max(1))
         };
-        let can_grow = self.nodes.len() + 2 < MACHINES_MAX && members.voters.len() < VOTERS_MAX;
+        // A cluster with a witness stays close to a pair.
+        let (voters_min, voters_max) =
+            if self.plan.witness_delay.is_some() { (1, 3) } else { (2, VOTERS_MAX) };
+        let can_grow = self.nodes.len() + 2 < MACHINES_MAX && members.voters.len() < voters_max;
         let edits = match (draw % 8, pick(&members.learners), pick(&members.voters)) {
             (0 | 1, Some(learner), _) => vec![Edit::Promote(learner)],
             (2, Some(learner), _) => vec![Edit::Remove(learner), Edit::Promote(learner)],
@@ -81,7 +84,7 @@ impl<S: Subject> World<S> {
             {
                 vec![Edit::Demote(voter)]
             }
-            (.., Some(voter)) if members.voters.len() > 2 => vec![Edit::Remove(voter)],
+            (.., Some(voter)) if members.voters.len() > voters_min => vec![Edit::Remove(voter)],
             _ => return,
         };
         for (number, edit) in (1..).zip(edits) {
@@ -111,16 +114,17 @@ impl<S: Subject> World<S> {
 
     /// Creates a machine that stays down for now, and returns the edit that adds it. With a `twin`
     /// it gets that machine's address, so the cluster must not add both.
-    fn addition(&mut self, twin: Option<NodeId>, is_learner: bool, draw: u64) -> Edit {
+    pub(super) fn addition(&mut self, twin: Option<NodeId>, is_learner: bool, draw: u64) -> Edit {
         let id = NodeId(self.nodes.len() as u64 + 1);
         self.add_machine(id, JoinMethod::Requested);
         let is_older =
             self.plan.faults.has(FaultKind::OlderRelease) && (draw >> 32).is_multiple_of(4);
+        let older_level = self.plan.older_level();
         let node = self.node(id);
         node.address = twin.unwrap_or(id);
         node.held_down = true;
         if is_older {
-            node.level = Level::UNANNOUNCED;
+            node.level = older_level;
         }
         Edit::Add { id, peer_urls: node.urls(), is_learner }
     }

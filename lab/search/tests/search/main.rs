@@ -5,6 +5,7 @@ mod mutants;
 mod replay;
 mod searches;
 mod shipped;
+mod witness;
 
 // Most of a search's time goes into copying replicas, which is faster with this allocator.
 #[global_allocator]

@@ -46,6 +46,10 @@ pub struct RunArgs {
     /// Number of Byzantine members; may be more than the protocol tolerates
     #[arg(long)]
     liars: Option<usize>,
+
+    /// Begin with two members and a witness, and inject the faults `witness-*` too
+    #[arg(long)]
+    witness: bool,
 }
 
 /// Numbers separated by commas; possibly none, as a failure may need no fault.
@@ -97,6 +101,7 @@ impl RunArgs {
                 .as_ref()
                 .map(|keep| keep.iter().flat_map(|numbers| numbers.0.clone()).collect()),
             liars: self.liars,
+            has_witness: self.witness,
         })
     }
 }

@@ -55,6 +55,25 @@ const LIARS: Condition = Condition("liars", |plan| !plan.liars.is_empty());
 
 const AIMS: &[Aim] = &[
     Aim {
+        flags: "--witness --faults none --seconds 1",
+        conditions: &[DETECTOR],
+        mutants: &[
+            (
+                "node",
+                "witness-allows-any-removal witness-allows-third-voter witness-ignores-retirement",
+            ),
+            ("node", "witness-ignores-runs repair-ignores-witness"),
+        ],
+    },
+    Aim {
+        flags: "--witness --faults partition,witness-late --seconds 20",
+        conditions: &[DETECTOR, DENSE_FAULTS],
+        mutants: &[
+            ("node", "witness-grants-on-read witness-takes-late-answer witness-repeats-bytes"),
+            ("node", "witness-releases-with-grant witness-releases-early"),
+        ],
+    },
+    Aim {
         flags: "--faults bandwidth,snapshots --seconds 1 --nodes 4 \
                 --option log_bytes_max=200 --option backlog_bytes_max=10000",
         conditions: &[NO_DETECTOR],

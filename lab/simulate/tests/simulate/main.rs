@@ -13,6 +13,7 @@ mod raft;
 mod repair;
 mod space;
 mod sweeps;
+mod witness;
 
 use std::time::Duration;
 

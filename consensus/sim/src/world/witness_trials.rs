@@ -1,0 +1,303 @@
+//! Trials of a pair with a witness. The liveness phase heals both members, so it would pass with a
+//! witness that never grants anything.
+
+use std::time::Duration;
+
+use synod_core::{Index, NodeId};
+use synod_node::{Edit, Guard, MemberChange, MemberRequest, WitnessObstacle, WitnessState};
+
+use super::accidents::VolumeCopy;
+use super::decay::files;
+use super::node::Mount;
+use super::{Calling, Event, LIVENESS_ELECTIONS_MAX, World};
+use crate::subject::Subject;
+use crate::trace::TraceKind;
+
+const CONTINUES: &str = "one member of a pair continues";
+const RECOVERS: &str = "a pair can lose a member again";
+
+impl<S: Subject> World<S> {
+    /// Takes one voter down in whatever state the faults have left, and heals the rest. If the
+    /// witness allows either voter to continue alone, that voter must do so.
+    pub(super) fn try_lone_survivor(&mut self) {
+        let mut voters = self.voters();
+        let is_damaged = self.nodes.iter().any(|node| node.is_decayed);
+        if self.plan.witness_delay.is_none() || voters.len() != 2 || is_damaged {
+            return;
+        }
+        self.calling = Calling::No;
+        self.heal_everything();
+        self.network.rates = self.plan.calm;
+        voters.rotate_left(self.rng.below(2) as usize);
+        for (survivor, lost) in [(voters[0], voters[1]), (voters[1], voters[0])] {
+            self.take_down(lost);
+            self.bring_up(survivor);
+            let decided = self.ledger.len() as u64;
+            self.expect(CONTINUES, |world| {
+                world.submit(survivor);
+                let has_reason_to_wait = match world.witness_status(survivor).state {
+                    WitnessState::Alone(holder) => holder == lost,
+                    WitnessState::Both | WitnessState::Unused(WitnessObstacle::Unread) => false,
+                    WitnessState::Unused(_) | WitnessState::Unconfigured => true,
+                };
+                has_reason_to_wait || world.stands_behind(survivor) > Some(decided)
+            });
+            self.node(lost).held_down = false;
+            if self.witness_status(survivor).state != WitnessState::Alone(lost) {
+                return;
+            }
+        }
+    }
+
+    /// Makes the recovered cluster a pair, lets it lose a member, and ends with one accident.
+    /// Returns `None` if a trial has failed, or cannot run.
+    pub(super) fn run_witness_trials(&mut self) -> Option<()> {
+        let [first, second] = self.form_pair()?;
+        self.lose_and_regain(first, second)?;
+        match self.rng.below(8) {
+            0 => self.put_witness_back(second, first),
+            1 => self.put_holder_back(second, first),
+            2 => self.put_peer_back(second, first),
+            3 => self.destroy_holders_log(second, first),
+            4 => self.replace_peer(second, first),
+            _ => self.change_voters_behind_cut([first, second]),
+        }
+    }
+
+    /// Gives all members one witness, and removes all voters but two, which it returns.
+    fn form_pair(&mut self) -> Option<[NodeId; 2]> {
+        // Requests from the time of the faults may still change the voters or the witness.
+        let is_late = |event: &Event<S>| matches!(event, Event::Witness(_) | Event::Arrive { .. });
+        self.run_until(self.events.last_at(is_late).unwrap_or(self.now));
+        for (id, _) in std::mem::take(&mut self.carriers.moves) {
+            self.crash(id, None, self.plan.election / 10);
+        }
+        self.expect(RECOVERS, |world| {
+            let voters = world.voters();
+            let learner = world.ledger.members().and_then(|members| members.learners.first());
+            match voters.get(2).or(learner).copied() {
+                Some(extra) => world.ask_leaders(&change(Edit::Remove(extra))),
+                None => return voters.len() < 2 || world.can_lose_member(),
+            }
+            false
+        })?;
+        let mut pair: [NodeId; 2] = self.voters().try_into().ok()?;
+        pair.rotate_left(self.rng.below(2) as usize);
+        Some(pair)
+    }
+
+    fn lose_and_regain(&mut self, survivor: NodeId, lost: NodeId) -> Option<()> {
+        match self.rng.below(3) {
+            0 => {
+                self.note_trial("one member is down, and then the holder loses power");
+                self.take_down(lost);
+                self.expect_write(survivor)?;
+                self.expect_write(survivor)?;
+                self.take_down(survivor);
+                self.bring_up(survivor);
+                self.expect_write(survivor)?;
+                self.bring_up(lost);
+            }
+            1 => {
+                self.note_trial("the disk of the follower hangs");
+                let leader = self.leader()?;
+                let follower = if leader == survivor { lost } else { survivor };
+                let until = self.now + self.plan.election * 6;
+                self.node(follower).stuck_until = until;
+                self.expect_write(leader)?;
+                if self.now >= until {
+                    self.report_violation((
+                        CONTINUES,
+                        format!("{leader:?} has waited for the disk"),
+                    ));
+                }
+            }
+            _ => {
+                self.note_trial("the link is cut");
+                self.part(survivor, lost);
+                let holder = self.expect_holder([survivor, lost])?;
+                self.expect_write(holder)?;
+                self.heal_links();
+            }
+        }
+        self.expect_regrowth()
+    }
+
+    /// A peer that has seen the claim must not believe an older copy of the witness.
+    fn put_witness_back(&mut self, one: NodeId, other: NodeId) -> Option<()> {
+        self.note_trial("the witness is put back while the link is cut");
+        self.part(one, other);
+        let holder = self.expect_holder([one, other])?;
+        self.expect_write(holder)?;
+        self.take_down(holder);
+        self.carriers.put_first_copy_back(holder);
+        self.keep_writing(&[one, other]);
+        self.heal_links();
+        self.bring_up(holder);
+        self.expect_regrowth()
+    }
+
+    /// A copy from before the run in which a member has written alone must not claim.
+    fn put_holder_back(&mut self, holder: NodeId, peer: NodeId) -> Option<()> {
+        self.note_trial("the holder's directory is put back while its peer is down");
+        let copy = self.copy_volume(holder)?;
+        self.take_down(peer);
+        self.crash(holder, None, self.plan.election / 10);
+        self.expect_write(holder)?;
+        self.mount_older_copy(holder, copy);
+        self.keep_writing(&[holder]);
+        Some(())
+    }
+
+    /// The holder repairs an older copy of its peer.
+    fn put_peer_back(&mut self, holder: NodeId, peer: NodeId) -> Option<()> {
+        self.note_trial("the directory of the holder's peer is put back");
+        let copy = self.copy_volume(peer)?;
+        self.crash(peer, None, self.plan.election / 10);
+        self.expect_regrowth()?;
+        self.take_down(peer);
+        self.expect_write(holder)?;
+        self.mount_older_copy(peer, copy);
+        self.bring_up(peer);
+        self.expect_regrowth()
+    }
+
+    fn mount_older_copy(&mut self, id: NodeId, copy: VolumeCopy) {
+        self.swap_volume(id, copy.volume);
+        self.node(id).mounted = Mount::OlderCopy(copy.end.index);
+        self.node(id).shown_upto = Index::ZERO;
+    }
+
+    /// A holder that has lost its log had the only copy of some writes. The pair must wait for an
+    /// operator, and must not continue from the peer's log.
+    fn destroy_holders_log(&mut self, holder: NodeId, peer: NodeId) -> Option<()> {
+        self.note_trial("the holder loses its log");
+        self.take_down(peer);
+        self.expect_write(holder)?;
+        self.take_down(holder);
+        let disk = self.disk(holder).clone();
+        for (name, _) in
+            ["log-", "outline", "snapshot-"].iter().flat_map(|prefix| files(&disk, prefix))
+        {
+            disk.truncate(&name, 1);
+        }
+        self.node(holder).is_decayed = true;
+        self.node(holder).harmed = true;
+        self.node(holder).shown_upto = Index::ZERO;
+        self.bring_up(holder);
+        self.bring_up(peer);
+        self.keep_writing(&[holder, peer]);
+        Some(())
+    }
+
+    /// The holder replaces a peer that has lost its disk, and the new pair gets a witness.
+    fn replace_peer(&mut self, holder: NodeId, peer: NodeId) -> Option<()> {
+        self.note_trial("the holder's peer is wiped");
+        self.replace_by_applicant(peer, self.plan.election);
+        self.expect_write(holder)?;
+        self.expect_regrowth()
+    }
+
+    /// Changes the voters, and cuts the follower off after the change's first or second entry. The
+    /// follower must not decide beside the new voters.
+    fn change_voters_behind_cut(&mut self, pair: [NodeId; 2]) -> Option<()> {
+        self.note_trial("the follower is cut off during a change of the voters");
+        let leader = self.leader()?;
+        let follower = pair.into_iter().find(|id| *id != leader)?;
+        let edit = if self.rng.chance(0.5) {
+            Edit::Remove(follower)
+        } else {
+            self.addition(None, false, u64::MAX)
+        };
+        let changed = edit.member();
+        let log_end = |world: &mut Self| {
+            Some(world.node(follower).running.as_ref()?.member.log_end().index.0)
+        };
+        let last_received = log_end(self)? + self.rng.between(1, 2);
+        self.ask_leaders(&change(edit));
+        let limit = self.now + self.plan.election;
+        while log_end(self)? < last_received && self.now < limit {
+            self.run_for(Duration::from_micros(100));
+        }
+        self.part_one_way(leader, follower);
+        self.part_one_way(changed, follower);
+        self.keep_writing(&pair);
+        Some(())
+    }
+
+    /// Gives the oracles something to judge, at members that may have to refuse.
+    fn keep_writing(&mut self, members: &[NodeId]) {
+        for _ in 0..8 {
+            for id in members {
+                self.submit(*id);
+            }
+            self.run_for(self.plan.election);
+        }
+    }
+
+    fn can_lose_member(&self) -> bool {
+        self.voters().iter().all(|id| self.witness_status(*id).can_lose_member)
+    }
+
+    fn expect_regrowth(&mut self) -> Option<()> {
+        self.expect(RECOVERS, |world| world.can_lose_member())
+    }
+
+    /// Waits until both members know which of them decides alone, and returns that member.
+    fn expect_holder(&mut self, pair: [NodeId; 2]) -> Option<NodeId> {
+        let holder = |world: &Self| match pair.map(|id| world.witness_status(id).state) {
+            [WitnessState::Alone(one), WitnessState::Alone(other)] if one == other => Some(one),
+            _ => None,
+        };
+        self.expect(CONTINUES, |world| holder(world).is_some())?;
+        holder(self)
+    }
+
+    /// Waits until this member has committed a write by itself.
+    fn expect_write(&mut self, at: NodeId) -> Option<()> {
+        let mut decided = None;
+        self.expect(CONTINUES, |world| {
+            if world.witness_status(at).decides_alone || world.voters() == [at] {
+                decided.get_or_insert(world.ledger.len() as u64);
+            }
+            world.submit(at);
+            decided.is_some() && world.stands_behind(at) > decided
+        })
+    }
+
+    /// Runs until `is_done`, and reports a violation of `property` if that takes too long.
+    fn expect(
+        &mut self,
+        property: &'static str,
+        mut is_done: impl FnMut(&mut Self) -> bool,
+    ) -> Option<()> {
+        for _ in 0..LIVENESS_ELECTIONS_MAX * 4 {
+            self.run_for(self.plan.election / 4);
+            if self.violation.is_some() {
+                return None;
+            }
+            if is_done(self) {
+                return Some(());
+            }
+        }
+        let views: Vec<_> =
+            self.voters().into_iter().map(|id| (id, self.witness_status(id))).collect();
+        let what =
+            format!("after {LIVENESS_ELECTIONS_MAX} election timeouts, the voters see {views:?}");
+        self.report_violation((property, what));
+        None
+    }
+
+    fn note_trial(&mut self, what: &str) {
+        self.recorder.note(self.now, None, || TraceKind::Fault(format!("trial: {what}")));
+    }
+}
+
+fn change(edit: Edit) -> MemberRequest {
+    MemberRequest::Change(MemberChange {
+        edit,
+        guard: Guard::None,
+        learners_max: 2,
+        is_repeat: true,
+    })
+}
