@@ -42,7 +42,7 @@ pub(crate) struct Fixture {
     pub(crate) last_index: u64,
     pub(crate) lineage: Lineage,
     pub(crate) is_repairing: bool,
-    pub(crate) pair: Option<PairStatus>,
+
     /// When the only lease ends. Its TTL is 10 s.
     pub(crate) lease_end: Option<Time>,
     table: BTreeMap<u64, MemberAttributes>,
@@ -73,7 +73,7 @@ impl Fixture {
             last_index: 0,
             lineage: Lineage::default(),
             is_repairing: false,
-            pair: None,
+
             lease_end: None,
             table: BTreeMap::new(),
         };
@@ -163,7 +163,7 @@ impl ReplicaView for Fixture {
         true
     }
     fn pair_status(&self) -> Option<PairStatus> {
-        self.pair
+        None
     }
 
     fn is_retiring(&self) -> bool {

@@ -578,6 +578,19 @@ mod tests {
         roster.known.addresses.keys().map(|id| id.0).collect()
     }
 
+    /// A voter's downgrade ends the consent to a witness, and its upgrade does not bring that back.
+    #[test]
+    fn an_older_voter_ends_the_consent() {
+        let mut roster = roster();
+        roster.store_consent(7);
+        for (level, has_consent) in
+            [(Level::WITNESS, true), (Level::NAMED, false), (Level::WITNESS, false)]
+        {
+            assert_eq!(greet(&mut roster, 2, level), Ok(()));
+            assert_eq!(roster.consent().is_some(), has_consent);
+        }
+    }
+
     /// An unknown peer is admitted and dialled, forgotten when it stays silent, and refused once it
     /// has a tombstone.
     #[test]

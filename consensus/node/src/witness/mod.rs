@@ -25,7 +25,7 @@ mod setup;
 pub(crate) mod status;
 mod timing;
 
-use synod_core::{Grant, Level, NodeId, PairStatus, Rng, Time, mutant};
+use synod_core::{Grant, Level, NodeCommand, NodeId, PairStatus, Rng, Time, mutant};
 
 use self::carrier::WitnessAnswer;
 use self::channel::Channel;
@@ -35,6 +35,7 @@ use self::rules::WitnessRules;
 use self::setup::{Candidates, Setup};
 use self::status::{TestOutcome, WitnessNote, WitnessObstacle, WitnessState, WitnessStatus};
 use self::timing::PeerWatch;
+use crate::Report;
 use crate::effects::{Effect, Effects};
 use crate::history::HistoryGuard;
 use crate::liveness::Liveness;
@@ -74,6 +75,8 @@ struct Registered {
     /// The earliest time for the next claim. A follower loses the grant with each message of its
     /// leader, and must not flood the carrier.
     claim_at: Time,
+    /// Whether this member has written to the log since both members applied the registration.
+    is_anchored: bool,
 }
 
 /// What one check reads.
@@ -184,11 +187,16 @@ impl WitnessClient {
             self.send_request(&around, usable.ok(), wish, out);
         }
 
+        self.anchor(view, out);
+
         let note = self.note(view, usable);
         let mut status = self.summarize(view, usable, &note);
         status.decides_alone = has_grant;
         status.delays_stop &= reaches_peer;
-        log_changes(&self.status, &status);
+        if status.state != self.status.state {
+            log_state(status.state);
+            self.report_lost_writes(&around, out);
+        }
         self.status = status;
         self.send_note(view, pair, note, out);
     }
@@ -208,6 +216,7 @@ impl WitnessClient {
                 watch: PeerWatch::default(),
                 read_at: Time::ZERO,
                 claim_at: Time::ZERO,
+                is_anchored: false,
             });
         }
         for (number, answer) in self.channel.take_answers(view.now) {
@@ -241,8 +250,7 @@ impl WitnessClient {
         let own = registration.member(view.me).ok_or(WitnessObstacle::Invalid)?;
         let has_consent = view.roster.consent() == Some(own.consent);
         // An older copy of the data directory may lack committed entries.
-        let recorded_run = rules.newest().and_then(|object| object.run_of(view.me));
-        let is_older_copy = recorded_run.is_some_and(|record| history.lacks(record));
+        let is_older_copy = rules.own_run().is_some_and(|record| history.lacks(record));
         mutant!(WitnessIgnoresRuns => let is_older_copy = false);
         if !has_consent || is_older_copy || registration.member(pair.peer).is_none() {
             return Err(WitnessObstacle::Invalid);
@@ -290,6 +298,20 @@ impl WitnessClient {
         let runs = history.records_of_pair(view.me, pair.peer);
         let candidates = Candidates { pair, members, runs, peer_note: &self.peer_note };
         self.setup.advance(view, candidates, &mut self.channel, rng, out);
+    }
+
+    /// Appends an empty command once both members have applied the registration. The applied index
+    /// becomes durable only with a later write. Without one, a member of an idle pair that loses
+    /// power would not know the registration to be committed, and could not claim.
+    fn anchor(&mut self, view: &View, out: &mut Effects) {
+        if let Some(registered) = &mut self.registered
+            && !registered.is_anchored
+            && view.leads()
+            && self.peer_note.registration == Some(registered.registration.id)
+        {
+            registered.is_anchored = true;
+            out.push(Effect::AppendEntry(vec![NodeCommand::Noop]));
+        }
     }
 
     /// Whether this member should append a retirement now.
@@ -376,6 +398,20 @@ impl WitnessClient {
         }
     }
 
+    /// Raises the alert of a rollback if this member was the holder in a run that its directory
+    /// lacks. Its peer may never have seen that run, so only the witness can show the loss.
+    fn report_lost_writes(&self, around: &Surroundings, out: &mut Effects) {
+        if let Some(Registered { rules, .. }) = &self.registered
+            && rules.names_me()
+            && rules.own_run().is_some_and(|record| around.history.lacks(record))
+        {
+            tracing::error!(
+                "this member has decided alone with a newer copy of its data directory; writes since this copy are missing"
+            );
+            out.push(Effect::Report(Report::RolledBack));
+        }
+    }
+
     fn note(&self, view: &View, usable: Result<PairStatus, WitnessObstacle>) -> WitnessNote {
         let configured = view.settings.witness.as_ref();
         let Some(Registered { registration, rules, .. }) = &self.registered else {
@@ -446,11 +482,8 @@ impl WitnessClient {
     }
 }
 
-fn log_changes(before: &WitnessStatus, status: &WitnessStatus) {
-    if status.state == before.state {
-        return;
-    }
-    match status.state {
+fn log_state(state: WitnessState) {
+    match state {
         WitnessState::Unconfigured => tracing::info!("the witness was removed"),
         WitnessState::Both => tracing::info!("the witness allows either member to continue alone"),
         WitnessState::Alone(holder) => tracing::warn!(

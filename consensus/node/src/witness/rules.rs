@@ -209,6 +209,11 @@ impl WitnessRules {
         self.claimants() == Some(Claimants::Alone(self.me))
     }
 
+    /// The run that the object records for this member.
+    pub(super) fn own_run(&self) -> Option<&PeerRecord> {
+        self.newest.as_ref()?.run_of(self.me)
+    }
+
     pub(super) fn newest(&self) -> Option<&WitnessObject> {
         self.newest.as_ref()
     }
@@ -270,4 +275,56 @@ impl WitnessRules {
 /// Takes any successful write for a claim. Only a mutant does that.
 fn grant_if_written(answer: &WitnessAnswer) -> Option<Grant> {
     matches!(answer, WitnessAnswer::Written { .. }).then_some(Grant::Held)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{A, B};
+
+    const PAIR: PairStatus = PairStatus { peer: B, has_grant: false, role: PairRole::Leaderless };
+
+    fn read(
+        rules: &mut WitnessRules,
+        id: u64,
+        counter: u64,
+        claimants: Claimants,
+    ) -> Option<Grant> {
+        let bytes = WitnessObject { id, counter, claimants, runs: Vec::new() }.seal();
+        rules.read(0);
+        rules.on_answer(0, WitnessAnswer::Found { version: bytes.clone(), bytes })
+    }
+
+    /// The rules of A, which has the grant of object 7 at counter 6.
+    fn holder() -> WitnessRules {
+        let mut rules = WitnessRules::new(A, 7);
+        read(&mut rules, 7, 5, Claimants::Both);
+        rules.claim(1, &PAIR, &[]).unwrap();
+        let written = WitnessAnswer::Written { version: Bytes::new() };
+        assert_eq!(rules.on_answer(1, written), Some(Grant::Held));
+        rules
+    }
+
+    /// A foreign, older or closed object allows no new grant, but does not stop a holder.
+    #[test]
+    fn an_invalid_object_grants_nothing() {
+        for (id, counter, claimants) in
+            [(8, 9, Claimants::Both), (7, 5, Claimants::Both), (7, 7, Claimants::Nobody)]
+        {
+            let mut rules = holder();
+            assert_eq!(read(&mut rules, id, counter, claimants), None);
+            assert_eq!(rules.claim(2, &PAIR, &[]), None);
+            assert!(rules.is_invalid());
+        }
+    }
+
+    /// A holder overwrites an older copy, and yields to a clone of itself that has claimed.
+    #[test]
+    fn a_holder_limits_accidents() {
+        let mut rules = holder();
+        read(&mut rules, 7, 5, Claimants::Both);
+        assert!(rules.claim(2, &PairStatus { has_grant: true, ..PAIR }, &[]).is_some());
+        assert_eq!(read(&mut holder(), 7, 6, Claimants::Alone(A)), None);
+        assert_eq!(read(&mut holder(), 7, 7, Claimants::Alone(A)), Some(Grant::Dropped));
+    }
 }
