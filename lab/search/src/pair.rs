@@ -77,7 +77,7 @@ impl fmt::Display for PairBudget {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     ReadWitness(NodeId),
-    /// The member reads the witness, and claims. A swap with an older version is a late swap.
+
     Claim(NodeId, Arrival),
     Release(NodeId, Arrival),
     DropGrant(NodeId),
@@ -193,6 +193,9 @@ impl State {
         state.cluster.exchange_until_quiet(Link { from, to });
         assert_eq!(state.cluster.oracle.committed().len(), 1, "the pair has a leader");
         state.apply(WitnessRules::creation(OBJECT_ID, Vec::new()));
+        for id in PAIR {
+            state.read_witness(id);
+        }
         state
     }
 
@@ -293,6 +296,10 @@ impl State {
             }
         }
         self.cluster.lose_all();
+        // Without leases no rule depends on time. Letting all timers expire merges many states.
+        if !self.cluster.member(PAIR[0]).replica().uses_leases() {
+            self.cluster.lapse();
+        }
         Some(())
     }
 
@@ -359,7 +366,6 @@ impl State {
     ) -> Option<()> {
         spend(&mut self.budget.swaps)?;
         let number = u64::from(self.budget.swaps);
-        self.read_witness(from);
         let pair = self.usable_pair(from)?;
         let swap = ask(self.rules_of(from), number, &pair)?;
         if arrival == Arrival::Late {

@@ -3,13 +3,16 @@
 
 use std::time::Duration;
 
-use synod_core::{Index, NodeId};
-use synod_node::{Edit, Guard, MemberChange, MemberRequest, WitnessObstacle, WitnessState};
+use synod_core::{Index, Managed as _, NodeCommand, NodeId};
+use synod_node::{
+    Application, Edit, Guard, MemberChange, MemberRequest, WitnessObstacle, WitnessState,
+};
 
 use super::accidents::VolumeCopy;
 use super::decay::files;
 use super::node::Mount;
 use super::{Calling, Event, LIVENESS_ELECTIONS_MAX, World};
+use crate::machine::Audited;
 use crate::subject::Subject;
 use crate::trace::TraceKind;
 
@@ -34,7 +37,9 @@ impl<S: Subject> World<S> {
             self.bring_up(survivor);
             let decided = self.ledger.len() as u64;
             self.expect(CONTINUES, |world| {
-                world.submit(survivor);
+                // The clients' history is checked later, and would not explain a real write.
+                let noop = <Audited<S::Machine> as Application>::State::encode(NodeCommand::Noop);
+                world.with_member(survivor, |member, now| member.propose(now, noop, (None, None)));
                 let has_reason_to_wait = match world.witness_status(survivor).state {
                     WitnessState::Alone(holder) => holder == lost,
                     WitnessState::Both | WitnessState::Unused(WitnessObstacle::Unread) => false,
