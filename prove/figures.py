@@ -1,4 +1,4 @@
-"""The tables and charts of docs/figures.md and the README, from the JSON of bench/measure, synod-failover and bench/build-times."""
+"""The tables and charts of the manual and the README, from the JSON of bench/measure, synod-failover and bench/build-times."""
 
 import math
 from dataclasses import dataclass
@@ -151,14 +151,16 @@ class Figures:
         return f"{figure(self.failover(fault, store, 'median_ms'))} ms in the median trial, {figure(worst)} ms in the worst"
 
     def comparison(self) -> Table:
-        """The README's table."""
+        """The README's table. It has no tail latency, which varies too much between runs on a shared machine."""
         return [
             ["median (range) of all runs", *STORES],
-            ["Kubernetes with 5,000 nodes: p99 latency of writes, ms", *(self.cell("kube", store, P99) for store in STORES)],
-            ["Kubernetes with 5,000 nodes: CPU time per write, µs", *(self.cell("kube", store, CPU) for store in STORES)],
-            ["small puts per second, from h2load", *(self.cell("h2load", store, RATE) for store in STORES)],
-            ["a client's longest wait when the leader is killed", *(self.wait("kill", store) for store in STORES)],
-            ["a client's longest wait when the leader is paused", *(self.wait("pause", store) for store in STORES)],
+            ["CPU time per write under a load like Kubernetes', µs", *(self.cell("kube", store, CPU) for store in STORES)],
+            ["small puts per second, 1,000 in flight", *(self.cell("h2load", store, RATE) for store in STORES)],
+            ["restart of a member with 2 GB, s", *(self.cell("2gb", store, RESTART) for store in STORES)],
+            [
+                "longest wait of a request when the leader is killed, median trial, ms",
+                *(figure(self.failover("kill", store, "median_ms")) for store in STORES),
+            ],
         ]
 
     def build_minutes(self, part: str, step: str) -> str:
@@ -180,7 +182,6 @@ class Figures:
     def phrases(self) -> dict[str, str]:
         """The generated figures within sentences of the README, by the name in their markers."""
         return {
-            "memory": f"{self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB",
             "build-minutes": self.build_minutes("first-build", "first"),
             "test-minutes": self.build_minutes("build-times", "test"),
         }
@@ -194,7 +195,7 @@ class Figures:
             f"etcd fell behind with a tenth as many nodes, 13,000: {self.cell('nodes-etcd-13000', 'etcd', UNSENT)} writes were never sent",
             "bench-2gb": f"Memory: {self.both('2gb', MEMORY, 'MiB')}. Restart: {self.both('2gb', RESTART, 's')}",
             "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
-            f"and the member then has {self.phrases()['memory']} of memory",
+            f"and the member then has {self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB of memory",
             "bench-peak": f"Puts from h2load: {self.both('h2load', RATE, 'a second')}",
             "failover-table": f"When the leader is killed, the longest wait on Synod is {self.wait('kill', 'Synod')}. "
             f"On etcd it is {self.wait('kill', 'etcd')}",

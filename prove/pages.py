@@ -12,7 +12,7 @@ from .records import Run
 from .register import Failure, Part
 
 # These pages have markers too, beside those that the register names as a `section`.
-PAGES = ("README.md", "docs/figures.md")
+PAGES = ("README.md", "docs/figures.md", "docs/evidence/loads.md")
 MARKED = re.compile(r"(<!-- generated: (\S+) -->).*?(<!-- end of \2 -->)", re.DOTALL)
 
 
