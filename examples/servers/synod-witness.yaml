@@ -14,6 +14,7 @@ ready-port: 2379
 # The load begins when the witness is in use. A restarted member does not wait for that.
 ready-command: |
   if [ $NODE != n3 ] && [ ! -e "$SYNOD_DATA_DIR/protected" ]; then
+    sleep 0.5
     "$SYNOD" status --endpoints $ADDRESS:2379 | grep 'witness: OK' && touch "$SYNOD_DATA_DIR/protected"
   fi
 # The witness has no data, so its clients call the first member.
