@@ -154,13 +154,10 @@ class Figures:
         """The README's table. It has no tail latency, which varies too much between runs on a shared machine."""
         return [
             ["median (range) of all runs", *STORES],
-            ["CPU time per write under a load like Kubernetes', µs", *(self.cell("kube", store, CPU) for store in STORES)],
+            ["CPU time per write, Kubernetes-like load, µs", *(self.cell("kube", store, CPU) for store in STORES)],
             ["small puts per second, 1,000 in flight", *(self.cell("h2load", store, RATE) for store in STORES)],
             ["restart of a member with 2 GB, s", *(self.cell("2gb", store, RESTART) for store in STORES)],
-            [
-                "longest wait of a request when the leader is killed, median trial, ms",
-                *(figure(self.failover("kill", store, "median_ms")) for store in STORES),
-            ],
+            ["a client's wait when the leader is killed, ms", *(figure(self.failover("kill", store, "median_ms")) for store in STORES)],
         ]
 
     def build_minutes(self, part: str, step: str) -> str:
