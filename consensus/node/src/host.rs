@@ -28,7 +28,7 @@ pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
 
     /// Sends a request to the witness, at most once. Its answer, if any, goes to
     /// [`Node::witness_answer`](crate::Node::witness_answer).
-    fn ask_witness(&mut self, _request: WitnessRequest) {}
+    fn ask_witness(&mut self, request: WitnessRequest);
 
     /// Reports an event for metrics and traces, which needs no action.
     fn report(&mut self, report: Report<'_>);

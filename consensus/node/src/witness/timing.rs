@@ -3,9 +3,10 @@
 
 use std::time::Duration;
 
-use synod_core::{Index, PairRole, PairStatus, Time};
+use synod_core::{Index, PairRole, PairStatus, Time, mutant};
 
 use crate::liveness::Liveness;
+use crate::mutants::Mutant;
 use crate::view::View;
 
 /// Watches whether the peer of a pair does its part.
@@ -82,6 +83,7 @@ impl PeerWatch {
     /// it never has everything, so the holder drops the grant then, and commits wait for the rest.
     fn keeps_up(&mut self, view: &View, pair: &PairStatus) -> bool {
         let PairRole::Leader { needed, matched, .. } = pair.role else { return false };
+        mutant!(WitnessReleasesEarly => return true);
         let patience = view.settings.election_timeout / 2;
         if self.goal.is_some_and(|(since, _)| view.now.since(since) > patience) {
             self.goal = None;

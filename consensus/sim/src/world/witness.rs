@@ -148,6 +148,7 @@ impl<S: Subject> World<S> {
         match step {
             Step::Request { node, life, request } => {
                 let number = request.number;
+                let object = request.id;
                 let is_test = matches!(request.operation, WitnessOperation::Verify { .. });
                 let delay = self.draw_witness_delay(node, &request.operation);
                 let mut answer = self.carriers.apply(request);
@@ -160,6 +161,9 @@ impl<S: Subject> World<S> {
                     });
                     for id in self.voters() {
                         self.judge_grant(id);
+                    }
+                    if WitnessRules::state_in(version) == WitnessState::Both {
+                        self.judge_release(object);
                     }
                 }
                 if self.has_witness_fault(node, FaultKind::WitnessLoss) && self.rng.chance(0.5) {
@@ -201,6 +205,28 @@ impl<S: Subject> World<S> {
         if is_open_to_peer {
             let what = format!("{id:?} decides alone, and the witness says {state:?}");
             self.report_violation(("the grant is exclusive", what));
+        }
+    }
+
+    /// Checks that both users of an object that now says `Both` have every committed entry, because
+    /// either could elect itself.
+    fn judge_release(&mut self, object: u64) {
+        let voters = self.voters();
+        if voters.len() != 2 || voters.iter().any(|id| self.carriers.used.get(id) != Some(&object))
+        {
+            return;
+        }
+        let shown = self.nodes.iter().map(|node| node.shown_upto).max().unwrap_or_default();
+        for id in voters {
+            let node = self.node(id);
+            if let Some(running) = &node.running
+                && node.has_own_volume()
+                && running.replica().repair_status().is_none()
+                && running.member.log_end().index < shown
+            {
+                let what = format!("the witness lets {id:?} decide alone without {shown:?}");
+                self.report_violation(("leader completeness", what));
+            }
         }
     }
 

@@ -12,6 +12,7 @@ use super::accidents::VolumeCopy;
 use super::decay::files;
 use super::node::Mount;
 use super::{Calling, Event, LIVENESS_ELECTIONS_MAX, World};
+use crate::faults::FaultKind;
 use crate::machine::Audited;
 use crate::subject::Subject;
 use crate::trace::TraceKind;
@@ -203,7 +204,7 @@ impl<S: Subject> World<S> {
         self.expect_regrowth()
     }
 
-    /// Changes the voters, and cuts the follower off after the change's first or second entry. The
+    /// Changes the voters, and cuts the follower off just before or after the retirement. The
     /// follower must not decide beside the new voters.
     fn change_voters_behind_cut(&mut self, pair: [NodeId; 2]) -> Option<()> {
         self.note_trial("the follower is cut off during a change of the voters");
@@ -218,7 +219,11 @@ impl<S: Subject> World<S> {
         let log_end = |world: &mut Self| {
             Some(world.node(follower).running.as_ref()?.member.log_end().index.0)
         };
-        let last_received = log_end(self)? + self.rng.between(1, 2);
+        // An empty command comes first, then the address of a new member, then the retirement.
+        let before_retirement = if changed == follower { 1 } else { 2 };
+        let last_received = log_end(self)? + before_retirement + self.rng.below(2);
+        // Otherwise the leader could claim first, or close the object.
+        self.hit_witness(leader, FaultKind::WitnessCut, self.plan.election * 10, 0);
         self.ask_leaders(&change(edit));
         let limit = self.now + self.plan.election;
         while log_end(self)? < last_received && self.now < limit {
@@ -226,6 +231,7 @@ impl<S: Subject> World<S> {
         }
         self.part_one_way(leader, follower);
         self.part_one_way(changed, follower);
+        self.run_for(self.plan.election);
         self.keep_writing(&pair);
         Some(())
     }

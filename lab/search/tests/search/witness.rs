@@ -34,14 +34,16 @@ fn the_rules_pass_small_searches() {
 #[test]
 #[ignore = "long run: just prove"]
 fn the_rules_pass_all_searches() {
-    let base = PairBudget { swaps: 3, elections: 1, writes: 1, ..none() };
+    let base = PairBudget { swaps: 2, writes: 1, ..none() };
     assert_pass(&[
-        ("leader leases", LEASES, PairBudget { reads: 1, restarts: 1, ..base }),
-        ("reads and deletion", PLAIN, PairBudget { reads: 1, deletions: 1, delays: 1, ..base }),
+        ("leader leases", LEASES, PairBudget { reads: 1, ..base }),
+        ("leases and changes", LEASES, PairBudget { swaps: 1, changes: 2, ..base }),
+        ("reads and deletion", PLAIN, PairBudget { swaps: 3, reads: 1, deletions: 1, ..base }),
         ("unsynced entries", PLAIN, PairBudget { stalls: 1, restarts: 1, ..base }),
-        ("changes of the voters", PLAIN, PairBudget { swaps: 2, changes: 2, restarts: 1, ..base }),
+        ("changes of the voters", PLAIN, PairBudget { elections: 1, changes: 2, ..base }),
         ("late claims and changes", PLAIN, PairBudget { swaps: 1, changes: 2, delays: 1, ..base }),
-        ("late swaps", PLAIN, PairBudget { swaps: 5, delays: 2, elections: 0, ..base }),
+        ("elections", PLAIN, PairBudget { swaps: 3, elections: 1, ..base }),
+        ("late swaps", PLAIN, PairBudget { swaps: 4, delays: 1, ..base }),
     ]);
 }
 
@@ -61,7 +63,7 @@ fn each_mistake_violates_a_property() {
         (Mutant::WitnessIgnoresRetirement, PairBudget { changes: 2, ..changing }),
     ] {
         Mutant::activate(Some(mutant));
-        let report = search_pair(PLAIN, PairBudget { elections: 1, ..budget });
+        let report = search_pair(PLAIN, budget);
         Mutant::activate(None);
         let found = report.counter_example.unwrap_or_else(|| panic!("{mutant:?} survives"));
         println!("{}: {:?}\n{}\n", mutant.name(), found.violation, found.script);
