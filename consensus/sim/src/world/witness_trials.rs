@@ -60,12 +60,13 @@ impl<S: Subject> World<S> {
     pub(super) fn run_witness_trials(&mut self) -> Option<()> {
         let [first, second] = self.form_pair()?;
         self.lose_and_regain(first, second)?;
-        match self.rng.below(8) {
+        match self.rng.below(11) {
             0 => self.put_witness_back(second, first),
             1 => self.put_holder_back(second, first),
             2 => self.put_peer_back(second, first),
             3 => self.destroy_holders_log(second, first),
             4 => self.replace_peer(second, first),
+            5..8 => self.lose_peer_during_release(second, first),
             _ => self.change_voters_behind_cut([first, second]),
         }
     }
@@ -127,6 +128,26 @@ impl<S: Subject> World<S> {
             }
         }
         self.expect_regrowth()
+    }
+
+    /// The holder needs the grant again while its release may still be in flight. Neither a read
+    /// nor the late answer to that release may give it the grant.
+    fn lose_peer_during_release(&mut self, holder: NodeId, peer: NodeId) -> Option<()> {
+        self.note_trial("the peer fails again during a late release");
+        self.take_down(peer);
+        self.expect_write(holder)?;
+        let lasts = self.plan.election * 10;
+        self.hit_witness(holder, FaultKind::WitnessLate, lasts, 0);
+        self.bring_up(peer);
+        self.expect(RECOVERS, |world| !world.witness_status(holder).decides_alone)?;
+        self.take_down(peer);
+        self.carriers.heal();
+        if self.rng.chance(0.5) {
+            self.hit_witness(holder, FaultKind::WitnessCut, lasts, 0);
+        }
+        self.run_for(lasts);
+        self.carriers.heal();
+        self.expect_write(holder)
     }
 
     /// A peer that has seen the claim must not believe an older copy of the witness.

@@ -40,7 +40,7 @@ fn the_rules_pass_all_searches() {
         ("leases and changes", LEASES, PairBudget { swaps: 1, changes: 2, ..base }),
         ("reads and deletion", PLAIN, PairBudget { swaps: 3, reads: 1, deletions: 1, ..base }),
         ("unsynced entries", PLAIN, PairBudget { stalls: 1, restarts: 1, ..base }),
-        ("changes of the voters", PLAIN, PairBudget { elections: 1, changes: 2, ..base }),
+        ("changes of the voters", PLAIN, PairBudget { swaps: 1, elections: 1, changes: 2, ..base }),
         ("late claims and changes", PLAIN, PairBudget { swaps: 1, changes: 2, delays: 1, ..base }),
         ("elections", PLAIN, PairBudget { swaps: 3, elections: 1, ..base }),
         ("late swaps", PLAIN, PairBudget { swaps: 4, delays: 1, ..base }),

@@ -63,13 +63,14 @@ const AIMS: &[Aim] = &[
                 "witness-allows-any-removal witness-allows-third-voter witness-ignores-retirement",
             ),
             ("node", "witness-ignores-runs repair-ignores-witness"),
+            ("node", "witness-grants-on-read witness-takes-late-answer"),
         ],
     },
     Aim {
         flags: "--witness --faults partition,witness-late --seconds 20",
         conditions: &[DETECTOR, DENSE_FAULTS],
         mutants: &[
-            ("node", "witness-grants-on-read witness-takes-late-answer witness-repeats-bytes"),
+            ("node", "witness-repeats-bytes"),
             ("node", "witness-releases-with-grant witness-releases-early"),
         ],
     },
