@@ -506,7 +506,7 @@ mod tests {
             peer_urls: peer_urls.clone(),
             is_verified: false,
         };
-        let said: [Envelope; 16] = [
+        let said: [Envelope; 17] = [
             Envelope::Request(1, MemberRequest::Join(applicant)),
             Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),
