@@ -84,8 +84,8 @@ fn only_other_learners_are_limited_and_refuse() {
     put(&cluster, 0, "alone");
 }
 
-/// `--auto-promote` passes over a read replica, also after the replica has lost its data, until it
-/// restarts without its flag.
+/// `--auto-promote` skips a read replica, also after the replica has lost its data, and after a
+/// restart without its flag.
 #[test]
 fn a_read_replica_is_not_promoted() {
     let mut cluster = Cluster::start(1, &["--auto-promote", "--auto-replace"]);
@@ -96,13 +96,13 @@ fn a_read_replica_is_not_promoted() {
     put(&cluster, replica, "replaced");
     await_publications(&cluster);
 
+    cluster.members[replica].kill();
+    cluster.members[replica].add_flags(["--read-replica=false"]);
+    cluster.members[replica].start();
+    holds(&cluster, replica, "replaced");
+
     // A learner that joins later is promoted, so the replica has had its chance.
     let later = add_learner(&mut cluster, "--read-replica=false");
     put(&cluster, later, "promoted");
     assert_eq!(learners(&cluster), 1);
-
-    cluster.members[replica].kill();
-    cluster.members[replica].add_flags(["--read-replica=false"]);
-    cluster.members[replica].start();
-    until("it is promoted", || learners(&cluster) == 0);
 }

@@ -103,7 +103,11 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         let is_registered = self.with_state(|state| state.member_table().contains_key(&key.0));
         match (self.settings.is_read_replica, is_registered) {
             (true, false) => Some(read_replicas::register(me, peer_urls)),
-            (false, true) => Some(read_replicas::deregister(me)),
+            // A learner stays registered. Otherwise one start without the flag would let the leader
+            // promote it.
+            (false, true) if self.roster.in_force().is_voter(me) => {
+                Some(read_replicas::deregister(me))
+            }
             _ => None,
         }
     }
