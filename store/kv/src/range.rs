@@ -4,7 +4,7 @@
 //! view, so that a large result needs memory for one piece only, while writes continue.
 //!
 //! Counting reads leaves instead of keys where nothing in a leaf is newer than the requested
-//! revision. Keys-only replies keep the lease, as etcd does up to 3.7. Sorting is stable: ties stay
+//! revision. Keys-only replies keep the lease. Sorting is stable: ties stay
 //! in key order.
 
 use std::cmp::Reverse;

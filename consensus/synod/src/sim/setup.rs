@@ -66,7 +66,8 @@ impl Setup {
             // The simulator copies a process by repeating its run, which a user's state machine may
             // not allow.
             Revert => true,
-            Snapshots => setup.is_long,
+            // An early snapshot would give imported data to new members by chance.
+            Snapshots => setup.is_long || setup.imports_without_snapshots(),
             Growth | Members => setup.older.is_some(),
             Wipe => keeps_disks,
             _ => keeps_disks && kind.is_accident(),
@@ -74,6 +75,11 @@ impl Setup {
         let faults =
             FaultSet::all().kinds().filter(is_left_out).fold(FaultSet::all(), FaultSet::without);
         (setup, faults)
+    }
+
+    /// Whether this is one of the runs with an import, every second one, that keep their whole log.
+    fn imports_without_snapshots(&self) -> bool {
+        self.seed % 10 == 2 && self.can_import()
     }
 
     /// Whether the run's first node starts on existing data, if it is the only founder.
