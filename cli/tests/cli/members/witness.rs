@@ -99,6 +99,18 @@ fn the_server_swaps_atomically_within_its_limits() {
     assert_eq!(send("GET", "a").status, 404);
 }
 
+/// A witness that cannot write says so before a member needs it.
+#[test]
+fn a_witness_that_cannot_write_is_unhealthy() {
+    let witness = Witness::new();
+    let _process = witness.start();
+    let status = |path| Client::at(witness.port).get(path).unwrap().status;
+    assert_eq!(status("/v1/objects/a"), 404);
+    fs::remove_dir_all(witness.directory.path()).unwrap();
+    until("the witness notices", || status("/health") == 500);
+    assert_eq!(status("/v1/objects/a"), 500);
+}
+
 /// Calls cause no request to the witness and need none, and a lost object is replaced.
 #[test]
 fn clients_do_not_depend_on_the_witness() {
@@ -172,7 +184,7 @@ fn the_way_out_is_a_forced_start() {
     lose(&cluster, 1);
     holder.kill();
     peer.start();
-    await_status(peer, "witness: ALONE: m0");
+    await_status(peer, "witness: ALONE: m0 has the only copy");
     assert!(peer.client().read("both").is_err());
     assert_eq!(peer.client().get("/readyz/witness").unwrap().status, 503);
     peer.terminate();

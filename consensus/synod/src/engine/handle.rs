@@ -54,6 +54,7 @@ impl<W: Send + 'static> Engine<W> {
             counters: Counters::default(),
             disk: Arc::default(),
             witness_outcome: Mutex::default(),
+            is_stopping: false.into(),
         }))
     }
 

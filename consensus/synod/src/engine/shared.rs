@@ -24,6 +24,8 @@ pub(super) struct Shared<W> {
     pub(super) counters: Counters,
     pub(super) disk: Arc<DiskNumbers>,
     pub(super) witness_outcome: Mutex<WitnessOutcome>,
+    /// Whether a planned stop has begun, after its wait for the peer.
+    pub(super) is_stopping: AtomicBool,
 }
 
 /// The outcome of the newest request to the witness that has ended.
@@ -31,6 +33,7 @@ pub(super) struct Shared<W> {
 pub(super) struct WitnessOutcome {
     /// The request's number.
     pub(super) number: u64,
+    pub(super) location: String,
     pub(super) error: Option<String>,
 }
 

@@ -17,6 +17,11 @@ pub(super) fn send<W: Send + 'static>(
     stores: &mut Stores,
     request: WitnessRequest,
 ) {
+    // If both members stop at once, the slower one must not become the holder: the other could then
+    // not start alone. To the node, this is a request that was lost.
+    if shared.is_stopping.load(Relaxed) {
+        return;
+    }
     let store = stores.open(&request.location);
     let counters = &shared.counters;
     match request.operation {
@@ -81,5 +86,6 @@ fn record<W>(shared: &Shared<W>, request: &WitnessRequest, error: Option<&RaceEr
         _ => {}
     }
     last.number = request.number;
+    last.location.clone_from(url);
     last.error = error.map(RaceError::to_string);
 }

@@ -21,11 +21,18 @@ impl<W: Send + 'static> Engine<W> {
         let mut line = match status.state {
             WitnessState::Unconfigured => return None,
             WitnessState::Unused(obstacle) => format!("NOT IN USE: {obstacle}"),
+            WitnessState::Alone(holder) if self.status().leader.is_none() => format!(
+                "ALONE: {} has the only copy of the latest writes, and the cluster waits for it; if \
+                 it is lost with its disk, see --force-new-cluster in docs/witness.md",
+                name(holder)
+            ),
             WitnessState::Alone(holder) => {
                 format!("ALONE: {} decides alone, and the cluster cannot lose it", name(holder))
             }
             WitnessState::Both if status.can_lose_member => {
-                return Some("OK: the cluster can lose either member".to_owned());
+                // While the witness is moved, this differs from the configured location.
+                let location = &self.0.witness_outcome.lock().location;
+                return Some(format!("OK: the cluster can lose either member (using {location})"));
             }
             WitnessState::Both if !status.is_reachable => {
                 "UNREACHABLE: this member cannot continue without its peer".to_owned()
@@ -73,8 +80,13 @@ impl<W: Send + 'static> Engine<W> {
     }
 
     /// Before a planned stop of the member `me`: waits up to `patience` until its peer could
-    /// continue alone. Returns at once without a witness.
+    /// continue alone. Returns at once without a witness. Afterwards the member claims no more.
     pub async fn await_peer_before_stop(&self, me: NodeId, patience: Duration) {
+        self.await_peer(me, patience).await;
+        self.0.is_stopping.store(true, Relaxed);
+    }
+
+    async fn await_peer(&self, me: NodeId, patience: Duration) {
         // The holder also waits for a peer that is down, as it is in a rolling reboot.
         let is_needed = || {
             let status = self.status().witness;

@@ -63,7 +63,10 @@ impl Location {
     /// Whether this is a bucket of S3, Azure or Google. Only those have conditional writes.
     #[must_use]
     pub fn is_cloud(&self) -> bool {
-        matches!(self.scheme, Scheme::AmazonS3 | Scheme::MicrosoftAzure | Scheme::GoogleCloudStorage)
+        matches!(
+            self.scheme,
+            Scheme::AmazonS3 | Scheme::MicrosoftAzure | Scheme::GoogleCloudStorage
+        )
     }
 
     /// The directory of a file URL.

@@ -77,7 +77,9 @@ async fn serve(options: &Options) -> Result<()> {
     let listener = match address.to_listen("listen-url")? {
         Place::Tcp(socket) => {
             if !socket.ip().is_loopback() && options.trusted_ca_file.is_none() {
-                tracing::warn!("anybody who reaches this port can write objects; set --trusted-ca-file");
+                tracing::warn!(
+                    "anybody who reaches this port can write objects; set --trusted-ca-file"
+                );
             }
             synod_net::listen(socket, false).map(Listener::Tcp)
         }
@@ -102,7 +104,10 @@ async fn serve(options: &Options) -> Result<()> {
 
 fn open_tls(options: &Options, address: &Address) -> Result<Option<TlsPort>> {
     let (Some(certificate), Some(key)) = (&options.cert_file, &options.key_file) else {
-        ensure!(!address.scheme.is_tls(), "--listen-url={address} needs --cert-file and --key-file");
+        ensure!(
+            !address.scheme.is_tls(),
+            "--listen-url={address} needs --cert-file and --key-file"
+        );
         return Ok(None);
     };
     ensure!(address.scheme.is_tls(), "--cert-file needs https:// in --listen-url");

@@ -7,6 +7,7 @@ use std::hash::{BuildHasher, RandomState};
 use std::io;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicUsize};
+use std::time::{Duration, Instant};
 
 use parking_lot::{Mutex, MutexGuard};
 use synod::witness::{OBJECT_BYTES_MAX, Object, SwapOutcome};
@@ -22,6 +23,8 @@ const DRAFT_SUFFIX: &str = ".object-draft";
 const NAME_BYTES_MAX: usize = 128;
 /// The number of locks. When a site fails, many clusters claim at once, and their syncs overlap.
 const LOCKS: usize = 16;
+/// How long a successful test write counts.
+const PROBE_EVERY: Duration = Duration::from_secs(5);
 
 /// The objects in one directory. All methods block.
 pub(crate) struct Objects {
@@ -34,6 +37,8 @@ pub(crate) struct Objects {
     /// Whether a rename or a sync of the directory has failed, so that the files may not be
     /// durable.
     has_failed: AtomicBool,
+    /// When the last test write has succeeded.
+    probed_at: Mutex<Option<Instant>>,
 }
 
 impl Objects {
@@ -54,6 +59,7 @@ impl Objects {
             count: count.into(),
             count_max,
             has_failed: false.into(),
+            probed_at: Mutex::default(),
         })
     }
 
@@ -63,6 +69,22 @@ impl Objects {
 
     pub(super) fn has_failed(&self) -> bool {
         self.has_failed.load(Relaxed)
+    }
+
+    /// Fails if the disk is full or read-only. A healthy pair only reads its object, so without a
+    /// test write nobody would notice that before a member fails.
+    pub(super) fn check_writable(&self) -> io::Result<()> {
+        let mut probed_at = self.probed_at.lock();
+        if probed_at.is_some_and(|at| at.elapsed() < PROBE_EVERY) {
+            return Ok(());
+        }
+        // No object's name has a plus sign.
+        let probe = format!("+probe{DRAFT_SUFFIX}");
+        let written = self.disk.create(&probe)?.write_at(0, MAGIC);
+        self.disk.remove(&probe)?;
+        written?;
+        *probed_at = Some(Instant::now());
+        Ok(())
     }
 
     pub(crate) fn read(&self, name: &str) -> io::Result<Option<Object>> {

@@ -127,7 +127,10 @@ impl Service {
                 Ok(respond(StatusCode::OK, ""))
             }
             (_, Some(_)) => Ok(respond(StatusCode::METHOD_NOT_ALLOWED, "expected GET or PUT\n")),
-            _ if path == "/health" => Ok(respond(StatusCode::OK, "ok\n")),
+            _ if path == "/health" => {
+                spawn_blocking(move || self.objects.check_writable()).await??;
+                Ok(respond(StatusCode::OK, "ok\n"))
+            }
             _ if path == "/metrics" => Ok(respond(StatusCode::OK, self.metrics())),
             _ => Ok(respond(StatusCode::NOT_FOUND, "there is no such page\n")),
         }
@@ -135,7 +138,12 @@ impl Service {
 
     async fn read(self: Arc<Self>, name: String) -> io::Result<Response> {
         self.counters.reads.fetch_add(1, Relaxed);
-        Ok(match spawn_blocking(move || self.objects.read(&name)).await?? {
+        // A member takes a successful read as the sign that it could claim.
+        let read = move || {
+            self.objects.check_writable()?;
+            self.objects.read(&name)
+        };
+        Ok(match spawn_blocking(read).await?? {
             Some(object) => with_version(&object.version, object.bytes),
             None => respond(StatusCode::NOT_FOUND, "there is no such object\n"),
         })
