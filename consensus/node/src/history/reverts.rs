@@ -138,7 +138,7 @@ impl HistoryGuard {
         if self.stop.is_some() {
             return;
         }
-        tracing::error!(peer = %accuser, evidence, "{REVERTED}");
+        tracing::error!(witness = %accuser, evidence, "{REVERTED}");
         if !view.protocol.is_repairable {
             self.exclude(Exclusion::RolledBack(accuser), out);
             return;

@@ -224,7 +224,7 @@ impl HistoryGuard {
         out: &mut Effects,
     ) {
         let promise = record.promise;
-        tracing::error!(peer = %accuser, term = promise.term, index = promise.index.0, "{ROLLED_BACK}");
+        tracing::error!(witness = %accuser, term = promise.term, index = promise.index.0, "{ROLLED_BACK}");
         out.push(Effect::Report(Report::RolledBack));
         if !view.protocol.is_repairable {
             self.exclude(Exclusion::RolledBack(accuser), out);
