@@ -106,8 +106,17 @@ async fn find(
     let files = inspect().map_err(|error| {
         Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
     })?;
+    // One of the two paths may be mistyped. A replacement would then evict a healthy member, or
+    // overwrite the database of another cluster.
+    if stored.is_none() && files == StateFiles::Replicated {
+        return Err(Error::start(format!(
+            "{} is empty, but the state machine's files hold replicated data, perhaps data that \
+             the cluster does not know; check both paths, or move those files away",
+            path.display()
+        )));
+    }
     // A node with any trace of an earlier run must not found a cluster.
-    let past = if stored.is_some() || files == StateFiles::Replicated {
+    let past = if stored.is_some() {
         Past::HasRun
     } else if config.contacts.is_none() && config.addresses()?.0.contains_key(&config.id) {
         Past::MayCreate

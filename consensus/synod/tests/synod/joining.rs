@@ -133,7 +133,13 @@ async fn every_founder_is_replaced() {
         let [directory, _] = paths(&site, id);
         match id {
             1 => wipe(&site, id),
-            2 => fs::remove_dir_all(directory).unwrap(),
+            2 => {
+                // A database without its data directory looks like a mistyped path.
+                fs::remove_dir_all(directory).unwrap();
+                let refused = Node::start(site.config(id).auto_replace(), ledger(&site, id)).await;
+                fails_with(refused, &["check both paths"]);
+                wipe(&site, id);
+            }
             _ => {
                 for entry in fs::read_dir(directory).unwrap().map(Result::unwrap) {
                     if entry.file_name() != "node.json" && entry.file_name() != "runs" {
