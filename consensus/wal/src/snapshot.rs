@@ -47,7 +47,12 @@ impl Snapshots {
                 max: SNAPSHOT_BYTES_MAX,
             });
         }
-        let writer = SnapshotWriter::new(&self.disk, self.cluster, at, names::incoming(at))?;
+        let name = names::incoming(at);
+        let writer = SnapshotWriter::new(&self.disk, self.cluster, at, name.clone())?;
+        // An attempt that cannot succeed would fill the volume, and make other writes fail.
+        if self.disk.space(&name).is_some_and(|space| space.free < total) {
+            return Err(LogError::NoSpace { file: self.disk.path(&name), bytes: total });
+        }
         Ok(Incoming::new(writer, total))
     }
 

@@ -25,6 +25,16 @@ fn write(snapshots: &Snapshots, at: u64, state: &[u8]) -> SnapshotFile {
     writer.finish().expect("there is room")
 }
 
+/// A peer's snapshot that cannot fit is refused before it takes any space.
+#[test]
+fn a_snapshot_that_cannot_fit_is_not_received() {
+    let disk = SimDisk::new(0);
+    let snapshots = snapshots(&disk);
+    disk.set_capacity(disk.used() + 100_000);
+    assert!(matches!(snapshots.receive(Index(5), 200_000), Err(LogError::NoSpace { .. })));
+    assert!(snapshots.receive(Index(5), 50_000).is_ok());
+}
+
 /// States of lengths around the chunk size are read back byte for byte, from any offset, after a
 /// power failure.
 #[test]
