@@ -336,7 +336,8 @@ impl Sharing {
         let is_covered = their_last.zip(self.last).is_some_and(|(theirs, own)| {
             theirs.term == own.term && theirs.leader == own.leader && theirs.number <= own.number
         });
-        if !is_covered {
+        // With a witness's grant any answer would complete a quorum, even that of a learner.
+        if !is_covered || view.status.witness.decides_alone {
             self.give_full_ttls(view, out);
             return;
         }
