@@ -15,6 +15,8 @@ use crate::state::origin::Origin;
 
 const NAME: &str = "node.json";
 const FORMAT: u64 = 1;
+/// How the name of a directory with the files of a replaced member begins.
+const ASIDE_PREFIX: &str = "replaced-by-";
 
 /// The content of the file.
 #[derive(Clone, Debug, Serialize, Deserialize)]
@@ -131,7 +133,7 @@ impl NodeFile {
 /// Moves what is left of a replaced member into a subdirectory that is named after its successor.
 /// Other files stay, because they may be the application's.
 pub(crate) fn set_aside(directory: &Path, successor: NodeId) -> io::Result<()> {
-    let aside = directory.join(format!("replaced-by-{}", successor.0));
+    let aside = directory.join(format!("{ASIDE_PREFIX}{}", successor.0));
     for entry in fs::read_dir(directory)? {
         let name = entry?.file_name();
         if name.to_str().is_some_and(is_file_of_node) {
@@ -140,6 +142,12 @@ pub(crate) fn set_aside(directory: &Path, successor: NodeId) -> io::Result<()> {
         }
     }
     File::open(directory)?.sync_all()
+}
+
+/// Whether [`set_aside`] has moved files in this directory.
+pub(crate) fn has_files_aside(directory: &Path) -> bool {
+    let Ok(entries) = fs::read_dir(directory) else { return false };
+    entries.flatten().any(|entry| entry.file_name().to_string_lossy().starts_with(ASIDE_PREFIX))
 }
 
 fn is_file_of_node(name: &str) -> bool {

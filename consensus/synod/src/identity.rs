@@ -106,9 +106,11 @@ async fn find(
     let files = inspect().map_err(|error| {
         Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
     })?;
+    // A crash may come between setting the old files aside and creating the new ones.
+    let has_run_here = stored.is_some() || directory::has_files_aside(&path);
     // One of the two paths may be mistyped. A replacement would then evict a healthy member, or
     // overwrite the database of another cluster.
-    if stored.is_none() && files == StateFiles::Replicated {
+    if !has_run_here && files == StateFiles::Replicated {
         return Err(Error::start(format!(
             "{} is empty, but the state machine's files hold replicated data, perhaps data that \
              the cluster does not know; check both paths, or move those files away",
@@ -116,7 +118,7 @@ async fn find(
         )));
     }
     // A node with any trace of an earlier run must not found a cluster.
-    let past = if stored.is_some() {
+    let past = if has_run_here {
         Past::HasRun
     } else if config.contacts.is_none() && config.addresses()?.0.contains_key(&config.id) {
         Past::MayCreate
@@ -190,7 +192,8 @@ async fn ask_cluster(
     let listeners = peer_port::listen(&config, &own)?;
     let port = ArrivalPort::with_page(identity, listeners, CLUSTER_PAGE.to_owned(), body, hosts);
 
-    let mut is_replacement = false;
+    // Without the node's file, an earlier run means that a replacement was interrupted.
+    let mut is_replacement = past == Past::HasRun && stored.is_none();
     let check = |page: &Page| {
         check_cluster(protocol, &config, &founders, page)?;
         if let Some(holder) = candidate.holder(page)

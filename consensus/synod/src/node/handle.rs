@@ -270,7 +270,12 @@ impl<S: DiskStateMachine> Node<S> {
     pub async fn shutdown(&self) -> Result<(), Error> {
         let config = &self.shared().config;
         let me = synod_core::NodeId(config.id);
-        self.shared().engine.await_peer_before_stop(me, config.witness.stop_timeout()).await;
+        let engine = self.shared().engine.clone();
+        let patience = config.witness.stop_timeout();
+        // The wait needs Tokio's timers, which the caller may lack. It fails if the node has
+        // stopped.
+        let wait = async move { engine.await_peer_before_stop(me, patience).await };
+        let _ = self.shared().runtime().spawn(wait).await;
         // Without a successor the others hold an election.
         let _ = self.shared().engine.hand_over().await;
         self.shared().engine.stop();

@@ -179,10 +179,10 @@ impl<S: DiskStateMachine<Command: Debug, Reply: PartialEq + Debug>> Simulation<S
         self.seeds(seed..=seed)
     }
 
-    /// Sets the simulated time with faults in each run; by default 10 s. Afterwards the cluster
-    /// must recover.
+    /// Sets the simulated time with faults in each run; by default 10 s, and at most a day.
+    /// Afterwards the cluster must recover.
     pub fn duration(mut self, duration: Duration) -> Self {
-        self.campaign.duration = duration;
+        self.campaign.duration = duration.min(Duration::from_hours(24));
         self
     }
 

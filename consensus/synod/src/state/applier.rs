@@ -176,6 +176,11 @@ impl<S: DiskStateMachine> Applier<S> {
 
     /// Applies a batch that begins with `first`, and sends its replies.
     fn apply(&mut self, first: CommittedProposal, jobs: &Jobs) -> Result<(), BoxError> {
+        // A log of release 0.3 has no origin, so nothing else keeps it from being replayed on top
+        // of a database that was never replicated.
+        if self.origin == Origin::Data && self.has_unclaimed_files() {
+            return Err(unknown_data::<S>().into());
+        }
         let batch = Self::take_batch(first, jobs);
         for committed in &batch {
             assert!(
