@@ -83,8 +83,14 @@ fn replay_example(shell: &mut Shell, example: &str) -> String {
 
 fn output_matches(shown: &str, output: &str) -> bool {
     let shown: Vec<&str> = shown.trim_end().lines().map(without_leader).collect();
-    let printed: Vec<&str> = output.trim_end().lines().map(without_leader).collect();
+    let printed: Vec<&str> =
+        output.trim_end().lines().filter(|line| !is_progress(line)).map(without_leader).collect();
     lines_match(&shown, &printed)
+}
+
+/// Whether a line is a progress bar, which a command prints only when the machine is slow.
+fn is_progress(line: &str) -> bool {
+    line.starts_with("[#") || line.starts_with("[--")
 }
 
 /// Cuts the leader's name off a line of the demo. On a busy machine any member may win an election.
