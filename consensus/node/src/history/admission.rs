@@ -25,9 +25,9 @@ const CLAIMS_MISSED: u32 = 3;
 /// last run has ended.
 const REFUSED_ELECTIONS: u32 = 4;
 
-/// The first and the last time that a peer has refused this process as a duplicate.
+/// For how long a peer has refused this process as a duplicate, and when it has done so last.
 pub(super) struct RefusalPeriod {
-    first: Time,
+    duration: Duration,
     last: Time,
 }
 
@@ -190,17 +190,23 @@ impl HistoryGuard {
 
     /// Stops this process if it has been refused for long, and no peer exchanges claims with it.
     fn on_refused_as_duplicate(&mut self, view: &View, peer: NodeId) {
-        let now = view.now;
-        let period = self.refusals.entry(peer).or_insert(RefusalPeriod { first: now, last: now });
-        period.last = now;
-
         // With a short election timeout, a peer may take this member's last run for alive during
         // all these elections. A restarted member must outlast that.
         let elections = view.settings.election_timeout * REFUSED_ELECTIONS;
         let limit = elections.max(alive_for(view) * 2);
         mutant!(StopsAsOwnDuplicate => let limit = elections);
-        let lasting =
-            self.refusals.values().filter(|period| period.last.since(period.first) >= limit);
+
+        let now = view.now;
+        let period = self
+            .refusals
+            .entry(peer)
+            .or_insert(RefusalPeriod { duration: Duration::ZERO, last: now });
+        // If this member's clock leaps ahead, no time passes for the peer. So a single interval
+        // must not be enough to stop the member.
+        period.duration += now.since(period.last).min(limit / 2);
+        period.last = now;
+
+        let lasting = self.refusals.values().filter(|period| period.duration >= limit);
         let is_admitted_elsewhere =
             self.contacts.values().any(|contact| contact.reached_at.is_some());
         if includes_honest_peer(view, lasting.count()) && !is_admitted_elsewhere {
