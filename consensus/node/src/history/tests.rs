@@ -213,3 +213,18 @@ fn a_member_in_a_joint_configuration_has_no_quorum_without_the_old_voters() {
     a.node.roster.set_members(joint.clone(), joint);
     assert!(!has_quorum(&a));
 }
+
+/// A leap of the clock between two refusals does not show that another process is alive. Refusals
+/// that continue do.
+#[test]
+fn only_lasting_refusals_stop_a_duplicate() {
+    let mut b = Process::healthy(B);
+    let mut stops_after = |pause| {
+        b.node.wait(pause);
+        b.node.drive(|view, out| b.guard.on_link(view, A, LinkEvent::Duplicate, out));
+        b.guard.stop.is_some()
+    };
+    assert!(!stops_after(HEARTBEAT));
+    assert!(!stops_after(ELECTION * 3000));
+    assert!((0..4).any(|_| stops_after(ELECTION)));
+}
