@@ -12,7 +12,7 @@ use crate::error::{BoxError, Error};
 /// it, a node opens no port: it shares the port, the TLS and the authentication of your service.
 ///
 /// You dial a peer when the node asks, and hand over the connections that peers have opened. The
-/// node checks the cluster and node IDs on each. **It does not authenticate the peer:** whoever
+/// node checks the cluster and node IDs on each. **It does not authenticate the peer:** anyone who
 /// reaches [`accept`](Transport::accept) can change the state.
 ///
 /// Clones share the transport. It serves one node at a time, so each group in a process needs a
