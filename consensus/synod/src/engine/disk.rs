@@ -169,19 +169,24 @@ impl<R: Encode + Send + 'static, F: Frozen> DiskThreads<R, F> {
     /// Completes all jobs for which there is disk space, then stops both threads.
     pub(crate) fn finish(mut self) {
         self.begin();
-        self.log.close();
-        self.snapshots.close();
-        for thread in self.threads.drain(..) {
-            // The panic hook has reported a panic already.
-            let _ = thread.join();
-        }
+        drop(self);
     }
 }
 
 impl<R, F> Drop for DiskThreads<R, F> {
+    /// Waits for both threads, because they keep the data directory locked. Also after a failed
+    /// start, the caller may open the directory again at once.
     fn drop(&mut self) {
         self.log.close();
         self.snapshots.close();
+        // A slow disk must not delay the stop that follows a panic.
+        if std::thread::panicking() {
+            return;
+        }
+        for thread in self.threads.drain(..) {
+            // The panic hook has reported a panic already.
+            let _ = thread.join();
+        }
     }
 }
 

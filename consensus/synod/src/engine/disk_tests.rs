@@ -138,6 +138,16 @@ fn the_node_hears_before_the_peers() {
     assert!(matches!(events[..], [Event::Disk(DiskEvent::Durable(Lsn(1))), Event::Peer(..)]));
 }
 
+/// A failed start drops the threads. The next start must find the directory free.
+#[test]
+fn dropped_threads_have_released_the_disk() {
+    let disk = Arc::new(SimDisk::new(0));
+    let (threads, _inbox) = start(&disk);
+    threads.in_background(|| std::thread::sleep(std::time::Duration::from_millis(50)));
+    drop(threads);
+    assert_eq!(Arc::strong_count(&disk), 1);
+}
+
 /// A peer's snapshot is installed once it is complete with a valid checksum, and refused otherwise.
 #[test]
 fn pieces_become_a_snapshot() {
