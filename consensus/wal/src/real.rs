@@ -34,7 +34,7 @@ pub struct RealDisk {
     /// The open directory, for `sync_dir`.
     handle: File,
     /// Holds the lock, which the system releases when the process ends.
-    _lock: Option<File>,
+    lock: Option<File>,
     is_read_only: bool,
     warnings: Vec<String>,
 }
@@ -85,7 +85,7 @@ impl RealDisk {
                 "{shown} has mode {mode:04o}: other users can access it; 0700 is recommended"
             ));
         }
-        Ok(RealDisk { folder, log: None, handle, _lock: Some(lock), is_read_only: false, warnings })
+        Ok(RealDisk { folder, log: None, handle, lock: Some(lock), is_read_only: false, warnings })
     }
 
     /// Opens a directory only for reading, so it may be on a read-only file system.
@@ -102,13 +102,13 @@ impl RealDisk {
             folder,
             log: None,
             handle,
-            _lock: None,
+            lock: None,
             is_read_only: true,
             warnings: Vec::new(),
         };
         // A copy may have no lock file, and its file system no locks.
-        disk._lock = disk.open_file(LOCK_NAME).ok();
-        match &disk._lock {
+        disk.lock = disk.open_file(LOCK_NAME).ok();
+        match &disk.lock {
             Some(lock) if matches!(lock.try_lock_shared(), Err(TryLockError::WouldBlock)) => {
                 Err(in_use(lock, &shown))
             }
@@ -178,6 +178,16 @@ impl RealDisk {
     #[must_use]
     pub fn folder(&self) -> &Path {
         &self.folder
+    }
+}
+
+impl Drop for RealDisk {
+    fn drop(&mut self) {
+        // Closing the file is not enough. If another thread is starting a process, that process
+        // shares the lock until it has loaded its program.
+        if let Some(lock) = &self.lock {
+            let _ = lock.unlock();
+        }
     }
 }
 
@@ -495,6 +505,15 @@ fn parents_of_missing(folder: &Path) -> Vec<&Path> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn an_inherited_descriptor_does_not_keep_the_lock() {
+        let root = tempfile::tempdir().expect("a directory");
+        let disk = RealDisk::open(root.path()).expect("it is free");
+        let _inherited = disk.lock.as_ref().expect("a lock").try_clone().expect("a descriptor");
+        drop(disk);
+        assert!(RealDisk::open(root.path()).is_ok());
+    }
 
     #[test]
     fn each_new_directory_has_a_parent_to_sync() {

@@ -88,7 +88,14 @@ pub(crate) fn belongs_to_etcd(data_dir: &Path) -> DataDirError {
 }
 
 /// Keeps other processes from changing the layout of a data directory.
-pub(crate) struct LayoutLock(#[expect(dead_code, reason = "closing it releases the lock")] File);
+pub(crate) struct LayoutLock(File);
+
+impl Drop for LayoutLock {
+    fn drop(&mut self) {
+        // A process that another thread is starting would keep the lock after the file is closed.
+        let _ = self.0.unlock();
+    }
+}
 
 impl LayoutLock {
     /// Creates the data directory if it is missing, and locks it.
