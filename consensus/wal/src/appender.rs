@@ -16,7 +16,10 @@
 
 use std::io;
 
+use synod_core::mutant;
+
 use crate::disk::{Access, DiskFile};
+use crate::mutants::Mutant;
 use crate::segment::PAGE_BYTES;
 
 /// The largest batch of the log that is written with direct I/O.
@@ -118,9 +121,12 @@ impl Appender {
         let filled = earlier_bytes + batch.len();
         pages[earlier_bytes..filled].copy_from_slice(batch);
         // Leftovers of an earlier write would look like a damaged batch after this one.
-        pages[filled..].fill(0);
+        let padding = filled..pages.len();
+        mutant!(DirectWriteKeepsLeftovers => let padding = filled..filled);
+        pages[padding].fill(0);
         file.write_at(from, pages)?;
         self.written_end = self.written_end.max(to);
+        mutant!(DirectWriteLosesPage => return Ok(()));
         // The next batch continues in the last page.
         pages.copy_within(filled - filled % PAGE_BYTES..filled, 0);
         Ok(())

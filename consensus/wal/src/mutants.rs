@@ -1,5 +1,5 @@
-//! The log with one rule left out; see [`synod_core::thread_mutants!`]. Some store has shipped each
-//! of these bugs.
+//! The log with one rule left out; see [`synod_core::thread_mutants!`]. Other stores have shipped
+//! many of these bugs.
 
 synod_core::thread_mutants! {
     /// The outline of the log leaves out votes, so a repaired member forgets them.
@@ -39,4 +39,8 @@ synod_core::thread_mutants! {
     /// Mistakes the zeros before a damaged mark for a torn end, and drops the damaged batch after
     /// it.
     LogGapIsTorn,
+    /// A direct write overwrites the earlier batches in its first page with the wrong bytes.
+    DirectWriteLosesPage,
+    /// A direct write fills its last page with leftovers of its buffer, instead of zeros.
+    DirectWriteKeepsLeftovers,
 }

@@ -51,6 +51,9 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("log", "log-skips-last-mark") => scenario!(log::lost_sector),
         ("log", "log-misplaced-is-torn") => scenario!(log::misplaced_mark),
         ("log", "log-gap-is-torn") => scenario!(log::damaged_mark_and_batch),
+        ("log", "direct-write-loses-page" | "direct-write-keeps-leftovers") => {
+            scenario!(log::power_loss_in_direct_writes)
+        }
         ("replica", "repair-copies-by-index") => scenario!(repair::damaged_entry_was_replaced),
         ("replica", "repair-trusts-one-peer") => scenario!(repair::lost_log_beside_lagging_peer),
         ("log", "salvage-ignores-lost-end") => scenario!(repair::lost_log_beside_lagging_peer),

@@ -4,7 +4,7 @@
 use std::sync::Arc;
 
 use synod_core::{NodeId, Rng};
-use synod_wal::sim_disk::SimDisk;
+use synod_wal::sim_disk::{Loss, SimDisk};
 use synod_wal::{Identity, Log, LogError, LogOptions, Recovery};
 
 use super::RunResult;
@@ -46,6 +46,31 @@ pub(crate) fn damaged_mark_and_batch(seed: u64, _: Option<&str>) -> RunResult {
         }
     }
     if matches!(open(&disk), Err(LogError::Damaged(_))) { Ok(()) } else { Err("durability") }
+}
+
+/// The power fails during a series of small batches, which the log writes with direct I/O.
+pub(crate) fn power_loss_in_direct_writes(seed: u64, _: Option<&str>) -> RunResult {
+    let mut rng = Rng::new(seed);
+    let disk = SimDisk::new(seed);
+    disk.allow_direct_io();
+    let (mut log, _) = open(&disk).expect(HEALTHY);
+    let mut records = Vec::new();
+    for number in 1..=rng.between(20, 200) {
+        log.sync_written().expect(HEALTHY);
+        let record = vec![number as u8; rng.between(1, 300) as usize];
+        log.append_bytes(&record).expect(HEALTHY);
+        log.write().expect(HEALTHY);
+        records.push(record);
+    }
+    disk.power_cut(Loss::ALL[rng.below(Loss::ALL.len() as u64) as usize]);
+    drop(log);
+
+    // Only the last record was not synced.
+    let synced = &records[..records.len() - 1];
+    match open(&disk) {
+        Ok((_, found)) if found.records == records || found.records == synced => Ok(()),
+        _ => Err("durability"),
+    }
 }
 
 fn open(disk: &SimDisk) -> Result<(Log, Recovery), LogError> {
