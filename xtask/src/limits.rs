@@ -1,6 +1,9 @@
 //! Writes the tables of `docs/reference/limits.md` from the sources: every constant `..._MAX` or
 //! `..._MIN`, and every such field that a `Default` fills in, with its value for people and its doc
 //! comment.
+//!
+//! A limit is listed unless `xtask/internal-limits.txt` names it. That file has no patterns, so a
+//! new limit fails this module's test until it is either on the page or in the file.
 
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
@@ -15,6 +18,9 @@ use crate::value::{Value, evaluate};
 
 /// The page, from the workspace's root.
 pub(crate) const PAGE: &str = "docs/reference/limits.md";
+
+/// The list of bounds that no user meets, from the workspace's root.
+const INTERNAL: &str = "xtask/internal-limits.txt";
 
 const BEGIN: &str = "<!-- generated: limits -->";
 const END: &str = "<!-- end of limits -->";
@@ -36,96 +42,61 @@ const TOOLS: &[(&str, &[&str])] = &[
 /// Of the protocols the options matter alone: what else is bounded there, only their messages meet.
 const OPTIONS_ALONE: &str = "consensus/protocols/";
 
-/// The tables, in the page's order, by what their limits have in their place or name. The last one
-/// that fits takes a limit: the special ones stand behind the general ones, and the first takes
-/// what is left.
+/// The tables, in the page's order, each with parts of the paths or names of its limits. A limit
+/// goes into the last table that matches, or else into the first.
 const TABLES: &[(&str, &[&str])] = &[
     ("Requests", &[]),
-    (
-        "Connections and streams",
-        &[
-            "http",
-            "grpc",
-            "stream",
-            "metrics",
-            "metadata",
-            "DRAIN",
-            "ConnectionLimits",
-            "BACKLOG",
-            "descriptors",
-            "tls_port",
-        ],
-    ),
-    ("Watches", &["watch"]),
-    ("Leases", &["LEASE", "lease", "lessor", "leading"]),
+    ("Connections and streams", &["http", "websocket", "ConnectionLimits", "descriptors", "DRAIN"]),
+    ("TLS and authentication", &["tls", "auth", "caller.rs"]),
+    ("Watches", &["watch", "pacing"]),
     (
         "Members and peers",
         &[
+            "consensus/core/",
+            "consensus/node/",
             "transport",
-            "net/src/http",
-            "detector",
-            "placement",
             "discovery",
             "cluster",
             "joining",
-            "changing",
             "transfer",
+            "replace/",
+            "corruption",
             "ELECTION",
-            "wire",
-            "core/",
         ],
     ),
+    ("Leases", &["LEASE", "lease", "lessor"]),
     (
         "Log, snapshots and files",
-        &["wal/", "disk", "file.rs", "image", "snapshot", "compaction", "housekeeping"],
+        &["wal/", "values/", "file.rs", "compaction", "housekeeping", "prefetch", "DISK_QUEUE"],
     ),
-    ("Replication protocols", &["protocols/", "src/protocol/"]),
-    ("The PBFT proxy", &["proxy", "witness", "testify", "once.rs"]),
-    ("Continuous backup", &["store/backup/", "config/backup"]),
-    ("Files of etcd", &["etcd-files/"]),
-    ("The library", &["synod/src/sessions", "synod/src/start", "synod/src/sim/"]),
-    ("Checker", &["check/"]),
     (
-        "Other commands",
-        &["server/src/demo", "ctl/", "store/client/", "harness/", "load/", "simulate/"],
+        "Metrics, traces and usage reports",
+        &["metrics", "metadata", "spans/", "usage", "call/clients", "call/record", "TRACES"],
     ),
-    ("Inside a member", INSIDE),
-];
-
-/// Limits on turns, buffers and structures that users never meet.
-const INSIDE: &[&str] = &[
-    "ANSWERED_MAX",
-    "ANSWERING_MAX",
-    "AWAKE_MAX",
-    "BEGUN_MAX",
-    "BODY_WAITING_MAX",
-    "BREADTH_MAX",
-    "BUFFER_KEPT",
-    "CARRIED_MAX",
-    "STREAMS_MIN",
-    "CONNECTIONS_MIN",
-    "DISPATCHED_BYTES_MAX",
-    "EVENTS_COPIED_MAX",
-    "FIELD_NUMBER_MAX",
-    "HANDS_MAX",
-    "HEADER_BYTES_MAX",
-    "KNOWN_",
-    "LEAF_SLOTS_MAX",
-    "LOW_PRIORITY_DELAY_MAX",
-    "LENGTH_MAX",
-    "OWED_MAX",
-    "PAUSE_MAX",
-    "PUT_HEAD_BYTES_MAX",
-    "READ_MAX",
-    "ROUNDS_MAX",
-    "RUN_MAX",
-    "SECONDS_MAX",
-    "TAKEN_MAX",
-    "TRAILER_BYTES_MAX",
-    "TURNS_MAX",
-    "VARINT_BYTES_MAX",
-    "VOTERS_ON_STACK_MAX",
-    "WINDOW_MAX",
+    ("Replication protocols", &["protocols/", "src/protocol/", "member/src/chain"]),
+    ("The PBFT proxy", &["proxy", "once.rs"]),
+    ("The witness", &["witness"]),
+    ("Continuous backup", &["store/backup/", "backup.rs"]),
+    ("Files of etcd", &["etcd-files/"]),
+    (
+        "The library",
+        &[
+            "synod/src/config",
+            "synod/src/encoding/",
+            "synod/src/error",
+            "synod/src/node/",
+            "synod/src/peer_port",
+            "synod/src/running/",
+            "synod/src/sim/",
+            "synod/src/start",
+            "synod/src/state/",
+        ],
+    ),
+    ("Checker", &["check/"]),
+    ("The demo", &["server/src/demo"]),
+    ("`synod test`", &["harness/"]),
+    ("Load generator", &["load/"]),
+    ("Other commands", &["ctl/", "store/client/", "simulate/"]),
 ];
 
 /// An explanation ends behind the sentence with which it reaches this length.
@@ -157,7 +128,27 @@ fn renewed(workspace: &Path, page: &str) -> Result<String> {
     let (head, rest) =
         page.split_once(BEGIN).with_context(|| format!("{PAGE} lacks the line {BEGIN}"))?;
     let (_, tail) = rest.split_once(END).with_context(|| format!("{PAGE} lacks the line {END}"))?;
-    Ok(format!("{head}{BEGIN}\n\n{}{END}{tail}", tables(&limits(workspace)?)))
+    let internal =
+        fs::read_to_string(workspace.join(INTERNAL)).with_context(|| format!("read {INTERNAL}"))?;
+    let listed = without_internal(limits(workspace)?, &internal)?;
+    Ok(format!("{head}{BEGIN}\n\n{}{END}{tail}", tables(&listed)))
+}
+
+/// Removes the limits that `internal` names. A name without a limit is an error, because it would
+/// hide a later limit of that name.
+fn without_internal(mut limits: Vec<Limit>, internal: &str) -> Result<Vec<Limit>> {
+    for line in internal.lines().filter(|line| !line.starts_with('#')) {
+        let mut words = line.split_whitespace();
+        let Some(file) = words.next() else { continue };
+        for name in words {
+            let index = limits
+                .iter()
+                .position(|limit| limit.file == file && limit.name == name)
+                .with_context(|| format!("{file} has no limit {name}: update {INTERNAL}"))?;
+            limits.remove(index);
+        }
+    }
+    Ok(limits)
 }
 
 fn tables(limits: &[Limit]) -> String {
@@ -306,9 +297,31 @@ mod tests {
         let changed: Vec<_> = fresh.lines().filter(|line| !old.contains(line)).collect();
         assert!(
             page == fresh,
-            "{PAGE} is out of date: run `cargo xtask limits`\n{}",
+            "{PAGE} is out of date: run `cargo xtask limits`, or add a bound that no user meets to {INTERNAL}\n{}",
             changed.join("\n")
         );
+    }
+
+    /// Only the exact file and name hide a limit, and an entry that hides nothing is an error.
+    #[test]
+    fn a_limit_is_listed_unless_it_is_named_as_internal() {
+        let listed = |internal| -> Result<Vec<String>> {
+            let limits = [("a.rs", "READ_MAX"), ("a.rs", "SLOW_READ_MAX"), ("b.rs", "READ_MAX")]
+                .map(|(file, name)| Limit {
+                    name: name.to_owned(),
+                    value: String::new(),
+                    explanation: String::new(),
+                    file: file.to_owned(),
+                });
+            let limits = without_internal(limits.into(), internal)?;
+            Ok(limits.iter().map(|limit| format!("{} {}", limit.file, limit.name)).collect())
+        };
+        assert_eq!(
+            listed("# A comment.\n\na.rs READ_MAX\n").unwrap(),
+            ["a.rs SLOW_READ_MAX", "b.rs READ_MAX"]
+        );
+        let error = listed("b.rs READ_MAX SLOW_READ_MAX").unwrap_err().to_string();
+        assert!(error.starts_with("b.rs has no limit SLOW_READ_MAX"), "{error}");
     }
 
     /// A file's limits come with value, unit and explanation, wherever they stand in it.

@@ -60,6 +60,7 @@ pub(crate) fn evaluate(expression: &Expr, look: &dyn Fn(&str) -> Option<Expr>) -
             let Value::Number(number, _) = evaluate(call.args.first()?, look)? else { return None };
             let number = u64::try_from(number).ok()?;
             let time = match function.path.segments.last()?.ident.to_string().as_str() {
+                "from_hours" => Duration::from_secs(number.checked_mul(3600)?),
                 "from_secs" => Duration::from_secs(number),
                 "from_millis" => Duration::from_millis(number),
                 "from_micros" => Duration::from_micros(number),
@@ -197,6 +198,7 @@ mod tests {
             ("NUMBER_MAX", "1 << 60", "2^60"),
             ("LEFT_MIN", "-1_000", "-1,000"),
             ("ELECTION_MS_MAX", "50_000", "50 s"),
+            ("WAIT_MAX", "Duration::from_hours(24 * 2)", "48 h"),
             ("WAIT_MAX", "Duration::from_secs(3600)", "1 h"),
             ("WAIT_MAX", "Duration::from_millis(1500) * 2", "3 s"),
             ("WAIT_MAX", "Duration::from_micros(200)", "200 us"),
