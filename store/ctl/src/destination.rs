@@ -157,7 +157,9 @@ impl Destination {
         }
         let Some(file) = &self.file else { return String::new() };
         let file = command_line::quote(&file.to_string_lossy());
-        format!("synod snapshot restore {file} FLAGS, for each member of the new cluster")
+        format!(
+            "synod snapshot restore {file} FLAGS, for each member of the new cluster (for an etcd cluster, use etcd's own `etcdutl snapshot restore`)"
+        )
     }
 }
 

@@ -45,8 +45,8 @@ pub struct Migrate {
     /// The directory of etcd's log, if etcd ran with --wal-dir
     #[arg(long, value_name = "DIR", requires = "from_dir")]
     wal_dir: Option<PathBuf>,
-    /// Use all entries of etcd's log, including those that may not be committed. This is for a
-    /// cluster that has lost its majority
+    /// Use all entries of etcd's log, including those after the saved commit index. They may be
+    /// acknowledged writes, for example after etcd was killed. Use the member with the newest log
     #[arg(long, requires = "from_dir")]
     uncommitted: bool,
     /// Switch over as soon as the copy is up to date, without a prompt
@@ -65,7 +65,7 @@ pub struct Migrate {
 }
 
 pub(super) async fn run(target: &Target, migrate: &Migrate) -> Result<ExitCode> {
-    // `--uncommitted` is for a cluster that has lost its majority, so missing members are expected.
+    // `--uncommitted` also rescues a cluster without a majority, so missing members are expected.
     let fewer = if migrate.fewer_members || migrate.uncommitted {
         FewerMembers::Intended
     } else {
@@ -114,15 +114,56 @@ fn migrate_directory(migrate: &Migrate, path: &Path, destination: &Destination) 
         store.leases().len(),
         contents.auth.users.len()
     ));
-    if holding.beyond > 0 {
-        say(&format!(
-            "{} more entries may or may not have been committed; check the other members. If none are left, --uncommitted includes these entries",
-            holding.beyond
-        ));
+    let has_peers = contents.members.values().any(|member| member.id != holding.member);
+    if has_peers || holding.beyond > 0 {
+        say(&missing_writes_warning(holding.beyond, holding.last_entry));
     }
     destination.check_members(&Vec::from_iter(contents.members.into_values()))?;
     destination.fill(store).inspect_err(|_| destination.clear())?;
     destination.commit().inspect_err(|_| destination.clear())?;
-    say(&format!("next: {}", destination.next_step()));
+    if holding.beyond > 0 {
+        say("next: do not use this copy; move it aside, and migrate again as described above");
+    } else {
+        say(&format!("next: {}", destination.next_step()));
+    }
     Ok(())
+}
+
+/// Explains why one member's directory may lack acknowledged writes, and how to keep them all.
+///
+/// etcd acknowledges a write before it saves the commit index, so the `omitted` entries may be
+/// committed even if no member says so. Revisions do not identify the newest log: a deposed leader
+/// can have the most entries.
+fn missing_writes_warning(omitted: u64, (term, index): (u64, u64)) -> String {
+    let risk = match omitted {
+        0 => "if another member has a newer log, this copy may lack acknowledged writes".to_owned(),
+        1 => "this copy omits 1 log entry, which may be an acknowledged write".to_owned(),
+        _ => format!("this copy omits {omitted} log entries, which may be acknowledged writes"),
+    };
+    format!(
+        "warning: {risk}.\n\
+         This member's log ends at term {term}, index {index}.\n\
+         To keep every acknowledged write, restart etcd and use --from. If you cannot:\n  \
+         1. Stop all etcd members. On each, run\n     \
+         `synod migrate --from-dir DIR --uncommitted --into FILE`.\n  \
+         2. Choose the member whose log ends at the highest term, then the highest index.\n  \
+         3. Restore that one file on all new members, with `synod snapshot restore`.\n\
+         Writes can still be missing if you compare fewer than a majority of the voters."
+    )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A member that omits nothing may still lag, so every warning leads to the newest whole log.
+    #[test]
+    fn the_warning_leads_to_the_newest_log() {
+        for (omitted, risk) in [(0, "a newer log"), (1, "1 log entry,"), (2, "2 log entries,")] {
+            let warning = missing_writes_warning(omitted, (3, 9));
+            for part in [risk, "term 3, index 9", "--uncommitted --into", "that one file"] {
+                assert!(warning.contains(part), "{warning}");
+            }
+        }
+    }
 }

@@ -27,8 +27,8 @@ use crate::replay::Replay;
 pub enum Until {
     /// As far as the member knows that entries are committed; to the end when it is the only voter.
     Committed,
-    /// To the end, even if no other member has the entries. This is for a cluster that has lost its
-    /// quorum.
+    /// To the end, even if no other member has the entries. The saved commit index can lag, so the
+    /// entries after it may be acknowledged writes.
     End,
 }
 
@@ -55,6 +55,9 @@ pub struct MemberData {
     /// How many entries at the end of the log were not applied, because this member did not know
     /// them to be committed.
     pub beyond: u64,
+    /// The term and the index of the log's last entry. Among a majority of the voters, the member
+    /// with the greatest pair has every committed entry (Raft, 5.4.1).
+    pub last_entry: (u64, u64),
 }
 
 impl MemberDirectory {
@@ -124,7 +127,7 @@ impl MemberDirectory {
              `member/snap/db`, can be restored like a snapshot with --skip-hash-check";
             return Err(Error::unfit(what).within(&self.wal));
         };
-        let LogSummary { metadata, state, saved } = LogSummary::read(&log)?;
+        let LogSummary { metadata, state, saved, last_entry } = LogSummary::read(&log)?;
         let (store, contents) = self.read_storage(saved)?;
         let base = contents.index;
         let entries = entries_after(&log, base)?;
@@ -161,6 +164,8 @@ impl MemberDirectory {
             contents,
             replayed: replayed as u64,
             beyond,
+            // A snapshot from the leader can be newer than all entries.
+            last_entry: last_entry.max((saved.term, saved.index)),
         })
     }
 
@@ -207,6 +212,8 @@ struct LogSummary {
     state: HardState,
     /// The last recorded snapshot at or below the commit index.
     saved: Saved,
+    /// The term and the index of the entry that was written last; zeros if there is none.
+    last_entry: (u64, u64),
 }
 
 impl LogSummary {
@@ -224,7 +231,7 @@ impl LogSummary {
                 LogItem::Metadata(found) => metadata = Some(found),
                 LogItem::State(state) => summary.state = state,
                 LogItem::Snapshot(snapshot) => snapshots.push(snapshot),
-                LogItem::Entry(_) => {}
+                LogItem::Entry(entry) => summary.last_entry = (entry.term, entry.index),
             }
             Ok(())
         })?;
@@ -379,6 +386,7 @@ mod tests {
             let holding = directory.read(until).expect("it is sound");
             assert_eq!(keys(&holding), expected, "{voters} voters, {until:?}");
             assert_eq!(holding.beyond, beyond);
+            assert_eq!(holding.last_entry, (2, 3), "entry 4 was overwritten");
             assert_eq!((holding.member, holding.cluster), (1, 9));
         }
     }

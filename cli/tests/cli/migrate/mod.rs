@@ -53,6 +53,7 @@ fn a_data_folder_of_etcd_is_read() {
         Command::new(SYNOD).arg("migrate").arg("--from-dir").arg(&folder).arg("--into").arg(&file),
     );
     assert!(status.success() && said.contains("2 users"), "{said}");
+    assert!(said.contains("`etcdutl snapshot restore`"), "{said}");
     let (status, said) = ended(Command::new(&tool).arg("hashkv").arg(&file).args(["-w", "json"]));
     assert!(
         status.success() && said.contains(&format!("\"hash\":{}", facts["hashkv"])),
