@@ -48,7 +48,9 @@ pub fn run(options: &Options) -> ExitCode {
 /// found, `decided` has only the entries known to be committed, and `everything` also has those
 /// that may be.
 fn recover(options: &Options) -> Result<()> {
-    let found = examine_or_salvage(&options.directory, options.wal_dir.as_deref())?;
+    // The message includes its cause, so the chain of sources would repeat it.
+    let found = examine_or_salvage(&options.directory, options.wal_dir.as_deref())
+        .map_err(|error| anyhow::Error::msg(error.to_string()))?;
     anyhow::ensure!(
         found.founds_clusters || options.save.is_none(),
         "--save: a new cluster cannot be created from the state of a {} member; start the member as it is, because it needs no quorum",

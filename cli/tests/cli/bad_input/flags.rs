@@ -238,6 +238,8 @@ fn folders_and_ports() {
     let data = cluster.members[0].data.display().to_string();
     let path = |name: &str| folder.path().join(name).display().to_string();
     let in_use = format!("{data}/member is in use by another process (process ");
+    let (_, said) = ended(Command::new(SYNOD).arg("recover").arg(&data));
+    assert_eq!(said.matches("is in use").count(), 1, "{said}");
     let rows = [
         (data.clone(), in_use),
         (path("file"), format!("--data-dir={}: not a directory", path("file"))),
