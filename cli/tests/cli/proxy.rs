@@ -480,4 +480,5 @@ fn tls_on_both_sides() {
     assert_eq!(four.cluster.members[0].client().read("a").expect("a read"), Some(base64("b")));
     let (status, said) = put(&[]);
     assert!(!status.success() && said.contains("certificate required"), "{said}");
+    assert!(said.contains("set --cert and --key"), "{said}");
 }

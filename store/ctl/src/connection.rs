@@ -11,7 +11,7 @@ use synod_net::{PeerSecurity, PeerTls};
 use synod_tls::client::ClientSide;
 
 use super::address::Endpoint;
-use super::errors::{Refusal, explain, no_quorum, timed_out};
+use super::errors::{Refusal, explain, no_quorum, timed_out, tls_advice};
 use super::limits::Limits;
 use super::style::Format;
 use super::target::Target;
@@ -132,11 +132,12 @@ impl Connection {
                 let all: Vec<String> = endpoints.iter().map(Endpoint::to_string).collect();
                 let reasons: Vec<String> =
                     reasons.iter().map(|reason| format!("{reason:#}")).collect();
-                return Err(timed_out(format!(
-                    "is a member running at {}? (see --endpoints): {}",
-                    all.join(", "),
-                    reasons.join("; ")
-                )));
+                let all = all.join(", ");
+                let cause = reasons.join("; ");
+                return Err(timed_out(match tls_advice(&cause) {
+                    Some(advice) => format!("cannot connect to {all}: {cause} ({advice})"),
+                    None => format!("is a member running at {all}? (see --endpoints): {cause}"),
+                }));
             }
             tokio::time::sleep(PAUSE).await;
         }

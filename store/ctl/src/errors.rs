@@ -48,9 +48,12 @@ pub(super) fn unless_supported(error: anyhow::Error, lack: &str) -> anyhow::Erro
 /// where the request may have been executed; it is empty for reads.
 pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
     match error {
-        CallError::Lost(error) => anyhow!(
-            "the connection was lost ({error:#}){undecided} (is a member still running there, and is that its client port?)"
-        ),
+        CallError::Lost(error) => {
+            let cause = format!("{error:#}");
+            let advice = tls_advice(&cause)
+                .unwrap_or("is a member still running there, and is that its client port?");
+            anyhow!("the connection was lost ({cause}){undecided} ({advice})")
+        }
         CallError::Refused(words) => {
             let (mut message, code) = words.split_once(" (gRPC code ").unwrap_or((&words, ""));
             let is_transient = is_transient(message, code);
@@ -69,6 +72,17 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
             }
             .into()
         }
+    }
+}
+
+/// Names the flags to set, if `cause` is a TLS handshake that failed for lack of them.
+pub(super) fn tls_advice(cause: &str) -> Option<&'static str> {
+    if cause.contains("tls: certificate required") {
+        Some("the server requires a client certificate: set --cert and --key")
+    } else if cause.contains("signed by an unknown CA") {
+        Some("set --cacert to the CA that signed the server's certificate")
+    } else {
+        None
     }
 }
 
