@@ -256,6 +256,21 @@ impl Catalog {
                 from.time, to.time
             ));
         }
+        // The newest state would include the change that the operator wants to undo.
+        if let Some(Range { from, .. }) = ranges.first() {
+            let first = from.revision;
+            let is_before_backup = match target {
+                Target::Time(time) => time < from.time,
+                Target::Revision(revision) => revision < first,
+                Target::Newest | Target::Point(_) => false,
+            };
+            if is_before_backup {
+                lines.push(format!(
+                    "the oldest restorable revision is {first}: use --revision {first}"
+                ));
+                return Error::Unrestorable(lines.join("\n  "));
+            }
+        }
         lines.push(match ranges.last().map(|range| range.to.revision) {
             Some(last) => {
                 format!("the newest restorable revision is {last}: use --revision {last}")
