@@ -21,6 +21,8 @@ pub(super) struct Export {
     pub(super) text: String,
     /// The number of recorded calls in `text`.
     pub(super) calls: usize,
+    /// Whether those calls include writes from before `synod demo forget`.
+    pub(super) has_kept_writes: bool,
     /// The keys of those calls.
     pub(super) keys: Vec<Vec<u8>>,
     /// The keys whose calls cannot be checked.
@@ -67,7 +69,8 @@ pub(super) fn export(history: &History, has_one_order: bool) -> Export {
 
     let header = json!({ "synod": "history", "version": 1, "model": "register", "initial": null });
     let text = [header].iter().chain(&lines).map(|line| format!("{line}\n")).collect();
-    Export { text, calls: checked.len(), keys, left_out }
+    let has_kept_writes = checked.iter().any(|call| call.began_at <= history.forgotten_at);
+    Export { text, calls: checked.len(), has_kept_writes, keys, left_out }
 }
 
 /// Operations that give keys their values from before the recording, one at each time from 0.
@@ -321,6 +324,7 @@ mod tests {
         assert_eq!(export(&history, true).calls, 0);
         get(&mut history, "free", 2);
         assert_eq!(calls(&history)[2..], ["m1-client write sold", "m3-client read free"]);
+        assert!(export(&history, true).has_kept_writes);
     }
 
     #[test]

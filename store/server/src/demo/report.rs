@@ -136,7 +136,7 @@ pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result
     };
     let is_full = cluster.history.lock().is_full();
     let ignored_reads = cluster.history.lock().ignored_reads;
-    let Export { text, calls, keys, left_out } = exported(cluster);
+    let Export { text, calls, has_kept_writes, keys, left_out } = exported(cluster);
     let mut reply = Reply::default();
     if calls == 0 {
         reply.say("There is nothing to check yet: the demo checks puts, gets and deletions of single keys.");
@@ -150,6 +150,10 @@ pub(super) async fn check(cluster: &Cluster, checker: Option<Checker>) -> Result
         } else {
             "demo heal"
         });
+    }
+    if has_kept_writes {
+        reply.say("The history begins with the last writes from before `synod demo forget`.");
+        reply.say("The demo keeps those writes to detect stale reads.");
     }
     if !left_out.is_empty() {
         let mut named = left_out[..left_out.len().min(NAMED_KEYS_MAX)].join(", ");
