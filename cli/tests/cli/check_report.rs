@@ -99,6 +99,7 @@ fn an_argument_is_a_history_or_a_file() {
     {
         let (status, said) = check(&[name]);
         assert!(status == 2 && said.starts_with(&format!("{name}: No such file")), "{said}");
+        assert_eq!(said.contains("To type a history"), name.contains(' '), "{said}");
     }
     let (status, said) = check(&["P1: w(x,1) raed(x,0)"]);
     assert!(

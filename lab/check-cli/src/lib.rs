@@ -302,6 +302,12 @@ impl Batch<'_> {
                 Ok(opened) => Box::new(opened),
                 Err(error) => {
                     self.reject(file, &error);
+                    let may_be_history = file.to_string_lossy().contains(' ');
+                    if may_be_history && error.kind() == std::io::ErrorKind::NotFound {
+                        eprintln!(
+                            "To type a history, write: synod check 'Alice: w(x,1); Bob: r(x,0)'"
+                        );
+                    }
                     return;
                 }
             }

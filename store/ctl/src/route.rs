@@ -203,7 +203,7 @@ impl Route {
         let refuses = if was_refused { "refuses" } else { "cannot answer" };
         match attempt {
             Attempt::FreshRead => anyhow!(
-                "{name} {refuses} this read: it {reach}, which is no quorum.\n\
+                "{name} {refuses} this read: it {reach}, too few for a quorum.\n\
                  Its data may be stale. Add `--consistency eventual` to read it anyway."
             ),
             Attempt::SessionRead => anyhow!(
@@ -211,7 +211,7 @@ impl Route {
                  this read must not go back in time. Ask another member, or run `synod demo heal`."
             ),
             Attempt::Write if was_refused => anyhow!(
-                "{name} refuses this write: it {reach}, which is no quorum.\n\
+                "{name} refuses this write: it {reach}, too few for a quorum.\n\
                  Nothing was written. Run `synod demo heal`, and try again."
             ),
             Attempt::Write => anyhow!("{error:#}\n{name} {reach}. `synod demo heal` repairs that."),

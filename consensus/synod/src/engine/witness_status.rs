@@ -27,7 +27,10 @@ impl<W: Send + 'static> Engine<W> {
                 name(holder)
             ),
             WitnessState::Alone(holder) => {
-                format!("ALONE: {} decides alone, and the cluster cannot lose it", name(holder))
+                format!(
+                    "ALONE: {} decides alone, and the cluster stops if that member fails",
+                    name(holder)
+                )
             }
             WitnessState::Both if status.can_lose_member => {
                 // While the witness is moved, this differs from the configured location.

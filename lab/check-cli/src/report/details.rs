@@ -35,8 +35,9 @@ pub(super) fn table(assessment: &Assessment<'_>) -> String {
         lines.push(format!("key {}: {strongest} ({operations})", history.key(key.key)));
     }
     if let Some(staleness) = &report.staleness {
+        let unit = if staleness.oldest == 1 { "tick" } else { "ticks" };
         lines.push(format!(
-            "reads: {} fresh, {} stale, the oldest by {} ticks",
+            "reads: {} fresh, {} stale, the oldest by {} {unit}",
             staleness.fresh, staleness.stale, staleness.oldest
         ));
     }

@@ -135,7 +135,7 @@ fn judge(
     if let Some(order) =
         clock.and_then(|rank| witness::by_rank(reads_from, &Readers::of(reads_from), rank))
     {
-        return Ok(Judgement::Order(order, "the order of calls, verified"));
+        return Ok(Judgement::Order(order, "a valid order, verified"));
     }
     let analysis = Analysis::of(reads_from, budget)?;
     if let Some(found) = weak_causal(&analysis) {
