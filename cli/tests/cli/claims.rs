@@ -60,6 +60,7 @@ fn cap_gives_something_up() {
     let weakened: Vec<&str> = rows.iter().filter_map(|row| row["weakened"].as_str()).collect();
     assert_eq!(weakened[..4], ["availability"; 4]);
     assert_eq!(weakened[4..], ["partition", "availability"]);
+    assert!(told.to_string().contains("avoids the partition"), "{told}");
     // Both directions of the seven pairs of members on different sides.
     assert!(rows[4]["switches"] == 14 && rows[5]["switches"] == 0, "{}", rows[4]["switches"]);
     assert!(rows.iter().all(|row| row["lost"] == 0));

@@ -165,13 +165,16 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
     let broken: Vec<String> = rows.iter().filter(|row| !row.holds()).map(complaint).collect();
     let count = |what: Weakened| rows.iter().filter(|row| row.weakened == what).count();
     let both = rows.iter().filter(|row| row.gives_up_both()).count();
-    let found = format!(
+    let mut found = format!(
         "of {} rows, {} give up availability, {} consistency and {both} both; none keeps both during the \
          partition.",
         rows.len(),
         count(Weakened::Availability) - both,
         count(Weakened::Consistency)
     );
+    if count(Weakened::Partition) > 0 {
+        found.push_str(" The row with two networks avoids the partition by switching networks.");
+    }
     let mut table = Table::new(
         "",
         &[
@@ -214,8 +217,10 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
         "writes acknowledged before the healing that are newer than their key's final value; later writes \
          of the key hide a loss"
     } else {
-        "acknowledged writes, each of its own key, that no member has at the end"
+        "acknowledged writes that no member has at the end; each write uses a new key"
     };
+    let has_pbft = rows.iter().any(|row| row.protocol.starts_with("pbft"));
+    let pbft = if has_pbft { " PBFT needs more than two thirds of the members." } else { "" };
     let sizes = [members / 2 + 1, members - members / 2 - 2, 1];
     let mut command = "synod cap".to_owned();
     if let Some(protocol) = &options.protocol {
@@ -238,12 +243,13 @@ fn sheet(options: &Options, rows: &[Row]) -> Sheet {
         tables: vec![table],
         notes: vec![
             format!(
-                "{members} {kind} members are partitioned into groups of {}, {} (with the leader) and {}; \
+                "{members} {kind} members are partitioned into groups of {} (majority), {} (minority, \
+                 with the old leader) and {} (alone); \
                  then the network heals. For each group, a cell shows the share of the reads and of the \
                  writes that were answered during the partition. The median read time is from the fastest \
                  group. The observed level is the checker's verdict on the whole run, including final local \
-                 reads once the healed cluster is quiet. Lost writes are {lost}. PBFT needs more than two \
-                 thirds of the members.",
+                 reads once the healed cluster is quiet. Lost writes are {lost}. A row gives up both if \
+                 some requests get no answer and the history is not linearizable.{pbft}",
                 sizes[0], sizes[1], sizes[2]
             ),
             networks_note(options, rows),
@@ -260,12 +266,12 @@ fn networks_note(options: &Options, rows: &[Row]) -> String {
     let method = if options.real {
         "Each member has a peer URL on each network."
     } else {
-        "The probes that detect a broken network are modelled, and the server's own code judges them. The \
+        "Members detect the broken network with simulated probes. The \
          control row has no probes, so it cannot switch."
     };
     format!(
         "With two networks, the same partition hits the one in use, and {switches} connections switched to \
-         the other. {method} All other rows fail if a read sees a write from across the partition."
+         the other. {method} For all other rows, the experiment verifies that no read sees a write from across the partition."
     )
 }
 

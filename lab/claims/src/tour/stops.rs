@@ -90,7 +90,8 @@ pub(super) static STOPS: &[Stop] = &[
         chinese: "线性一致性、强一致性",
         background: "A linearizable store acts like a single copy. Each operation takes effect at one \
             instant between its request and its reply, its linearization point. So a read after a finished \
-            write must see that write. This level is also called strong, atomic or strict consistency.",
+            write must see that write. This level is also called strong or atomic consistency. Some \
+            texts call it strict consistency; others use that name for a stronger level.",
         question: "Client P1 writes x=1. Then client P2 reads x at a replica that missed the write. Does a \
             linearizable read return 1?",
         why: "For a linearizable read, the replica asks the leader how far the log is committed, and waits \
@@ -159,7 +160,7 @@ pub(super) static STOPS: &[Stop] = &[
         question: "Can asynchronous replication lose an acknowledged write?",
         why: "An asynchronous primary acknowledges writes that only it has, and they are lost with it. A \
             synchronous primary loses none, but it waits for every backup. So one crashed backup blocks all \
-            writes until that backup is removed.",
+            writes until that backup is removed. For failover by election, see the stop on Raft.",
         deeper: "synod window --protocol primary-backup-async --seconds 3",
         lesson: "replication";
         replication::lose_the_primary => replication::losses
@@ -243,7 +244,8 @@ pub(super) static STOPS: &[Stop] = &[
         why: "Each acceptor stores its highest promise (minProposal), and the last ballot and value that it \
             accepted (acceptedProposal, acceptedValue). Any two majorities share an acceptor, so phase 1 \
             always reveals a value that may have been chosen. The proposer must then propose that value \
-            instead of its own.",
+            instead of its own. If acceptors report different values, it takes the value with the \
+            highest ballot.",
         deeper: "synod simulate --protocol paxos --seconds 10 --trace paxos.html",
         lesson: "paxos";
         paxos::propose_after_a_crash => paxos::first_phase
@@ -267,8 +269,8 @@ pub(super) static STOPS: &[Stop] = &[
         title: "Raft: leader election",
         chinese: "Raft 算法、领导者选举",
         background: "A Raft replica is a leader, a follower or a candidate. Time is divided into numbered \
-            terms, each with at most one leader; the term acts as a logical clock. A follower that hears no \
-            heartbeat until its random timeout becomes a candidate. It starts the next term, and sends \
+            terms, each with at most one leader; the term acts as a logical clock. If a follower hears no \
+            heartbeat within a random timeout, it becomes a candidate. It starts the next term, and sends \
             RequestVote, a remote procedure call (RPC). The votes of a majority make it the leader.",
         question: "n3 has missed the committed entry x. The leader crashes, and n3 asks for votes first. \
             Does n3 win under Raft?",

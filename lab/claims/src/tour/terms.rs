@@ -224,6 +224,7 @@ mod tests {
             ("拜占庭", "generals pbft"),
             ("可用性", "cap nines"),
             ("linear", "linearizable"),
+            ("consistency levels", "linearizable sequential causal eventual"),
             ("1 2", ""),
             ("", ""),
             ("算法 ?", "paxos multipaxos raft"),
