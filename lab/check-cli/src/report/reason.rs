@@ -220,7 +220,7 @@ fn rule(level: Level, of_transactions: bool) -> &'static str {
             "This level needs one order of all transactions that keeps the order within each process."
         }
         Level::Linearizable => {
-            "Linearizability needs an operation to see all writes that ended before it began."
+            "Linearizability needs an operation to see all writes completed before it began."
         }
         Level::Sequential => {
             "Sequential consistency needs one order of all operations that keeps the order within each process."
