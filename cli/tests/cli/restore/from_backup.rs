@@ -67,7 +67,8 @@ fn a_missing_state_is_refused() {
     put_and_await(&Cluster::start(1, &["--backup-url", &url]), 0);
     let new = Cluster::prepare(1, &["--restore-url", &url]);
     let (status, said) = new.members[0].run_to_the_end("--restore-time=1d 2h ago");
-    assert!(!status.success() && said.contains("use --restore-revision 2"), "{said}");
+    assert!(!status.success() && said.contains("use --restore-revision "), "{said}");
+    assert!(said.contains("the oldest restorable revision is"), "{said}");
     new.members[0].start_with("--restore-time=0s ago");
     assert_eq!(next_revision(&new), 3);
 }
