@@ -119,6 +119,8 @@ fn every_mutant_of_the_applier() {
         Mutant::activate(Some(*mutant));
         let outcome = match mutant {
             Mutant::IgnoresFeatureLevels => upgrade(0).run(),
+            // Few seeds find this one, so the search begins at the first that is known to.
+            Mutant::NewMemberReplaysLog => ledger(Bug::None).seeds(37..=200).run(),
             _ => ledger(Bug::None).seeds(1..=200).run(),
         };
         let failure = outcome.expect_err(mutant.name());

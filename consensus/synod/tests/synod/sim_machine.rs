@@ -50,7 +50,10 @@ fn command(rng: &mut Rng) -> Command {
 }
 
 fn passes<P: Simulate>() {
+    // The gate of `just prove` sets this variable.
+    let seeds = if std::env::var_os("SYNOD_FULL").is_some() { 20 } else { 8 };
     let summary = Simulation::new(Map::default, command)
+        .seeds(1..=seeds)
         .invariant(|map| map.values.len() <= 16)
         .model(BTreeMap::new(), |map, command| match command {
             Command::Put(key, value) => map.insert(key, value),
