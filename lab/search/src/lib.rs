@@ -19,7 +19,7 @@
 //! A violation comes with a script that `synod simulate script` and the playground can play.
 //!
 //! A search that passes is not a proof. It says nothing about schedules beyond its bounds, or
-//! between its large steps. `docs/reference/search.md` lists the bounds, and what they leave out.
+//! between its large steps. `docs/reference/search.md` says what the bounds leave out.
 //!
 //! Read the files in this order:
 //!

@@ -128,6 +128,8 @@ impl MemberDirectory {
             return Err(Error::unfit(what).within(&self.wal));
         };
         let LogSummary { metadata, state, saved, last_entry } = LogSummary::read(&log)?;
+        // A snapshot from the leader can be newer than all entries.
+        let last_entry = last_entry.max((saved.term, saved.index));
         let (store, contents) = self.read_storage(saved)?;
         let base = contents.index;
         let entries = entries_after(&log, base)?;
@@ -164,8 +166,7 @@ impl MemberDirectory {
             contents,
             replayed: replayed as u64,
             beyond,
-            // A snapshot from the leader can be newer than all entries.
-            last_entry: last_entry.max((saved.term, saved.index)),
+            last_entry,
         })
     }
 
