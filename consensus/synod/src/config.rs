@@ -255,6 +255,9 @@ impl Config {
     /// After the permanent loss of a majority: this node continues as the only member, with its
     /// whole log. Commands that only the others had are lost. Use it for one start of one node.
     /// Only with Raft.
+    ///
+    /// Move the other nodes' data away first. If a majority of them starts again with its data, it
+    /// can acknowledge commands until it learns of this cluster, and those commands are lost.
     pub fn force_new_cluster(self) -> Config {
         Config { is_forced: true, ..self }
     }
