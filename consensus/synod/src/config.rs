@@ -133,8 +133,8 @@ impl Config {
     /// A start without data then waits for a leader. In a new cluster it waits for *all* founders,
     /// because a missing founder may have the data. Not with Basic Paxos.
     ///
-    /// An only founder knows no peer, so without its data it may found a second cluster. Once the
-    /// cluster has grown, start that node with [`Config::join`].
+    /// A single founder has no peer addresses. After losing its data, it can create a second
+    /// cluster. Once the cluster has grown, start that node with [`Config::join`].
     pub fn auto_replace(self) -> Config {
         Config { replaces_itself: true, ..self }
     }

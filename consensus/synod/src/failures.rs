@@ -36,9 +36,15 @@ pub(crate) fn kind_of(error: &io::Error) -> ErrorKind {
 
 /// Why a node has stopped permanently, and what to do.
 pub(crate) fn with_remedy(why: Exclusion) -> String {
+    let other_cause = match why {
+        Exclusion::OtherHistory(_) => {
+            ". If the founders were restored from different backups, restore them all from the same backup"
+        }
+        _ => "",
+    };
     ErrorKind::Removed.label(format!(
         "{why}. Its files are kept. Put its newest data directory back; or remove it from the \
-         cluster, and add a node with a new ID"
+         cluster, and add a node with a new ID{other_cause}"
     ))
 }
 
@@ -53,4 +59,18 @@ pub(crate) fn data_lost(id: u64, directory: &Path) -> Error {
 /// The error of a start that cannot read or write its data directory.
 pub(crate) fn unusable(directory: &Path, error: io::Error) -> Error {
     Error::Start(ErrorKind::Disk.caused_by(format!("cannot use {}", directory.display()), error))
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::NodeId;
+
+    use super::{Exclusion, with_remedy};
+
+    /// Only a conflict of histories names different backups as a cause.
+    #[test]
+    fn another_history_names_different_backups() {
+        assert!(with_remedy(Exclusion::OtherHistory(NodeId(1))).contains("different backups"));
+        assert!(!with_remedy(Exclusion::Removed(NodeId(1))).contains("different backups"));
+    }
 }

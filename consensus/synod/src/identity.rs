@@ -217,7 +217,7 @@ async fn ask_cluster(
         Ok(())
     };
     let deadline = Instant::now() + LISTEN_FIRST + config.settings()?.request_timeout;
-    let explain = |obstacle| explain(&config, &own, deadline, obstacle);
+    let explain = |obstacle| explain(&config, &own, past, deadline, obstacle);
     let Admission::Listed(page, id) = candidate.arrive(port, check, explain).await? else {
         return Ok(config.with_admission(Admitted::default()));
     };
@@ -294,6 +294,7 @@ fn check_cluster(
 fn explain(
     config: &Config,
     own: &Address,
+    past: Past,
     deadline: Instant,
     obstacle: Obstacle,
 ) -> Result<String, Error> {
@@ -306,7 +307,9 @@ fn explain(
             )));
         }
         Obstacle::NotWanted => {
-            return Err(Error::Start(ErrorKind::Removed.label(format!(
+            // A new node has no membership to lose.
+            let kind = if past == Past::MustJoin { ErrorKind::Never } else { ErrorKind::Removed };
+            return Err(Error::Start(kind.label(format!(
                 "the cluster has no member at {}; add it with `add_learner`, or start the members \
                  with `accept_joins`",
                 own.authority()

@@ -214,7 +214,7 @@ impl Replicated {
         let needed = commands.level;
         if let Some(id) = self.member_below_level(needed) {
             return Receipt::Refused(Error::Refused(format!(
-                "the command needs feature level {needed}, which node {id} does not know; upgrade that node, or remove it"
+                "the command needs feature level {needed}, which node {id} does not know; upgrade that node to a program whose `FEATURE_LEVEL` is at least {needed}, or remove the node. If it runs your newest program, raise `FEATURE_LEVEL`"
             )));
         }
         // An empty group only switches the cluster to the named format.

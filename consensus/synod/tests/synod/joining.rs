@@ -58,7 +58,9 @@ async fn an_added_node_needs_one_address() {
     let first = Node::start(site.config(1), ledger(&site, 1)).await.unwrap();
     first.propose(5).await.unwrap();
     let start = async |config| Node::start(config, ledger(&site, 2)).await;
-    fails_with(start(joiner(&site, 2, 1)).await, &["add_learner"]);
+    let refused = start(joiner(&site, 2, 1)).await;
+    assert_eq!(refused.as_ref().err().map(Error::kind), Some(ErrorKind::Never));
+    fails_with(refused, &["add_learner"]);
     first.add_learner(20, &site.0[1]).await.unwrap();
     fails_with(start(joiner(&site, 2, 1).cluster_name("other")).await, &["cluster_name"]);
 

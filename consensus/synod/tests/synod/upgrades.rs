@@ -24,7 +24,10 @@ async fn a_command_is_refused_until_all_nodes_can_read_it() {
     let mut outcomes =
         join_all([0, 5].map(|fee| new.propose(NewCommand::Add { amount: 1, fee }))).await;
     fails_with(outcomes.remove(1), &["refused", "OldCommand", "`fee`"]);
-    fails_with(new.propose(NewCommand::Negate).await, &["refused", "feature level 1"]);
+    fails_with(
+        new.propose(NewCommand::Negate).await,
+        &["refused", "feature level 1", "raise `FEATURE_LEVEL`"],
+    );
     assert_eq!((outcomes.remove(0), old[0].read(|it| it.0).await), (Ok(31), Ok(31)));
 
     old.clear();
