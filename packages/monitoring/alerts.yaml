@@ -21,10 +21,14 @@ groups:
           description: "Check that the other members run, and the network between this member and their peer ports (docs/failover.md)."
           runbook: docs/runbooks.md#synodmemberisolated
       - alert: SynodMajorityAtRisk
+        # Only voters count. A target that is down keeps its last reported role for seven days.
         expr: |
-          sum by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"})
-            <= floor(count by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"}) / 2) + 1
-            and count by (job, namespace, app_kubernetes_io_instance) (up{job=~".*(synod|etcd).*"}) > 2
+          sum by (job, namespace, app_kubernetes_io_instance) (
+              up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1)
+            <= floor(count by (job, namespace, app_kubernetes_io_instance) (
+              up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1) / 2) + 1
+            and count by (job, namespace, app_kubernetes_io_instance) (
+              up{job=~".*(synod|etcd).*"} unless last_over_time(etcd_server_is_learner{job=~".*(synod|etcd).*"}[7d]) == 1) > 2
         for: 3m
         labels: {severity: critical}
         annotations:
@@ -121,6 +125,13 @@ groups:
           summary: "{{ $labels.instance }} uses {{ $value | humanizePercentage }} of its quota; at 100 % writes are refused"
           description: "Compact the history, or raise --quota-backend-bytes."
           runbook: docs/runbooks.md#synodquotanearlyused
+      - alert: SynodAlarmActive
+        expr: max by (job, namespace, app_kubernetes_io_instance, alarm) (synod_alarm_active{job=~".*(synod|etcd).*"}) == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "{{ $labels.job }}: the {{ $labels.alarm }} alarm is active, and the cluster refuses writes"
+          runbook: docs/runbooks.md#synodalarmactive
       - alert: SynodFilesNearlyUsed
         expr: process_open_fds{job=~".*(synod|etcd).*"} / process_max_fds{job=~".*(synod|etcd).*"} > 0.8
         for: 10m

@@ -67,6 +67,9 @@ fn futile_writes_raise_no_alarm() {
 
     assert!(cluster.members[0].client().call("/v3/kv/put", &put("other", LARGE_BYTES)).is_err());
     assert!(has_alarm(&cluster));
+    let member = &cluster.members[0];
+    assert_eq!(member.metric(r#"synod_alarm_active{alarm="NOSPACE"}"#), Some(1));
+    assert_eq!(member.metric(r#"synod_alarm_active{alarm="CORRUPT"}"#), Some(0));
 }
 
 /// Concurrent puts fit when they are proposed, but the second exceeds both quotas when it is

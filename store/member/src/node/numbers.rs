@@ -5,6 +5,7 @@ use std::sync::atomic::Ordering::Relaxed;
 use synod_core::{Lineage, Managed, Role};
 use synod_front::metrics::{Kind, Page};
 use synod_front::unlabelled;
+use synod_kv::op::AlarmKind;
 use synod_net::PeerNumbers;
 
 use super::shared::Shared;
@@ -92,6 +93,16 @@ pub(super) fn write(shared: &Shared, page: &mut Page) {
         counter "synod_values_block_reads_total" = values.blocks_read;
         /// Blocks of values that could not be read, or were damaged.
         counter "synod_values_read_failures_total" = values.reads_failed;
+    }
+
+    page.family(
+        "synod_alarm_active",
+        Kind::Gauge,
+        "Whether the alarm is active in the cluster. 1 if so, 0 otherwise.",
+    );
+    for (kind, name) in [(AlarmKind::NoSpace, "NOSPACE"), (AlarmKind::Corrupt, "CORRUPT")] {
+        let is_active = shared.store.read().alarms().iter().any(|alarm| alarm.kind == kind);
+        page.sample("synod_alarm_active", &[("alarm", name)], flag(is_active));
     }
 
     let head = shared.store.read().lineage().and_then(Lineage::head);
