@@ -95,6 +95,9 @@ fn hint_for(error: &clap::Error) -> Option<&'static str> {
     if protocol_name(&typed).is_some() {
         return Some(PROTOCOL_HINT);
     }
+    if typed == "mutants" {
+        return Some("`synod simulate mutants` needs a build with `--features mutants`");
+    }
     if !crate::help::is_about_top_level(error) {
         return None;
     }

@@ -49,7 +49,7 @@ fn eventual_verdict(have_converged: bool) -> Verdict {
     if have_converged {
         return Verdict::holds();
     }
-    let progress = "the members have not converged yet".to_owned();
+    let progress = "the members have not converged yet, or were not compared".to_owned();
     Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress })
 }
 

@@ -118,6 +118,8 @@ fn common_mistakes_get_a_hint_and_the_help_begins_with_the_tour() {
         ("synod --protocol pbft", "synod demo --protocol pbft"),
         ("synod put seat free --protocol=pbft", "synod demo --protocol pbft"),
         ("synod demo pbft", "synod demo --protocol pbft"),
+        ("synod demo --protocol primary-backup-async", "--replication async"),
+        ("synod mutants", "--features mutants"),
         ("synod cut m3", "synod demo cut m3"),
     ] {
         assert_has(&shell.fail(line), expected);

@@ -12,7 +12,7 @@ use crate::flow::{LeaderBased as _, Requests};
 
 /// The error for linearizable reads when a failover may have lost writes that the client has seen.
 pub(super) const LOSS: &str = "asynchronous primary-backup: a failover may have lost acknowledged writes, so linearizable reads are \
- refused; read with serializable consistency, or restart the members with --after-loss serve to accept \
+ refused; read with serializable consistency (--consistency=s), or restart the members with --after-loss serve to accept \
  the loss";
 
 impl PrimaryBackup {

@@ -187,7 +187,7 @@ fn sheet(
         verdict,
         tables: vec![schedules, rounds, others],
         notes: vec![
-            "The search follows the proof: it always delivers the oldest message, after the fewest others that keep \
+            "The search follows the proof: it picks the oldest message. Before that message, it delivers as few others as needed to keep \
              both decisions possible. It stops when a configuration repeats, apart from its round numbers. Every \
              message arrives, so the schedule is fair. `--json` and the page list each step."
                 .to_owned(),

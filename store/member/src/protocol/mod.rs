@@ -273,7 +273,13 @@ pub fn is_spelling_of(typed: &str, name: &str) -> bool {
 pub fn find(name: &str) -> Result<&'static ServedProtocol, ConfigError> {
     PROTOCOLS.iter().find(|served| is_spelling_of(name, served.row.name)).ok_or_else(|| {
         let names: Vec<_> = PROTOCOLS.iter().map(|served| served.row.name).collect();
-        ConfigError::new(format!("--protocol={name}: expected {}", names.join(", ")))
+        // The laboratory has a name of its own for this mode.
+        let hint = if name == "primary-backup-async" {
+            "; use --protocol primary-backup --replication async"
+        } else {
+            ""
+        };
+        ConfigError::new(format!("--protocol={name}: expected {}{hint}", names.join(", ")))
     })
 }
 
