@@ -214,7 +214,8 @@ impl Ledger {
         if (expected.at, expected.id, expected.payload) != (applied.at, applied.id, applied.payload)
         {
             let evidence = format!(
-                "{node:?} applies {:?} at {:?} as command {}, {:?} applied {:?} at {:?}",
+                "{node:?} applies {:?} at {:?} as command {}, but {:?} applied {:?} at {:?} as that \
+                 command (@ marks a position in the log)",
                 applied.id, applied.at, applied.count, known.first, expected.id, expected.at
             );
             return Err(("agreement", evidence));

@@ -118,7 +118,7 @@ fn sheet(
     }
     let mut rounds = Table::new(
         "Remedy: randomization (Ben-Or). Rounds until the first decision",
-        &["replicas", "measured", "expected", "runs: worst"],
+        &["replicas", "measured", "expected", "runs: most rounds"],
     );
     for coin in coins {
         if !coin.agrees() {

@@ -154,7 +154,7 @@ pub(super) fn flp(runs: &[Schedule; 2]) -> Answer {
     Answer {
         reply: yes_or_no(matches!(runs[0], Schedule::Endless(_))),
         findings: sketched_findings(setups, runs, describe, sketch),
-        sketch_key: "One lap of the loop, from the top. o sends, < and > receive.",
+        sketch_key: "One lap; it begins with replies to the last. o sends, < and > receive.",
         picture: pictures::cards(frames, caption, &[]),
     }
 }

@@ -340,7 +340,8 @@ pub(super) static STOPS: &[Stop] = &[
         background: "Practical Byzantine Fault Tolerance runs 3f + 1 replicas, of which f may lie; here f is \
             1. The primary proposes a request for each position of the log (PrePrepare). The backups tell \
             everybody what they were told (Prepare). A replica that sees 2f + 1 replicas agree says so \
-            (Commit). Here clients send the requests north and south.",
+            (Commit). Here clients send the requests north and south. Both are real: the lie is to \
+            propose both for the same position.",
         question: "The primary tells its backups different things. Do the three honest replicas still reach \
             the same decisions?",
         why: "A decision needs 2f + 1 matching Commits, and is then final. It cannot wait for more, because \
