@@ -1,6 +1,6 @@
 //! Clusters in one process, with real sockets and files.
 
-use std::net::TcpListener;
+use std::net::Ipv4Addr;
 use std::path::Path;
 use std::time::Duration;
 
@@ -8,18 +8,30 @@ use futures_util::future::join_all;
 use synod::protocol::Described;
 use synod::{Config, DiskStateMachine, Node};
 use tempfile::TempDir;
+use tokio::net::TcpSocket;
 
 /// The addresses of four nodes, and a directory for their data.
-pub(crate) struct Site(pub(crate) Vec<String>, pub(crate) TempDir, usize);
+pub(crate) struct Site(
+    pub(crate) Vec<String>,
+    pub(crate) TempDir,
+    usize,
+    #[expect(dead_code, reason = "they reserve the ports")] [TcpSocket; 4],
+);
+
+/// Binds a port without listening. Linux lets a node bind it too, but gives it to no other test and
+/// to no outgoing connection, even while that node is down.
+fn reserve_port() -> TcpSocket {
+    let socket = TcpSocket::new_v4().unwrap();
+    socket.set_reuseaddr(true).unwrap();
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into()).unwrap();
+    socket
+}
 
 impl Site {
     pub(crate) fn with_founders(founders: usize) -> Site {
-        let ports = [(); 4].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
-        Site(
-            ports.map(|port| port.local_addr().unwrap().to_string()).into(),
-            tempfile::tempdir().unwrap(),
-            founders,
-        )
+        let ports = [(); 4].map(|()| reserve_port());
+        let addresses = ports.iter().map(|port| port.local_addr().unwrap().to_string()).collect();
+        Site(addresses, tempfile::tempdir().unwrap(), founders, ports)
     }
 
     pub(crate) fn config(&self, id: u64) -> Config {
