@@ -51,7 +51,7 @@ fn command(rng: &mut Rng) -> Command {
 
 fn passes<P: Simulate>() {
     // The gate of `just prove` sets this variable.
-    let seeds = if std::env::var_os("SYNOD_FULL").is_some() { 20 } else { 8 };
+    let seeds = if std::env::var_os("SYNOD_FULL").is_some() { 20 } else { 11 };
     let summary = Simulation::new(Map::default, command)
         .seeds(1..=seeds)
         .invariant(|map| map.values.len() <= 16)
