@@ -196,6 +196,8 @@ fn a_failed_run_opens_before_its_violation() {
     browser.until("queue.then(() => game.at === game.lines.length)");
     let evidence = browser.eval("$('evidence').textContent");
     let reported = String::from_utf8_lossy(&output.stdout);
+    // The terminal's report wraps long lines.
+    let reported = reported.split_whitespace().collect::<Vec<_>>().join(" ");
     assert!(
         evidence.as_str().is_some_and(|text| !text.is_empty() && reported.contains(text)),
         "{evidence}\n{reported}"
