@@ -491,3 +491,38 @@ fn usage_by_prefix() {
     assert_eq!(seen.last().expect("a line"), "Only the keys that this user may read are counted.");
     assert_eq!(lines(&["--user=root:secret", "usage", "--recent=3"]), expected);
 }
+
+/// Commands that inspect a cluster succeed, but warn of what their result leaves out: a member that
+/// was not asked, endpoints of different clusters, and the alarm of a migration.
+#[test]
+fn a_good_result_does_not_hide_a_problem() {
+    let warnings = |shell: &Shell, words: &[&str]| {
+        let output = shell.run(words);
+        let said = String::from_utf8_lossy(&output.stderr).into_owned();
+        assert!(output.status.success(), "{words:?}: {said}");
+        said
+    };
+    let cluster = Cluster::start(1, &[]);
+    let shell = Shell::of(&cluster);
+    assert_eq!(warnings(&shell, &["hashkv", "--cluster"]), "");
+
+    let other = Cluster::start(1, &[]);
+    let both = Shell { endpoints: format!("{},{}", cluster.endpoints(), other.endpoints()) };
+    assert!(warnings(&both, &["hashkv"]).contains("different clusters"));
+
+    let absent = format!("--peer-urls=http://127.0.0.1:{}", free_ports(1)[0]);
+    shell.says(&["member", "add", "absent", "--learner", &absent]);
+    for words in [
+        &["hashkv", "--cluster"][..],
+        &["status", "--cluster"],
+        &["endpoint", "health", "--cluster"],
+    ] {
+        assert!(warnings(&shell, words).contains("is not asked"), "{words:?}");
+    }
+
+    let alarm = json!({ "action": "ACTIVATE", "memberID": "495958519652", "alarm": "CORRUPT" });
+    other.members[0].client().call("/v3/maintenance/alarm", &alarm).expect("raised");
+    assert!(
+        warnings(&Shell::of(&other), &["alarm", "list"]).contains("`synod migrate` has raised")
+    );
+}

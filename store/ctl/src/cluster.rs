@@ -1,5 +1,6 @@
 //! The commands `compact`, `hashkv`, `alarm` and `member`.
 
+use std::collections::BTreeSet;
 use std::process::ExitCode;
 
 use anyhow::{Result, bail};
@@ -12,6 +13,7 @@ use super::change::change;
 use super::connection::Connection;
 use super::print::{self, say};
 use super::selection::{EndpointSelection, all_of, ask_each};
+use super::source::MIGRATION_MEMBER_ID;
 use super::style::{Format, Style};
 
 /// `synod compact`
@@ -67,6 +69,7 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
         &pb::StatusRequest {},
     )
     .await;
+    warn_of_several_clusters(&statuses);
     let revisions =
         statuses.iter().filter_map(|(_, answer)| Some(answer.header.as_ref()?.revision));
     let Some(revision) = revisions.min() else { return Ok(ExitCode::FAILURE) };
@@ -87,6 +90,26 @@ pub(super) async fn hash_kv(connection: &Connection, hash: &HashKv) -> Result<Ex
         );
     }
     Ok(all_of(answers.len(), &endpoints))
+}
+
+/// Warns if the endpoints belong to different clusters, whose hashes may agree only because one
+/// cluster has few revisions. It is no error: a user may compare a restored copy with its source.
+fn warn_of_several_clusters(statuses: &[(String, pb::StatusResponse)]) {
+    let mut clusters = BTreeSet::new();
+    let mut descriptions = Vec::new();
+    for (endpoint, status) in statuses {
+        let Some(header) = &status.header else { continue };
+        clusters.insert(header.cluster_id);
+        let cluster = print::hex(header.cluster_id);
+        descriptions
+            .push(format!("{endpoint} is in cluster {cluster}, at revision {}", header.revision));
+    }
+    if clusters.len() > 1 {
+        eprintln!(
+            "warning: the endpoints belong to different clusters: {}",
+            descriptions.join("; ")
+        );
+    }
 }
 
 /// Returns two endpoints whose hashes prove that their histories differ.
@@ -168,6 +191,14 @@ pub(super) async fn alarm(connection: &Connection, alarm: &Alarm) -> Result<Exit
         vec![print::hex(raised.member_id), raised.alarm().as_str_name().to_owned()]
     };
     print::rows(connection.format, &["member", "alarm"], answer.alarms.iter().map(row).collect());
+    let is_migrating = answer.alarms.iter().any(|raised| raised.member_id == MIGRATION_MEMBER_ID);
+    if is_migrating && matches!(alarm, Alarm::List) {
+        eprintln!(
+            "note: `synod migrate` has raised the alarm of {} to stop writes; no data is damaged. \
+             Disarm it only to cancel the migration, because later writes are not copied",
+            print::hex(MIGRATION_MEMBER_ID)
+        );
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -6,6 +6,7 @@ use anyhow::Result;
 use clap::Args;
 use prost::Message;
 use synod_api::Method;
+use synod_api::etcdserverpb as pb;
 
 use super::address::Endpoint;
 use super::connection::Connection;
@@ -27,7 +28,7 @@ impl EndpointSelection {
         }
         let members = connection.members().await?;
         if !Style::get().is_etcdctl {
-            return Ok(members.iter().filter_map(Endpoint::of_member).collect());
+            return Ok(endpoints_of(&members));
         }
         // etcdctl asks at every URL of a member.
         members
@@ -36,6 +37,23 @@ impl EndpointSelection {
             .map(|url| Endpoint::parse(url))
             .collect()
     }
+}
+
+/// Returns one endpoint for each member. It warns of a member that has none, because the command
+/// could otherwise report a healthy cluster without having asked that member.
+fn endpoints_of(members: &[pb::Member]) -> Vec<Endpoint> {
+    let mut endpoints = Vec::new();
+    for member in members {
+        match Endpoint::of_member(member) {
+            Some(endpoint) => endpoints.push(endpoint),
+            None => eprintln!(
+                "warning: member {} is not asked, because it has not published a client URL; \
+                 it may never have reached this cluster (see `synod member list`)",
+                print::hex(member.id)
+            ),
+        }
+    }
+    endpoints
 }
 
 /// Sends a `Status` or `HashKV` request to one endpoint after the other. Prints the error of an

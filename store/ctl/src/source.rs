@@ -23,7 +23,7 @@ use super::print::{self, say};
 use super::session::Session;
 
 /// The alarm that stops writes carries this number in place of a member id: "synod" in ASCII.
-const MARK: u64 = 0x73_796e_6f64;
+pub(super) const MIGRATION_MEMBER_ID: u64 = 0x73_796e_6f64;
 /// The interval of progress messages.
 const REPORT_EVERY: Duration = Duration::from_secs(2);
 /// The time for which `migrate` retries an unavailable source, unless `--command-timeout` is
@@ -172,7 +172,7 @@ impl<'a> Source<'a> {
         let status = status.map_err(name_the_role)?;
         // Alarms are in protobuf's text format, whose spacing varies, so compare only the first
         // word.
-        let mark = format!("memberID:{MARK}");
+        let mark = format!("memberID:{MIGRATION_MEMBER_ID}");
         let is_ours = |error: &String| error.split_whitespace().next() == Some(&mark);
         if status.errors.iter().any(|error| error.contains("CORRUPT") && !is_ours(error)) {
             bail!(
@@ -192,7 +192,7 @@ impl<'a> Source<'a> {
     pub(super) async fn stop_writes(&mut self, action: AlarmAction) -> Result<()> {
         let request = pb::AlarmRequest {
             action: action.into(),
-            member_id: MARK,
+            member_id: MIGRATION_MEMBER_ID,
             alarm: pb::AlarmType::Corrupt.into(),
         };
         self.session.call::<pb::AlarmResponse>(Method::Alarm, &request).await.map(drop)
