@@ -64,9 +64,24 @@ pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
     } else {
         ""
     };
+    let learner = learner_flag(settings);
+    let promotion = if settings.witness.url.is_some() && !settings.serving.calls.is_read_replica {
+        ", then promote it (etcdctl member promote)"
+    } else {
+        ""
+    };
     format!(
         "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} \
-         --peer-urls=...), and start it on an empty directory with \
-         --initial-cluster-state=existing{automatic}"
+         {learner}--peer-urls=...), and start it on an empty directory with \
+         --initial-cluster-state=existing{promotion}{automatic}"
     )
+}
+
+/// The flag `--learner` with a space after it, if `member add` needs it for this member.
+///
+/// A read replica must not get a vote. And if one member of a pair with a witness is added as a
+/// voter, writes stop until it runs.
+pub(crate) fn learner_flag(settings: &Settings) -> &'static str {
+    let joins_as_learner = settings.serving.calls.is_read_replica || settings.witness.url.is_some();
+    if joins_as_learner { "--learner " } else { "" }
 }

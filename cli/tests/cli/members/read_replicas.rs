@@ -106,3 +106,21 @@ fn a_read_replica_is_not_promoted() {
     put(&cluster, later, "promoted");
     assert_eq!(learners(&cluster), 1);
 }
+
+/// The advice for a read replica that the cluster does not know, or that has lost its data, adds a
+/// learner and not a voter.
+#[test]
+fn a_read_replica_is_advised_to_join_as_a_learner() {
+    let mut cluster = Cluster::start(1, &[]);
+    let unknown = cluster.prepare_member();
+    let (_, output) = cluster.members[unknown].run_to_the_end("--read-replica");
+    assert!(output.contains("add it first") && output.contains(" --learner "), "{output}");
+
+    let mut cluster = Cluster::start(1, &[]);
+    let number = add_learner(&mut cluster, "--read-replica");
+    let replica = &cluster.members[number];
+    replica.kill();
+    std::fs::remove_dir_all(&replica.data).expect("wiped");
+    let (_, output) = replica.run_to_the_end("--log-level=error");
+    assert!(output.contains("add it again") && output.contains(" --learner "), "{output}");
+}

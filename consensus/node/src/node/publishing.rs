@@ -122,7 +122,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
                 if self.settings.is_read_replica && self.roster.in_force().is_voter(self.id()) {
                     tracing::warn!(
                         "this member is a voter, although it runs with --read-replica; remove the \
-                         flag, or remove the member and add it as a learner"
+                         flag, or remove the member and add it as a learner. With the flag, \
+                         --auto-replace would replace this voter with a read replica"
                     );
                 }
                 self.outside.host.report(Report::Published);

@@ -232,9 +232,10 @@ async fn join(
         let urls: Vec<String> = ours.iter().map(Address::to_string).collect();
         return Err(MemberError::Join(format!(
             "the cluster does not know a member at {}: add it first (etcdctl member add {} \
-             --peer-urls={})",
+             {}--peer-urls={})",
             urls.join(","),
             settings.name,
+            remedy::learner_flag(settings),
             urls.join(",")
         )));
     };

@@ -20,6 +20,7 @@ use crate::identity_file::Membership;
 use crate::layout::Paths;
 use crate::listeners::listen_peers;
 use crate::node::cluster_page::{self, Page, RESTORE_PAGE};
+use crate::remedy;
 
 /// The peer URLs of the other members of `--initial-cluster`.
 pub(super) fn others(settings: &Settings) -> Vec<Vec<Address>> {
@@ -121,7 +122,8 @@ fn explain(
         )),
         Obstacle::NotWanted => refused(format!(
             "the cluster has no member {name} at {urls} to replace: add it first (etcdctl member \
-             add {name} --peer-urls={urls})"
+             add {name} {}--peer-urls={urls})",
+            remedy::learner_flag(settings)
         )),
         Obstacle::WrongToken => refused(RequestError::WrongToken.to_string()),
         Obstacle::NobodyToAsk => refused(format!(
