@@ -36,7 +36,8 @@ pub enum Rejection {
     /// The peer's process has forgotten messages that it has sent. Only a release that knows this
     /// reason gets it.
     #[error(
-        "the machine of member {0} seems to have been reverted or cloned together with its memory"
+        "the machine of member {0} seems to have been reverted or cloned together with its memory; \
+         if it connects again and keeps running, only its handshake was delayed"
     )]
     Reverted(NodeId),
 }

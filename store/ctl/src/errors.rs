@@ -75,12 +75,23 @@ pub(super) fn explain(error: CallError, undecided: &str) -> anyhow::Error {
     }
 }
 
-/// Names the flags to set, if `cause` is a TLS handshake that failed for lack of them.
+/// Names the flags to set or correct, if `cause` shows that the client and the server disagree on
+/// TLS.
 pub(super) fn tls_advice(cause: &str) -> Option<&'static str> {
     if cause.contains("tls: certificate required") {
         Some("the server requires a client certificate: set --cert and --key")
     } else if cause.contains("signed by an unknown CA") {
         Some("set --cacert to the CA that signed the server's certificate")
+    } else if cause.contains("tls: unknown certificate authority") {
+        Some(
+            "the server does not trust the CA of --cert: use a certificate from a CA that it trusts",
+        )
+    } else if cause.contains("this port speaks TLS") {
+        Some("change the scheme in --endpoints, and set --cacert")
+    } else if cause.contains("does not speak TLS") {
+        Some("check the scheme in --endpoints")
+    } else if cause.contains("the certificate is valid for") {
+        Some("or use one of the certificate's hosts in --endpoints")
     } else {
         None
     }

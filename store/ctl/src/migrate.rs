@@ -115,7 +115,9 @@ fn migrate_directory(migrate: &Migrate, path: &Path, destination: &Destination) 
         contents.auth.users.len()
     ));
     let has_peers = contents.members.values().any(|member| member.id != holding.member);
-    if has_peers || holding.beyond > 0 {
+    if has_peers && migrate.uncommitted {
+        say(&newest_log_warning(holding.last_entry));
+    } else if has_peers || holding.beyond > 0 {
         say(&missing_writes_warning(holding.beyond, holding.last_entry));
     }
     destination.check_members(&Vec::from_iter(contents.members.into_values()))?;
@@ -152,6 +154,17 @@ fn missing_writes_warning(omitted: u64, (term, index): (u64, u64)) -> String {
     )
 }
 
+/// Says what remains to do after `--uncommitted` has copied the whole log of one member.
+fn newest_log_warning((term, index): (u64, u64)) -> String {
+    format!(
+        "warning: if another member has a newer log, this copy may lack acknowledged writes.\n\
+         This member's log ends at term {term}, index {index}.\n\
+         Compare that with a majority of etcd's voters: the newest log has the highest term, then\n\
+         the highest index. Save that member's copy with --into FILE, and restore that one file on\n\
+         all new members, with `synod snapshot restore`."
+    )
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -165,5 +178,16 @@ mod tests {
                 assert!(warning.contains(part), "{warning}");
             }
         }
+    }
+
+    /// After `--uncommitted`, the warning gives the next step, and not the command that has just run.
+    #[test]
+    fn the_whole_log_is_compared_with_the_others() {
+        let warning = newest_log_warning((3, 9));
+        assert!(
+            warning.contains("term 3, index 9") && warning.contains("that one file"),
+            "{warning}"
+        );
+        assert!(!warning.contains("--uncommitted"), "{warning}");
     }
 }

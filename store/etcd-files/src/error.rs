@@ -49,12 +49,12 @@ pub enum Error {
         what: String,
     },
     /// Another error, with the path of the file that caused it.
-    #[error("{path}: {source}")]
+    #[error("{path}: {cause}")]
     In {
         /// Which file.
         path: PathBuf,
-        /// What is wrong.
-        source: Box<Error>,
+        /// What is wrong. It is no `source`, or an error's chain would print it twice.
+        cause: Box<Error>,
     },
 }
 
@@ -84,7 +84,7 @@ impl Error {
         match self {
             Error::In { .. } => self,
             Error::Hash { written, found, .. } => Error::Hash { file: path.into(), written, found },
-            other => Error::In { path: path.into(), source: Box::new(other) },
+            other => Error::In { path: path.into(), cause: Box::new(other) },
         }
     }
 }

@@ -93,7 +93,10 @@ fn who_has_a_certificate_is_served() {
     for (endpoint, authority, identity, why) in [
         (endpoint, &ours, None, "certificate"),
         (endpoint, &ours, Some(&stranger), "remote error: tls: unknown certificate authority"),
+        (endpoint, &ours, Some(&stranger), "does not trust the CA of --cert"),
         (endpoint, &others, Some(&alice), "signed by an unknown CA"),
+        (endpoint, &others, Some(&alice), "set --cacert"),
+        (&plain, &ours, Some(&alice), "change the scheme"),
         (&plain, &ours, Some(&alice), "this port speaks TLS"),
     ] {
         let (served, text) = synod(endpoint, &authority.file, identity, &["get", "a"]);

@@ -274,10 +274,10 @@ pub(super) static STOPS: &[Stop] = &[
             RequestVote, a remote procedure call (RPC). The votes of a majority make it the leader.",
         question: "n3 has missed the committed entry x. The leader crashes, and n3 asks for votes first. \
             Does n3 win under Raft?",
-        why: "Raft's safety rule: a voter refuses a candidate whose log is older than its own, judged by the \
-            last entry's term and then its index. Every majority includes a replica with x, so no leader can \
-            lack x. Multi-Paxos lets any replica win, and the winner collects missing entries from its \
-            voters.",
+        why: "Raft's election restriction: a voter refuses a candidate whose log is older than its own, judged \
+            by the last entry's term and then its index. Every majority includes a replica with x, so no \
+            leader can lack x. Without the rule, n3 could win and overwrite x. Multi-Paxos lets any replica \
+            win, and the winner collects missing entries from its voters.",
         deeper: "synod simulate --protocol raft --seconds 10 --trace raft.html",
         lesson: "raft";
         raft::elect_a_lagging_replica => raft::election

@@ -116,7 +116,15 @@ async fn compare(node: &Handle, security: &PeerSecurity, revision: i64) -> Vec<N
     }
     let found = outliers(&hashes);
     if !found.is_empty() {
-        tracing::error!(revision = mine.revision, ?hashes, ?found, "the members' data differs");
+        let hashes: Vec<String> =
+            hashes.iter().map(|(member, hash)| format!("{member}: {}", hash.hash)).collect();
+        let found: Vec<String> = found.iter().map(NodeId::to_string).collect();
+        tracing::error!(
+            revision = mine.revision,
+            hashes = hashes.join(", "),
+            found = found.join(", "),
+            "the members' data differs"
+        );
     }
     found
 }
