@@ -323,3 +323,47 @@ fn a_backup_that_shows_late_raises_the_alert() {
     await_alert(member);
     member.await_log("this cluster was created empty");
 }
+
+/// A founder with a new token starts at an address of a running cluster, as with etcd. With that
+/// cluster's token, or without one, it has merely lost its disk, and refuses.
+#[test]
+fn only_a_new_token_replaces_a_cluster_in_place() {
+    let mut cluster = Cluster::start(1, &["--auto-promote", "--initial-cluster-token=old"]);
+    put(&cluster, 0, "before");
+    super::grow_by_two(&mut cluster);
+    let entries: Vec<_> = cluster
+        .members
+        .iter()
+        .map(|member| format!("{}={}", member.name, member.peer_url))
+        .collect();
+    let replace = |member: &Member, token: &str| {
+        member.kill();
+        // A member that has refused to start has left no directory.
+        _ = fs::remove_dir_all(&member.data);
+        member.add_flags([
+            format!("--initial-cluster={}", entries.join(",")),
+            format!("--initial-cluster-token={token}"),
+            "--initial-cluster-state=new".to_owned(),
+        ]);
+    };
+    let first = &cluster.members[2];
+    until("all have published", || {
+        super::list(&cluster, 0).iter().all(|member| member["clientURLs"].is_array())
+    });
+    for token in ["old", "etcd-cluster"] {
+        replace(first, token);
+        let said = refusal(first);
+        assert!(said.contains("has run before"), "{token}: {said}");
+    }
+
+    for member in cluster.members.iter().rev() {
+        replace(member, "new");
+        member.start();
+        until("it passes the check of its peers", || {
+            Client::at(member.peer).page("/synod/cluster").is_ok()
+        });
+    }
+    put(&cluster, 0, "after");
+    holds(&cluster, 2, "after");
+    assert_eq!(eventually("a read", || cluster.members[0].client().read("before").ok()), None);
+}

@@ -11,6 +11,9 @@ use sha2::{Digest, Sha256};
 use synod_core::NodeId;
 use synod_front::values::{Address, ConfigError, first_eight};
 
+/// The default of `--initial-cluster-token`, as in etcd.
+pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
+
 /// The members of a new cluster, by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct InitialCluster {
@@ -64,6 +67,11 @@ impl InitialCluster {
             addresses.sort();
         }
         Ok(InitialCluster { token: token.to_owned(), members })
+    }
+
+    /// Whether the operator has chosen the token.
+    pub(crate) fn has_own_token(&self) -> bool {
+        self.token != DEFAULT_TOKEN
     }
 
     /// The id of the member with this name.

@@ -5,13 +5,14 @@
 //! honoured flag; or it is harmless and logged with a remark. No flag is silently ignored: an error
 //! is better than plain text for an operator who enabled TLS.
 
+use super::cluster::DEFAULT_TOKEN;
 use super::unsupported::unsupported;
 use crate::flag::{Flag, Kind, Support};
 use crate::protocol;
 
 /// A table of honoured flags: above each, its line in `--help`; behind it, its default.
 macro_rules! honoured {
-    ($( $(#[doc = $help:literal])+ $name:literal = $default:literal, )*) => {
+    ($( $(#[doc = $help:literal])+ $name:literal = $default:expr, )*) => {
         &[$( Flag::honoured($name, $default, concat!($($help),+)) ),*]
     };
 }
@@ -55,7 +56,7 @@ const HONOURED: &[Flag] = honoured! {
     /// --initial-cluster
     "initial-cluster-founder" = "",
     /// Part of the cluster ID; distinguishes clusters
-    "initial-cluster-token" = "etcd-cluster",
+    "initial-cluster-token" = DEFAULT_TOKEN,
     /// Milliseconds between a leader's heartbeats
     "heartbeat-interval" = "100",
     /// Milliseconds of silence until the leader is replaced; at least 5 heartbeats. If not set, it

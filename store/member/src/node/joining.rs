@@ -174,6 +174,18 @@ async fn forbid_amnesia(
     Ok(())
 }
 
+/// Whether this founder has a new token, which asks for a new cluster. As with etcd, an operator
+/// can then replace an old cluster member by member, at the same addresses.
+///
+/// Two differences of tokens show no such intent. A restore often gets a new token, which the
+/// members' flags lack. And a member that joined later may never have had the token in its flags.
+fn is_replaced_on_purpose(settings: &Settings, membership: &Membership, page: &Page) -> bool {
+    let ours = &settings.founding.cluster;
+    let theirs = cluster_page::membership(page, settings, membership.member);
+    let is_same_token = theirs.was_founded_with(&ours.token);
+    ours.has_own_token() && !is_same_token && !page.is_restored
+}
+
 /// Judges a cluster with another ID that answers at the address of another founder.
 ///
 /// A restore changes the ID, and so does a list that has grown. Empty founders would then create a
@@ -184,6 +196,9 @@ fn check_other_cluster(
     address: &Address,
     page: &Page,
 ) -> Result<(), MemberError> {
+    if is_replaced_on_purpose(settings, membership, page) {
+        return Ok(());
+    }
     let own_urls = membership.own_addresses(&[]);
     let is_here = |member: &&ListedMember| member.urls.iter().any(|url| own_urls.contains(url));
     let listed = page.members.iter().find(is_here);
