@@ -163,11 +163,19 @@ impl Raft {
         if slack.is_zero() {
             return;
         }
-        if matches!(self.part, Part::PreCandidate(_)) {
-            // Both ask at once, and only one should give way: the lower ID continues.
-            if self.id < rival {
-                return;
-            }
+        // If both ask at once, only one should give way: the lower ID continues.
+        let is_asking_too = matches!(self.part, Part::PreCandidate(_));
+        if is_asking_too && self.id < rival {
+            return;
+        }
+        // A rival that hears no answers asks for ever, and would postpone every election.
+        let is_first_time = !self.gave_way_to.contains(&rival);
+        mutant!(self, GivesWayForever => let is_first_time = true);
+        if !is_first_time {
+            return;
+        }
+        self.gave_way_to.insert(rival);
+        if is_asking_too {
             self.part = Part::Follower;
         }
         // Wait for at least three quarters of the slack from now. This subtracts a quarter, because
@@ -336,6 +344,7 @@ impl Raft {
         // Only committed entries are sure to be in the next leader's log.
         self.verified = self.commit;
         self.owes_appended = false;
+        self.gave_way_to.clear();
         self.record_vote(voted_for, out);
     }
 

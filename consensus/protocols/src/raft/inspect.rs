@@ -78,6 +78,7 @@ impl Raft {
             election_due,
             suspicions,
             eager_until,
+            gave_way_to,
             granted,
             log,
             disk,
@@ -99,6 +100,7 @@ impl Raft {
         election_due.hash(hasher);
         suspicions.hash(hasher);
         eager_until.hash(hasher);
+        gave_way_to.hash(hasher);
         granted.hash(hasher);
         log.hash(hasher);
         disk.hash(hasher);

@@ -109,6 +109,7 @@ mod repair;
 mod replication;
 mod wire;
 
+use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use synod_core::{
@@ -165,6 +166,8 @@ pub struct Raft {
     suspicions: Suspicions,
     /// Until this time, pre-votes start at short intervals: see [`Options::eager_start`].
     eager_until: Time,
+    /// The rivals for which this replica has postponed its own campaign in `term`.
+    gave_way_to: BTreeSet<NodeId>,
     /// While this replica has the grant of a witness: a configuration with only itself.
     granted: Option<Arc<Members>>,
 

@@ -84,6 +84,9 @@ synod_core::mutants! {
     /// The long election timeout that was drawn while a disk hung stays in force after the disk has
     /// recovered.
     KeepsSlowTimeout,
+    /// On slow disks, postpones its campaign at every pre-vote of a rival, also if that rival hears
+    /// no answer and can never win.
+    GivesWayForever,
 }
 
 has_mutants!(Raft);

@@ -118,6 +118,7 @@ impl Raft {
             election_due: now,
             suspicions: Default::default(),
             eager_until: now,
+            gave_way_to: Default::default(),
             granted: None,
             disk: Disk::new(found.log.last().index),
             commit,

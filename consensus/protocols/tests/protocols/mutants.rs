@@ -83,6 +83,7 @@ fn raft() {
         "longer-log-waits",
         "sends-snapshot-without-members",
         "keeps-slow-timeout",
+        "gives-way-forever",
     ]);
 }
 

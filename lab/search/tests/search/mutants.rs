@@ -68,6 +68,7 @@ const RAFT: &[(&str, Reach)] = &[
     ("never-looks-back", LIVENESS),
     ("longer-log-waits", LIVENESS),
     ("keeps-slow-timeout", LIVENESS),
+    ("gives-way-forever", LIVENESS),
 ];
 
 const MULTIPAXOS: &[(&str, Reach)] = &[

@@ -13,7 +13,7 @@ pub(super) fn reason(mutant: Mutant) -> Option<&'static str> {
             "Liveness only. The old leader's request is still rejected. Only the reply is missing, and the network \
              may lose any reply."
         }
-        ("raft", "keeps-slow-timeout") => {
+        ("raft", "keeps-slow-timeout" | "gives-way-forever") => {
             "Liveness only. An election starts later, and no safety rule needs an election to start in time."
         }
         ("multipaxos", "forgets-snapshot-need") => {

@@ -107,6 +107,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("raft", "sends-snapshot-without-members") => script!("raft", "snapshot-before-joining"),
         ("raft", "counts-old-writes") => script!("raft", "replaced-entries"),
         ("raft", "keeps-slow-timeout") => script!("raft", "recovered-disk"),
+        ("raft", "gives-way-forever") => script!("raft", "deaf-rival"),
         ("multipaxos", "fills-gap-with-command") => golden!("multipaxos", "multipaxos/gap"),
         ("multipaxos", "accepts-below-promise") => script!("multipaxos", "accepts-below-promise"),
         ("multipaxos", "counts-itself-early") => script!("multipaxos", "counts-itself-early"),
