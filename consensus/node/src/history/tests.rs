@@ -2,7 +2,8 @@
 
 use std::collections::BTreeMap;
 
-use synod_core::{Index, Level, Lineage, Members, NodeId};
+use synod_core::{Index, Level, Lineage, Members, NodeId, Properties};
+use synod_protocols::pbft::Pbft;
 
 use super::HistoryGuard;
 use crate::effects::{Effect, Effects};
@@ -172,6 +173,25 @@ fn a_process_that_forgets_its_own_promise_was_reverted() {
     b.node.status.applied = 9;
     meet(&mut a, &mut b);
     assert!(matches!(b.guard.take_stop(), Some(Stop::Reverted)));
+}
+
+/// Under PBFT one accuser stops nobody. Its messages must not count, or they would hide the revert
+/// from the next accuser.
+#[test]
+fn a_process_ignores_a_single_accuser_that_could_lie() {
+    let [mut a, mut b] = pair();
+    let four = Members::of((1..=4).map(NodeId));
+    b.node.roster.set_members(four.clone(), four);
+    b.node.protocol = Properties::of::<Pbft>();
+    b.node.last_index = 9;
+    b.node.status.applied = 9;
+    meet(&mut a, &mut b);
+    assert!(!b.listens_to(A) && b.guard.take_stop().is_none());
+
+    b.node.last_index = 10;
+    b.node.status.applied = 10;
+    meet(&mut a, &mut b);
+    assert!(b.listens_to(A), "other peers have supplied what it lacked");
 }
 
 #[test]

@@ -169,8 +169,8 @@ impl HistoryGuard {
     }
 
     /// The second question: does this member still have all that the peer remembers of it? Returns
-    /// `Accepted` if so, and also while all accusers could be liars. Otherwise it returns
-    /// `SameHistory`, and may begin a repair or a stop.
+    /// `Accepted` if so, and also if only possible liars say that it lacks a run. Otherwise it
+    /// returns `SameHistory`, and may begin a repair or a stop.
     fn check_own_promises(
         &mut self,
         view: &View,
@@ -197,6 +197,11 @@ impl HistoryGuard {
         }
         self.accusers.insert(from);
         if !self.believes_accusers(view) {
+            // This accuser may be a liar, so the member keeps running. But its messages could bring
+            // a reverted process up to date, and the next accuser would then find nothing missing.
+            if has_forgotten_promise {
+                return ClaimVerdict::SameHistory;
+            }
             return ClaimVerdict::Accepted;
         }
         // An older directory is found at the first contact with a peer. If the peer has accepted
