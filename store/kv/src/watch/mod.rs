@@ -137,8 +137,8 @@ struct Watcher {
     /// events advance this, so it may be far below the store's revision.
     next: i64,
     flags: WatchFlags,
-    /// Whether the watcher was created or got events since the last round of progress
-    /// notifications.
+    /// Whether the watcher got events since the last round of progress notifications. Its creation
+    /// does not count, or the first notification could take two intervals, where etcd takes one.
     was_active: bool,
     /// Whether the watcher lags because of a deferred deletion; see `hold`.
     is_held: bool,
@@ -306,7 +306,7 @@ impl Hub {
             state: WatcherState::Lagging,
             next,
             flags: request.flags,
-            was_active: true,
+            was_active: false,
             is_held: false,
         };
         let id = self.watchers.insert(watcher);

@@ -651,7 +651,11 @@ fn progress_is_told_to_the_quiet() {
     let stream =
         open(&mut store, WatchRequest { key: "a".into(), flags, ..WatchRequest::default() });
     store.hub().notify_progress();
-    assert_eq!(heard(&mut store, stream).len(), 1, "it has just been created");
+    assert_eq!(
+        heard(&mut store, stream)[1..],
+        [WatchOutput::Progress { watch_id: 0, revision: 1 }],
+        "a new watcher does not wait for a second round"
+    );
     done(&mut store, Op::Put(put("b", "")));
     store.hub().notify_progress();
     assert_eq!(heard(&mut store, stream), [WatchOutput::Progress { watch_id: 0, revision: 2 }]);
