@@ -111,6 +111,12 @@ impl Entry {
             Cell::No(why) => ("no", Some(self.contract.refusal(what, why).message.into_owned())),
         }
     }
+
+    /// Whether the call is refused, or has a note, at any level that a client can choose.
+    fn restricts(&self, shown: &Shown) -> bool {
+        let levels = if shown.leveled { &Level::ALL[..] } else { &Level::ALL[..1] };
+        levels.iter().any(|level| self.answer(shown.call, *level).1.is_some())
+    }
 }
 
 /// The sections for the protocol named `only`, or for all protocols: one for each variant, or one
@@ -143,9 +149,7 @@ pub fn print(only: Option<&str>, format: Format) -> String {
     match format {
         Format::Json => json(&entries),
         Format::Markdown => markdown(&entries),
-        Format::Table => {
-            entries.iter().map(|entry| table(entry, "", &pad)).collect::<Vec<_>>().join("\n")
-        }
+        Format::Table => entries.iter().map(full_table).collect::<Vec<_>>().join("\n"),
     }
 }
 
@@ -164,20 +168,25 @@ fn pipes(columns: &[&str]) -> String {
     format!("| {} |", columns.join(" | "))
 }
 
-/// One protocol: a row for each call, a column for each level, and the notes that the numbers refer
-/// to. `heading` is the Markdown prefix of the title, or empty for a terminal; `line` formats a
-/// row.
-fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> String {
-    let mut text = format!("{heading}{}\n\n{}.\n\n", entry.title, entry.about);
-    let mut head = vec!["call"];
-    head.extend(Level::ALL.map(Level::name));
-    text.push_str(&line(&head));
-    text.push('\n');
-    if !heading.is_empty() {
-        text.push_str("|---|---|---|---|---|\n");
-    }
+/// All calls of one protocol, for a terminal.
+fn full_table(entry: &Entry) -> String {
+    let head = pad(&column_names());
+    let rows = rows(entry, &CALLS.each_ref(), pad);
+    format!("{}\n\n{}.\n\n{head}\n{rows}", entry.title, entry.about)
+}
+
+fn column_names() -> Vec<&'static str> {
+    let mut names = vec!["call"];
+    names.extend(Level::ALL.map(Level::name));
+    names
+}
+
+/// A row for each of `calls`, with a column for each level, and the notes that the numbers refer
+/// to. `line` formats a row.
+fn rows(entry: &Entry, calls: &[&Shown], line: fn(&[&str]) -> String) -> String {
+    let mut text = String::new();
     let mut notes: Vec<String> = Vec::new();
-    for shown in &CALLS {
+    for shown in calls {
         let mut columns = vec![shown.name.to_owned()];
         for level in Level::ALL {
             let (word, note) = entry.answer(shown.call, level);
@@ -208,23 +217,53 @@ fn table(entry: &Entry, heading: &str, line: &dyn Fn(&[&str]) -> String) -> Stri
     text
 }
 
+/// The opening of the manual's page.
+const INTRODUCTION: &str = "\
+# The contract
+
+This page lists the calls that each protocol refuses, or serves with a restriction. `synod contract`
+prints the same for all calls:
+
+```text
+$ synod contract --protocol causal
+...
+call                           linearizable  sequential    causal        eventual
+read                           no (1)        no (2)        yes           yes
+...
+```
+
+A call marked `no` fails with FAILED_PRECONDITION, and with exactly the message below its table.
+Only reads have a [consistency level](../consistency.md), so other calls fill only the first column.
+The code that enforces the contract also generates this page (`synod contract --format markdown`).
+
+The calls stand for these gRPC methods:
+
+";
+
 fn markdown(entries: &[Entry]) -> String {
-    let mut text =
-        "# The contract\n\nWhat each protocol guarantees to clients, by call and consistency level \
-         (`synod-consistency`; the default is linearizable, and etcd's\n`serializable` is \
-         eventual). A call marked `no` fails with FAILED_PRECONDITION and exactly the message \
-         below the table. Calls without levels have one\ncell. `synod contract --format markdown` \
-         generates this file from the code that enforces it; a test checks that the two \
-         agree.\n\nThe calls, by their gRPC methods:\n\n"
-            .to_owned();
+    let mut text = INTRODUCTION.to_owned();
     for shown in &CALLS {
         let _ = writeln!(text, "- {}: {}", shown.name, shown.methods);
     }
     for entry in entries {
-        text.push('\n');
-        text.push_str(&table(entry, "## ", &pipes));
+        let _ = write!(text, "\n## {}\n\n{}.\n\n", entry.title, entry.about);
+        text.push_str(&restrictions(entry));
     }
     text
+}
+
+/// The calls that a protocol refuses or restricts, in Markdown.
+fn restrictions(entry: &Entry) -> String {
+    let restricted: Vec<&Shown> = CALLS.iter().filter(|shown| entry.restricts(shown)).collect();
+    if restricted.is_empty() {
+        return "It serves every call, at every level.\n".to_owned();
+    }
+    let head = pipes(&column_names());
+    let rows = rows(entry, &restricted, pipes);
+    format!(
+        "It serves all calls without restriction, except for these:\n\n\
+         {head}\n|---|---|---|---|---|\n{rows}"
+    )
 }
 
 fn json(entries: &[Entry]) -> String {
@@ -319,7 +358,7 @@ mod tests {
         let committed = std::fs::read_to_string(path).unwrap_or_default();
         assert!(
             committed == printed,
-            "docs/reference/contract.md is not what `synod contract --format markdown` prints: write it anew"
+            "docs/reference/contract.md is not what `synod contract --format markdown` prints: regenerate it"
         );
     }
 }
