@@ -8,7 +8,7 @@ use anyhow::{Result, anyhow, bail};
 use clap::Args;
 use synod_front::values::Address;
 use synod_member::Scaled;
-use synod_member::config::InitialCluster;
+use synod_member::config::{DEFAULT_TOKEN, InitialCluster};
 use synod_tls::Rules;
 use synod_tls::client::ClientFiles;
 
@@ -28,7 +28,7 @@ pub struct Options {
     #[arg(long, value_name = "URL")]
     also_ask: Vec<Address>,
     /// The cluster's token
-    #[arg(long, value_name = "TOKEN", default_value = "etcd-cluster")]
+    #[arg(long, value_name = "TOKEN", default_value = DEFAULT_TOKEN)]
     initial_cluster_token: String,
     /// A certificate that the peer ports accept
     #[arg(long, value_name = "FILE", requires = "peer_key_file")]

@@ -367,3 +367,19 @@ fn only_a_new_token_replaces_a_cluster_in_place() {
     holds(&cluster, 2, "after");
     assert_eq!(eventually("a read", || cluster.members[0].client().read("before").ok()), None);
 }
+
+/// A restore often gets a token that the members' flags lack. So beside a restored member, another
+/// token does not show that the operator wants a new cluster.
+#[test]
+fn another_token_does_not_found_beside_a_restored_member() {
+    let cluster = Cluster::start(3, &["--initial-cluster-token=old"]);
+    put(&cluster, 0, "before");
+    let file = save(&cluster);
+    let restored = &cluster.members[0];
+    cluster.members[1..].iter().for_each(wipe);
+
+    restore(restored, &file, &["--initial-cluster-token=restored".to_owned()]);
+    cluster.revive(0);
+    let said = refusal(&cluster.members[1]);
+    assert!(said.contains("restored without this member"), "{said}");
+}

@@ -63,6 +63,15 @@ fn synod(
     (status.success(), text)
 }
 
+/// A client that speaks TLS to a plain port is told to check its scheme.
+#[test]
+fn tls_to_a_plain_port_names_the_scheme() {
+    let cluster = Cluster::start(1, &[]);
+    let authority = Authority::new(cluster.directory(), "ours");
+    let (served, text) = synod(&url(&cluster.members[0]), &authority.file, None, &["get", "a"]);
+    assert!(!served && text.contains("check the scheme in --endpoints"), "{text}");
+}
+
 /// Members agree over TLS. A client with a certificate is served, and every other one learns why it
 /// is not.
 #[test]
@@ -90,6 +99,8 @@ fn who_has_a_certificate_is_served() {
         text.contains(r#""keys":"1""#) && text.contains(r#""user":"alice""#)
     });
     let plain = endpoint.replace("https", "http");
+    // This address also leads to the member, but its certificate does not list it.
+    let unlisted = format!("https://0.0.0.0:{}", members[1].client);
     for (endpoint, authority, identity, why) in [
         (endpoint, &ours, None, "certificate"),
         (endpoint, &ours, Some(&stranger), "remote error: tls: unknown certificate authority"),
@@ -98,6 +109,7 @@ fn who_has_a_certificate_is_served() {
         (endpoint, &others, Some(&alice), "set --cacert"),
         (&plain, &ours, Some(&alice), "change the scheme"),
         (&plain, &ours, Some(&alice), "this port speaks TLS"),
+        (&unlisted, &ours, Some(&alice), "use one of the certificate's hosts"),
     ] {
         let (served, text) = synod(endpoint, &authority.file, identity, &["get", "a"]);
         assert!(!served && text.to_lowercase().contains(&why.to_lowercase()), "{why}: {text}");

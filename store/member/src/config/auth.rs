@@ -11,7 +11,7 @@ use super::values::Values;
 
 /// The costs that bcrypt knows.
 const COSTS: std::ops::RangeInclusive<i64> = 4..=31;
-/// The longest `--auth-token-ttl`: ten years.
+/// The longest `--auth-token-ttl`, in seconds: ten years.
 const TTL_SECONDS_MAX: i64 = 10 * 365 * 24 * 3600;
 
 /// Checks the flags and reads the key files that they name.

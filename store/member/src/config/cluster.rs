@@ -12,7 +12,7 @@ use synod_core::NodeId;
 use synod_front::values::{Address, ConfigError, first_eight};
 
 /// The default of `--initial-cluster-token`, as in etcd.
-pub(super) const DEFAULT_TOKEN: &str = "etcd-cluster";
+pub const DEFAULT_TOKEN: &str = "etcd-cluster";
 
 /// The members of a new cluster, by name.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -27,7 +27,7 @@ mod witness;
 
 pub use crate::flag::{Flag, Kind, Support};
 pub use backup::{BackupOptions, RestoreOptions, age, time};
-pub use cluster::InitialCluster;
+pub use cluster::{DEFAULT_TOKEN, InitialCluster};
 pub use flags::{all as all_flags, variable};
 pub use founding::{ClusterState, Founding};
 pub use help::usage;

@@ -245,13 +245,10 @@ async fn join(
         .or_else(|| page.members.iter().find(|member| Address::resolve_alike(&member.urls, &ours)));
     let Some(known) = known else {
         let urls: Vec<String> = ours.iter().map(Address::to_string).collect();
+        let urls = urls.join(",");
         return Err(MemberError::Join(format!(
-            "the cluster does not know a member at {}: add it first (etcdctl member add {} \
-             {}--peer-urls={})",
-            urls.join(","),
-            settings.name,
-            remedy::learner_flag(settings),
-            urls.join(",")
+            "the cluster does not know a member at {urls}: {}",
+            remedy::addition(settings, &urls)
         )));
     };
     if has_run(known, &page, security).await {
