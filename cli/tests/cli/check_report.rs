@@ -120,7 +120,7 @@ fn a_recorded_history_is_answered_for_another_command() {
     assert!(answer.starts_with("sequentially consistent, but not linearizable\n"), "{answer}");
     assert!(answer.contains("(time 40 to 41; from m2) <-- this read"), "{answer}");
     assert!(
-        answer.contains("unknown  the members have not converged yet, or were not compared"),
+        answer.contains("unknown  not all members are known to hold the same values yet"),
         "{answer}"
     );
     assert!(synod_check_cli::answer("no history", true).is_err());

@@ -49,7 +49,7 @@ fn eventual_verdict(have_converged: bool) -> Verdict {
     if have_converged {
         return Verdict::holds();
     }
-    let progress = "the members have not converged yet, or were not compared".to_owned();
+    let progress = "not all members are known to hold the same values yet".to_owned();
     Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress })
 }
 
