@@ -85,6 +85,9 @@ synod_core::thread_mutants! {
     /// A reverted process takes part, although a restarted peer remembers promises that it has
     /// forgotten.
     IgnoresForgottenPromises,
+    /// A reverted member of PBFT catches up from its first accuser, so that no second accuser finds
+    /// a forgotten promise.
+    LearnsFromAccuser,
     /// After all volumes were put back, an older copy campaigns although a peer has applied more
     /// than its log holds.
     CampaignsBesideNewerCopy,

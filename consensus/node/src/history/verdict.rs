@@ -197,6 +197,7 @@ impl HistoryGuard {
         }
         self.accusers.insert(from);
         if !self.believes_accusers(view) {
+            mutant!(LearnsFromAccuser => return ClaimVerdict::Accepted);
             // This accuser may be a liar, so the member keeps running. But its messages could bring
             // a reverted process up to date, and the next accuser would then find nothing missing.
             if has_forgotten_promise {

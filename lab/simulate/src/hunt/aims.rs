@@ -1,5 +1,7 @@
 //! The runs in which mutants show early.
 
+use std::fmt;
+
 use synod_sim::mutants::Mutant;
 use synod_sim::swarm::{Changes, Detection};
 
@@ -12,6 +14,14 @@ pub(super) struct Aim {
     pub(super) conditions: &'static [Condition],
     /// Each part with the names of its mutants, separated by spaces.
     mutants: &'static [(&'static str, &'static str)],
+}
+
+impl fmt::Display for Aim {
+    /// Writes the flags and the conditions, in Markdown.
+    fn fmt(&self, formatter: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(formatter, "`{}`", self.flags)?;
+        self.conditions.iter().try_for_each(|condition| write!(formatter, ", {}", condition.0))
+    }
 }
 
 pub(super) fn of(mutant: Mutant) -> Option<&'static Aim> {
@@ -52,6 +62,10 @@ const SHORT_TIMEOUT: Condition =
     Condition("a short timeout", |plan| plan.election.as_millis() < 700);
 const AUTOMATIC: Condition = Condition("automatic replacement", |plan| plan.is_automatic);
 const LIARS: Condition = Condition("liars", |plan| !plan.liars.is_empty());
+
+/// The runs in which a reverted member meets its peers one by one.
+pub(super) const REVERT_AMONG_FOUR: Aim =
+    Aim { flags: "--faults revert --nodes 4 --seconds 1", conditions: &[], mutants: &[] };
 
 const AIMS: &[Aim] = &[
     Aim {

@@ -10,6 +10,8 @@ use crate::scenarios::{self, RunResult};
 pub(super) enum Method {
     Random,
     Aimed(&'static Aim),
+    // Mutants of the node are listed under Raft, but some of them matter only where peers may lie.
+    AimedUnderPbft(&'static Aim),
     Scenario { module: &'static str, name: &'static str, run: fn(u64, Option<&str>) -> RunResult },
     Script(Script),
 }
@@ -83,6 +85,7 @@ pub(super) fn of(mutant: Mutant) -> Method {
         ("replica", "notes-snapshot-early") => scenario!(protocols::kill_after_restore),
         ("node", "remembers-hung-disk") => scenario!(protocols::election_after_hang),
         ("node", "overlooks-early-view-change") => scenario!(protocols::early_view_change),
+        ("node", "learns-from-accuser") => Method::AimedUnderPbft(&aims::REVERT_AMONG_FOUR),
         ("paxos", "takeovers-never-back-off") => scenario!(protocols::slow_rounds),
         ("replica", "snapshot-replaces-adopted") => scenario!(protocols::merge_under_load),
         ("pbft", "claims-unchecked") => scenario!(protocols::lies_in_view_change),

@@ -27,11 +27,10 @@ use std::sync::Mutex;
 
 use anyhow::Context as _;
 use synod_sim::mutants::{ActiveMutant, Mutant};
-use synod_store_sim::protocols::Simulator;
+use synod_store_sim::protocols::{PBFT, Simulator};
 use synod_store_sim::store::StoreSubject;
 
 use crate::scenarios::RunResult;
-use aims::Aim;
 use methods::Method;
 use search::Search;
 
@@ -117,12 +116,13 @@ impl Hunt {
                 let search = Search::new(simulator, &format!("--seconds {}", self.seconds), &[])?;
                 ("random runs".to_owned(), self.search(&search, mutant))
             }
-            Method::Aimed(Aim { flags, conditions, .. }) => {
-                let words =
-                    conditions.iter().fold(format!("runs with `{flags}`"), |text, condition| {
-                        text + ", " + condition.0
-                    });
-                (words, self.search(&Search::new(simulator, flags, conditions)?, mutant))
+            Method::Aimed(aim) => {
+                let search = Search::new(simulator, aim.flags, aim.conditions)?;
+                (format!("runs with {aim}"), self.search(&search, mutant))
+            }
+            Method::AimedUnderPbft(aim) => {
+                let search = Search::new(PBFT, aim.flags, aim.conditions)?;
+                (format!("runs of PBFT with {aim}"), self.search(&search, mutant))
             }
             Method::Scenario { module, name, run } => {
                 let evidence = self.sample(name, 1.., mutant, |seed, mutant| {
