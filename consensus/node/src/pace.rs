@@ -17,7 +17,7 @@ use crate::liveness::Liveness;
 use crate::mutants::Mutant;
 use crate::view::View;
 
-/// The longest delay of a quorum that elections wait for, in election timeouts.
+/// The most time that slow disks and links add to an election, in election timeouts.
 const DELAY_ELECTIONS_MAX: u32 = 30;
 /// The longest delay that elections allow for because earlier elections have failed, in election
 /// timeouts.

@@ -11,7 +11,7 @@ use synod_core::{Index, wire_enum, wire_struct};
 
 use crate::failure::Exclusion;
 
-/// Runs that a data directory remembers; a peer that knows only an earlier one cannot show a
+/// Starts that a data directory remembers; a peer that last saw an earlier start cannot detect a
 /// rollback.
 const RUNS_MAX: usize = 256;
 

@@ -135,8 +135,9 @@ macro_rules! leader_options {
                 /// Correct only while clocks drift less than
                 /// [`clock_drift_max`](Options::clock_drift_max).
                 lease_reads: bool = false,
-                /// The largest drift between two replicas' clocks within one election timeout. The
-                /// lease is shorter by so much. Below the election timeout.
+                /// The largest drift between two replicas' clocks within one election timeout; a
+                /// leader's read lease is shortened by this time. It must be below the election
+                /// timeout.
                 clock_drift_max: Duration = Duration::from_millis(100),
                 /// The number of messages with entries in flight to one peer; further entries wait
                 /// for replies. At least 1.

@@ -24,8 +24,8 @@ pub(crate) struct History<F> {
     answered: BTreeSet<CommandId>,
 }
 
-/// The number of commands that are remembered as answered and undone; beyond it, the oldest may be
-/// answered twice.
+/// Commands that are remembered after they were answered and then rolled back; beyond it, the
+/// oldest may be answered twice.
 const ANSWERED_MAX: usize = 100_000;
 
 impl<F: Clone> History<F> {

@@ -77,7 +77,7 @@ pub enum Choice {
 
 /// Connections of a run: more have no free ports on one machine.
 const CONNECTIONS_MAX: usize = 50_000;
-/// Streams on a connection: more show nothing new.
+/// Concurrent streams on one connection.
 const STREAMS_MAX: usize = 100_000;
 /// Keys of a range's response.
 const LIMIT_MAX: u64 = 1_000_000;

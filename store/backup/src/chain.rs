@@ -9,11 +9,11 @@ use crate::envelope::Links;
 use crate::names::Object;
 use crate::{Options, Position};
 
-/// The age of a backup's base at which any write causes a new one.
+/// When a backup's base is this old, the next write causes a new base.
 const BASE_AGE_MAX: Duration = Duration::from_secs(24 * 3600);
-/// From this age on, a base is replaced when the changes outweigh both it and `REPLAY_BYTES_MIN`.
+/// A base of at least this age is replaced once the changes after it are larger than the base.
 const BASE_AGE_MIN: Duration = Duration::from_secs(600);
-/// Fewer changes never outweigh a base.
+/// The changes must also reach this size before they cause a new base.
 const REPLAY_BYTES_MIN: u64 = 256 << 20;
 /// The cost of one more request in a restore, as the equivalent number of bytes to replay.
 const REQUEST_BYTES: u64 = 32 << 10;

@@ -15,7 +15,7 @@ use tokio::sync::mpsc;
 use crate::settings::Endpoint;
 use crate::testimony::messages::{Ask, Testimony};
 
-/// The timeout of connecting.
+/// How long connecting to a member may take.
 const CONNECT_MAX: Duration = Duration::from_secs(5);
 /// Bytes of a signed answer; no honest member sends a longer one.
 const MESSAGE_BYTES_MAX: usize = 64 << 20;

@@ -32,7 +32,7 @@ use crate::testimony::messages::{Ask, Item, Testimony, decode_items, statement};
 const PAST_MAX: usize = 4096;
 /// Requests in flight: far fewer than the answers that a member keeps for one proxy.
 const POLLS_MAX: usize = 2048;
-/// Watches, at most.
+/// Open watches of a proxy.
 const WATCHES_MAX: usize = 4096;
 /// The pause between connection attempts.
 const RECONNECT_DELAY: Duration = Duration::from_millis(200);

@@ -16,14 +16,14 @@ options! {
         /// A message stops growing once it holds this many bytes of casts; a larger one travels
         /// alone.
         cast_bytes_max: usize = 512 << 10,
-        /// The size of casts that are kept in memory and in checkpoints until all members have
-        /// confirmed them. A member that lacks a dropped one gets a snapshot.
+        /// The size of broadcast messages that are kept until all members have confirmed them. A
+        /// member that lacks a dropped message gets a snapshot.
         retain_bytes_max: usize = 16 << 20,
         /// The size of casts that wait for their dependencies; beyond it they are dropped, and sent
         /// again later.
         waiting_bytes_max: usize = 16 << 20,
-        /// The size of casts that are not durable yet: beyond it proposals are refused as busy, and
-        /// others' casts ignored, which are then sent again.
+        /// The size of broadcast messages that wait for the disk; beyond it, proposals are refused
+        /// as busy, and peers must send their messages again.
         backlog_bytes_max: usize = 256 << 20,
         /// The number of own casts that wait for the disk at once; batches proposed meanwhile
         /// become one cast. At least 1.

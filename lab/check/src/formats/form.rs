@@ -10,10 +10,10 @@ use std::borrow::Cow;
 
 use crate::history::Datum;
 
-/// How deep forms may be nested.
+/// Levels of nesting in a history in JSON or EDN.
 pub const DEPTH_MAX: u32 = 64;
 
-/// How many forms one top-level form may hold, however short: what bounds the tree's memory.
+/// Values inside one top-level JSON or EDN value; this bounds the memory of the parser.
 pub const FORMS_MAX: u32 = 20_000_000;
 
 /// Which notation.

@@ -25,7 +25,7 @@ use crate::recording::Recording;
 
 const NAME: &str = "jepsen-log";
 
-/// How long a line may be.
+/// Bytes of a line in Jepsen's log.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
 /// Reads a whole log as one history.

@@ -11,7 +11,7 @@ use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::form::{Malformed, Notation};
 
-/// How long one form may be.
+/// Bytes of one top-level JSON or EDN value.
 pub const FORM_BYTES_MAX: usize = 256 << 20;
 
 /// Cuts a stream into top-level forms.

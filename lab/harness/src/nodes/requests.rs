@@ -21,8 +21,7 @@ use crate::workloads::{Reply, Request};
 /// The error codes that promise that the request had no effect.
 const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
 
-/// How many messages to clients that answer no request make a node of `synod test` count as
-/// flooding.
+/// Replies without a request that a node may send, before `synod test` reports a flood.
 const STRAY_MESSAGES_MAX: u64 = 100_000;
 
 impl ProgramRun<'_> {

@@ -8,7 +8,8 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::workload::{Missing, Reply, Request, Workload};
 
-/// How many keys each node reads at the end of lin-kv; of more, each node takes another sample.
+/// Keys that each node reads at the end of lin-kv; if there are more, each node reads a different
+/// sample.
 const FINAL_KEYS_MAX: u64 = 100;
 
 pub(super) struct Register {

@@ -4,7 +4,7 @@ use std::fmt;
 
 use super::general::{General, Group, Order};
 
-/// Generals in a game, the commander included: OM's messages grow as a factorial.
+/// Generals in a game, including the commander; the number of oral messages grows as a factorial.
 pub const GENERALS_MAX: usize = 10;
 
 /// The algorithm of the loyal generals.
