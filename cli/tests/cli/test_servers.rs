@@ -85,7 +85,11 @@ fn a_one_way_partition_is_traced_on_the_page() {
     describe(&sandbox, SET);
     let arguments =
         format!("{LOAD} --node-count 2 --convergence-time 0 --schedule partition:one-way@0+9");
-    let results = first_run(&sandbox, &arguments, |results| results["valid"] == false);
+    // A verdict may also cite an early read of the element, which can precede the lost packet.
+    let cites_add = |results: &Value| {
+        results["verdict"].as_str().is_some_and(|verdict| verdict.contains("had added"))
+    };
+    let results = first_run(&sandbox, &arguments, cites_add);
     let mut stored =
         ["n1", "n2"].map(|node| sandbox.read(&format!("data/{node}/elements")).lines().count());
     stored.sort_unstable();

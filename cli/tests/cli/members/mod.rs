@@ -237,7 +237,9 @@ fn replace_the_dead(protocol: &str) {
         .expect("it is there");
     costs_the_quorum(&cluster, 0, "remove", &json!({ "ID": healthy["ID"] }));
     costs_the_quorum(&cluster, 0, "add", &json!({ "peerURLs": ["http://127.0.0.1:9"] }));
-    assert_eq!(everybody(&cluster), before, "{protocol}");
+    // A member may publish its client URLs meanwhile, so only the IDs must stay the same.
+    let ids = |members: &[Value]| Vec::from_iter(members.iter().map(|member| member["ID"].clone()));
+    assert_eq!(ids(&everybody(&cluster)), ids(&before), "{protocol}");
     put(&cluster, 1, "untouched");
     until("it is removed", || match call(&cluster, 0, "remove", &json!({ "ID": id })) {
         Ok(_) => true,
