@@ -188,8 +188,8 @@ class Figures:
         return {
             "bench-kube": f"p99 latency of writes: {self.both('kube', P99, 'ms')}. CPU time per write: {self.both('kube', CPU, 'µs')}",
             "bench-32500": f"p99 latency of writes: {self.cell('nodes-32500', 'Synod', P99)} ms",
-            "bench-nodes": f"Synod fell behind with 130,000 nodes: {self.cell('nodes-130000', 'Synod', UNSENT)} writes were never sent. "
-            f"etcd fell behind with a tenth as many nodes, 13,000: {self.cell('nodes-etcd-13000', 'etcd', UNSENT)} writes were never sent",
+            "bench-nodes": f"With 130,000 nodes, {self.load_verdict('nodes-130000', 'Synod')}. "
+            f"With a tenth as many, {self.load_verdict('nodes-etcd-13000', 'etcd')}",
             "bench-2gb": f"Memory: {self.both('2gb', MEMORY, 'MiB')}. Restart: {self.both('2gb', RESTART, 's')}",
             "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
             f"and the member then has {self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB of memory",
@@ -197,6 +197,17 @@ class Figures:
             "failover-table": f"When the leader is killed, the longest wait on Synod is {self.wait('kill', 'Synod')}. "
             f"On etcd it is {self.wait('kill', 'etcd')}",
         }
+
+    def load_verdict(self, load: str, store: str) -> str:
+        """Says whether the store kept up with the load. Near its limit, a store does so only in some runs."""
+        unsent = self.values(load, store, UNSENT)
+        if not unsent:
+            return f"{store} was not measured"
+        backlogs = [count for count in unsent if count > 0]
+        if not backlogs:
+            return f"{store} kept up"
+        share = f" in {len(backlogs)} of {len(unsent)} runs" if len(backlogs) < len(unsent) else ""
+        return f"{store} fell behind{share}: {figure(backlogs)} writes were never sent"
 
     def both(self, load: str, metric: Metric, unit: str) -> str:
         return ", ".join(f"{store} {self.cell(load, store, metric)} {unit}" for store in STORES)

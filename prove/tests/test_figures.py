@@ -45,6 +45,17 @@ class MediansTest(unittest.TestCase):
         self.assertEqual(figures.cell("kube", "Synod", LIST), "5, in 1 of 3 runs")
         self.assertEqual(figures.values("kube", "Synod", MEMORY), [3])
 
+    def test_a_store_fell_behind_only_if_writes_were_not_sent(self) -> None:
+        verdicts = {
+            (): "Synod was not measured",
+            (0, 0): "Synod kept up",
+            (0, 40, 0): "Synod fell behind in 1 of 3 runs: 40 writes were never sent",
+            (40, 60): "Synod fell behind: 50 (40 to 60) writes were never sent",
+        }
+        for unsent, verdict in verdicts.items():
+            figures = Figures({"bench-kube": [kube_run({"dropped": count}) for count in unsent]})
+            self.assertEqual(figures.load_verdict("kube", "Synod"), verdict)
+
 
 class MeasureTest(unittest.TestCase):
     def measure(self, **fields: object) -> None:
