@@ -96,11 +96,6 @@ impl Exchanges {
         counts.heard_process == process && theirs.count < counts.heard
     }
 
-    /// Whether this process has completed an exchange with the peer.
-    pub(crate) fn has_completed_any(&self, peer: NodeId) -> bool {
-        self.with_peer(peer).count > 0
-    }
-
     /// Remembers the count of a peer's process, in order to echo it.
     pub(crate) fn hear(&mut self, peer: NodeId, process: u64, theirs: &ExchangeCounts) {
         let counts = self.peers.entry(peer).or_default();

@@ -85,6 +85,8 @@ synod_core::thread_mutants! {
     /// A reverted process takes part, although a restarted peer remembers promises that it has
     /// forgotten.
     IgnoresForgottenPromises,
+    /// A process that was reverted to before a restart repairs its files, and keeps its old memory.
+    RepairsRevertedProcess,
     /// A reverted member of PBFT catches up from its first accuser, so that no second accuser finds
     /// a forgotten promise.
     LearnsFromAccuser,

@@ -136,6 +136,9 @@ pub(crate) struct HistoryGuard {
     /// When the regular comparison is due; [`Time::ZERO`] for the next flush.
     check_at: Time,
 
+    /// The peers whose claims this process has ever accepted. It had all that they remembered of
+    /// it then, so a later accusation by one of them shows a revert.
+    ever_accepted: BTreeSet<NodeId>,
     /// The peers that remember more of this member than its directory holds.
     accusers: BTreeSet<NodeId>,
     /// When each member last connected as a member of a restored cluster with another ID.
@@ -169,6 +172,7 @@ impl HistoryGuard {
             sequence: 0,
             announced: Announcement::default(),
             check_at: Time::ZERO,
+            ever_accepted: BTreeSet::new(),
             accusers: BTreeSet::new(),
             restored_elsewhere: BTreeMap::new(),
             refusals: BTreeMap::new(),

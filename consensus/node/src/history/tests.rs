@@ -175,6 +175,26 @@ fn a_process_that_forgets_its_own_promise_was_reverted() {
     assert!(matches!(b.guard.take_stop(), Some(Stop::Reverted)));
 }
 
+/// The machine's snapshot is taken before the process has completed any exchange. The member then
+/// restarts, and the machine is reverted.
+#[test]
+fn a_process_that_is_reverted_to_its_first_contact_stops() {
+    let [mut a, mut b] = [A, B].map(Process::healthy);
+    a.admit(&b).expect("admitted");
+    b.admit(&a).expect("admitted");
+    deliver(a.flush(), &mut a, &mut b);
+    b.flush();
+    assert_eq!(b.guard.exchanges.for_peer(A).count, 0);
+
+    a.lose_connection(B);
+    meet(&mut a, &mut b.start_again(10));
+
+    a.lose_connection(B);
+    meet(&mut a, &mut b);
+    assert!(matches!(b.guard.take_stop(), Some(Stop::Reverted)));
+    assert!(!b.guard.needs_repair(), "a repair would keep the old memory");
+}
+
 /// Under PBFT one accuser stops nobody. Its messages must not count, or they would hide the revert
 /// from the next accuser.
 #[test]

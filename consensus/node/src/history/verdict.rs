@@ -84,6 +84,9 @@ impl HistoryGuard {
             ClaimVerdict::Conflict => ClaimVerdict::Conflict,
             _ => self.check_own_promises(view, from, &claim, out),
         };
+        if verdict == ClaimVerdict::Accepted {
+            self.ever_accepted.insert(from);
+        }
         let contact = self.contacts.get_mut(&from).expect("it has sent the claim");
         contact.own_verdict = verdict;
         if contact.verdict() == ClaimVerdict::Conflict {
@@ -205,9 +208,12 @@ impl HistoryGuard {
             }
             return ClaimVerdict::Accepted;
         }
-        // An older directory is found at the first contact with a peer. If the peer has accepted
-        // this process before, the process itself has gone back in time.
-        if has_forgotten_promise || self.exchanges.has_completed_any(from) {
+        // An older directory is found at the first contact with a peer. If that contact showed
+        // nothing, the process itself has gone back in time. The count of exchanges cannot tell
+        // this: a process may already take part while its count is zero.
+        let was_accepted = self.ever_accepted.contains(&from);
+        mutant!(RepairsRevertedProcess => let was_accepted = false);
+        if has_forgotten_promise || was_accepted {
             let evidence = "a peer remembers promises that this process has not made";
             self.stop_as_reverted(view, from, evidence, out);
         } else {

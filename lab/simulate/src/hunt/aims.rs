@@ -327,6 +327,11 @@ const AIMS: &[Aim] = &[
         )],
     },
     Aim {
+        flags: "--faults revert --nodes 3 --seconds 5",
+        conditions: &[NO_DETECTOR, SHORT_TIMEOUT],
+        mutants: &[("node", "repairs-reverted-process")],
+    },
+    Aim {
         flags: "--faults rollback --nodes 3 --seconds 5",
         conditions: &[NO_DETECTOR, SHORT_TIMEOUT],
         mutants: &[("node", "merges-histories rolled-back-votes reuses-command-numbers")],
