@@ -125,3 +125,16 @@ fn a_recorded_history_is_answered_for_another_command() {
     );
     assert!(synod_check_cli::answer("no history", true).is_err());
 }
+
+#[test]
+fn a_closed_pipe_does_not_change_the_exit_status() {
+    for (history, status) in [("P1: w(a,7) r(a,7)", 0), (MISSED_WRITES, 1)] {
+        let (reader, writer) = std::io::pipe().expect("a pipe");
+        drop(reader);
+        let arguments = ["check", "--require", "sequential", history];
+        let output = Command::new(SYNOD).args(arguments).stdout(writer).output().expect("it runs");
+        let said = String::from_utf8_lossy(&output.stderr);
+        assert_eq!(output.status.code(), Some(status), "{said}");
+        assert!(!said.contains("pipe"), "{said}");
+    }
+}

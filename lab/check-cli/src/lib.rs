@@ -7,7 +7,7 @@
 //! terminal; this crate adds both.
 
 use std::fs::File;
-use std::io::{BufRead, BufReader, Read, Write};
+use std::io::{BufRead, BufReader, ErrorKind, Read, Write};
 use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 use std::sync::atomic::{AtomicU64, Ordering::Relaxed};
@@ -176,8 +176,8 @@ pub fn run(args: &Args) -> ExitCode {
     })
 }
 
-/// Fails if a page cannot be written or standard output is closed. An invalid input only sets the
-/// exit status.
+/// Fails if a page or standard output cannot be written. An invalid input only sets the exit
+/// status.
 fn check(args: &Args) -> anyhow::Result<ExitCode> {
     let mut reader = Reader::default();
     reader.options =
@@ -414,9 +414,8 @@ impl Batch<'_> {
         if let Some(model) = &self.args.require {
             required = Some(self.require(model, &assessment));
         }
-        let mut out = std::io::stdout().lock();
         if self.args.json {
-            writeln!(out, "{}", json::assessment_line(&assessment))?;
+            print(&format!("{}\n", json::assessment_line(&assessment)))?;
             // With --json, standard output has JSON only.
             if self.args.explain
                 && let Some(words) =
@@ -429,7 +428,7 @@ impl Batch<'_> {
             let style = Style { is_named, explains: self.args.explain, notes: None };
             let report = Report::new(&assessment, required.as_ref(), &style);
             let gap = if self.checked > 1 { "\n" } else { "" };
-            write!(out, "{gap}{}{}", report.text(), report.footer(self.args.details))?;
+            print(&format!("{gap}{}{}", report.text(), report.footer(self.args.details)))?;
         }
         if let Some(page) = &self.args.html {
             let page = numbered(page, self.checked);
@@ -437,6 +436,15 @@ impl Batch<'_> {
                 .with_context(|| format!("cannot write {}", page.display()))?;
         }
         Ok(())
+    }
+}
+
+/// Writes to standard output. A reader such as `head` may leave early. The checks then continue,
+/// because the exit status must be the verdict on all histories.
+fn print(text: &str) -> anyhow::Result<()> {
+    match std::io::stdout().write_all(text.as_bytes()) {
+        Err(error) if error.kind() == ErrorKind::BrokenPipe => Ok(()),
+        result => result.context("cannot write to standard output"),
     }
 }
 
