@@ -129,6 +129,8 @@ fn advice_for<'a>(message: &str, undecided: &'a str) -> &'a str {
         " (authentication is enabled: set --user NAME, or the variables ETCDCTL_USER and ETCDCTL_PASSWORD)"
     } else if message.contains("request timed out") {
         undecided
+    } else if message.contains("corrupt cluster") {
+        " (a migration has stopped the writes, or a member's data differs from the others'; `synod alarm list` shows the alarm)"
     } else if message.contains("database space exceeded") {
         " (if `synod usage` shows a quota for the key's prefix, raise it, or delete there and compact. If the store is full: delete unneeded keys, compact, then `synod alarm disarm`; or start the members with a larger --quota-backend-bytes, unless their log says that the disk is full)"
     } else {

@@ -82,8 +82,9 @@ pub(crate) fn etcd_files(data_dir: &Path) -> Option<etcd::MemberDirectory> {
 pub(crate) fn belongs_to_etcd(data_dir: &Path) -> DataDirError {
     let dir = data_dir.display();
     DataDirError::Mismatch(format!(
-        "{dir} is a data directory of etcd, not of Synod: `synod migrate --from-dir {dir}` creates \
-         a new cluster from it, in another --data-dir"
+        "{dir} is a data directory of etcd, not of Synod: \
+         `synod migrate --from-dir {dir} -- --data-dir NEW_DIR` creates a new cluster from it; \
+         put this member's other flags after the `--` too"
     ))
 }
 
