@@ -29,6 +29,16 @@ class RegisterTest(unittest.TestCase):
                 names = [name for _, name, _ in pages.MARKED.findall((ROOT / part.section).read_text())]
                 self.assertEqual(names.count(part.name), 1, part.name)
 
+    def test_the_full_tests_need_every_program_that_a_test_asks_for(self) -> None:
+        """In a part, a test that lacks a program fails instead of skipping."""
+        sources = "".join(path.read_text() for path in (ROOT / "cli/tests").rglob("*.rs"))
+        programs = set(re.findall(r'installed_or_skip\("([^"]+)"', sources))
+        [part] = register.select(PARTS, ["full-tests"])
+        # A need with a variable puts nothing on the PATH. A need's name may end in a version.
+        provided = {re.sub(r"-[\d.]+$", "", need.name) for need in part.needs if not need.variable}
+        self.assertIn("helm", programs)
+        self.assertEqual(programs - provided, set())
+
     def test_commands_parse_and_have_their_scripts_and_variables(self) -> None:
         for part in PARTS:
             with self.subTest(part.name):
