@@ -110,8 +110,8 @@ pub(crate) enum ClaimVerdict {
     Conflict,
     /// No claim has been judged yet.
     Pending,
-    /// The two members are on one history, but the judging member may lack what it has promised.
-    /// That is enough for a repair, but not for the protocol.
+    /// The two members are on one history, but the judging member may lack what it has promised,
+    /// or has not finished its roll call. That is enough for a repair, but not for the protocol.
     SameHistory,
     /// The two members are on one history, and the judging member has all that its peer remembers
     /// of it.

@@ -31,14 +31,15 @@
 //! | `roster`, `vacancy`, `checks` | members, addresses and feature levels; which changes are allowed |
 //! | `waiters`, `numbered`, `command_numbers` | waiting clients |
 //! | `message`, `beat`, `claim`, `exchanges`, `rejection` | what members send each other |
-//! | `arrival`, `start`, `runs`, `run_files` | how a process begins, before it has a node |
+//! | [`start`], `caller` | whether and how a process begins, before it has a node |
+//! | `started_run`, `runs`, `forced`, `run_files` | what a directory records of its starts |
 //! | `routes` | which of a peer's several addresses to use |
 //! | `workers`, `disk_watch` | what the log and the snapshots write, and how long that takes |
 //!
 //! It knows core, replica and the log, and of the state machine only [`Application`].
 
-mod arrival;
 mod beat;
+mod caller;
 mod checks;
 mod claim;
 mod command_numbers;
@@ -48,6 +49,7 @@ mod exchanges;
 mod failure;
 #[cfg(test)]
 mod fixture;
+mod forced;
 mod history;
 mod host;
 mod leases;
@@ -66,7 +68,8 @@ mod routes;
 mod run_files;
 mod runs;
 mod settings;
-mod start;
+pub mod start;
+mod started_run;
 mod status;
 mod succession;
 mod vacancy;
@@ -75,12 +78,13 @@ mod waiters;
 mod witness;
 pub mod workers;
 
-pub use arrival::{Arrival, Caller, Listing, LoneFounder, Past, PeerReport};
 pub use beat::Beat;
+pub use caller::{Caller, DialledUrl, LoneFounder, PeerReport};
 pub use checks::MEMBERS_MAX;
 pub use claim::{Claim, Credentials, name_digest};
 pub use exchanges::ExchangeCounts;
 pub use failure::{Cause, Exclusion, Failure, Stop};
+pub use forced::ForcedRecovery;
 pub use host::{Application, Callers, DiskEvent, Host, Report};
 pub use message::{
     Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest,
@@ -93,7 +97,7 @@ pub use routes::RouteTable;
 pub use run_files::{RunWrite, read_peer_records};
 pub use runs::{PeerRecord, PromisedPosition, RunId};
 pub use settings::{Detection, Settings};
-pub use start::{DirectoryState, RunError, StartedRun, first_command_number};
+pub use started_run::{DirectoryState, RunError, StartedRun, first_command_number};
 pub use status::NodeStatus;
 pub use succession::manages_members;
 pub use vacancy::Vacancy;

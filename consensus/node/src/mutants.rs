@@ -38,6 +38,17 @@ synod_core::thread_mutants! {
     AdmitsClones,
     /// A founder without data asks only the other founders whether it has run before.
     AsksOnlyFounders,
+    /// A start takes a peer that has not answered yet for absent.
+    SilenceMeansAbsence,
+    /// A cluster that dials a reused address counts as this member's earlier cluster.
+    BelievesStrangers,
+    /// A restarted majority serves before it has heard from a member that was forced to continue
+    /// alone.
+    ServesBeforeRollCall,
+    /// A member on a full disk does not record that a peer has stopped it.
+    ExclusionNeedsFreeSpace,
+    /// A request to force a new cluster that was left in the configuration forces again.
+    ForcesAgain,
     /// A repair waits for a dead peer for ever, although the member could be replaced.
     RepairWaitsForEver,
     /// A member that was restored as a cluster of one serves beside the old members.

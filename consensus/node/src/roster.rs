@@ -92,7 +92,9 @@ impl LinkEvent {
 pub enum DialProgress {
     /// The peer has neither answered nor refused in good time. It may be far away.
     Slow,
-    /// The peer's host refuses the connection, or its name does not exist.
+    /// The network reports that the peer's host cannot be reached at present.
+    HostDown,
+    /// The peer or its host refuses the connection, or its name does not exist.
     Absent,
 }
 

@@ -16,17 +16,18 @@ use std::io;
 
 use bytes::Bytes;
 use synod_core::{NodeId, Wire, mutant};
-use synod_wal::Disk;
+use synod_wal::{Disk, DiskFile};
 
 use crate::mutants::Mutant;
-use crate::runs::{PeerRecord, Runs};
+use crate::runs::{PeerRecord, Runs, Usability};
 
 const RUNS: &str = "runs";
-const RUNS_NEW: &str = "runs.new";
 const PEERS: &str = "peers";
 const MAGIC: &[u8; 8] = b"SYNODRN1";
 const HEADER_BYTES: usize = 16;
 const COPY_OFFSET: usize = 4096;
+/// Zeros at the end of `runs`, so that an exclusion fits into the file on a full disk.
+const RESERVE_BYTES: usize = 64;
 
 /// A write that a node asks of its host. Writes are made in order.
 #[derive(Debug)]
@@ -41,11 +42,17 @@ pub(crate) enum WriteKind {
     Peers,
     PeersSynced,
     Runs,
+    /// The file `runs`, with the reason why the member stops.
+    Exclusion,
 }
 
 impl RunWrite {
     pub(crate) fn of_runs(runs: &Runs) -> RunWrite {
-        RunWrite { kind: WriteKind::Runs, body: runs.to_bytes() }
+        let kind = match runs.usability {
+            Usability::Usable | Usability::RolledBack => WriteKind::Runs,
+            Usability::Excluded(_) | Usability::Suspended(_) => WriteKind::Exclusion,
+        };
+        RunWrite { kind, body: runs.to_bytes() }
     }
 
     /// A write of the file `peers`. `kind` must be `Peers` or `PeersSynced`.
@@ -54,55 +61,84 @@ impl RunWrite {
     }
 
     /// Makes the write, and tolerates a failure. No data is lost by that, but the member may detect
-    /// fewer rollbacks, and its next start may not know why it was stopped.
-    pub fn apply_or_log(&self, disk: &dyn Disk) {
-        match self.apply(disk) {
-            // The frequent write would flood the log.
-            Err(error) if self.kind != WriteKind::Peers => {
-                tracing::warn!(%error, "cannot record the members' runs")
+    /// fewer rollbacks.
+    ///
+    /// # Errors
+    /// If an exclusion was not recorded. The next run would serve again, so the host must repeat
+    /// the write before it lets the process exit.
+    pub fn apply_or_log(&self, disk: &dyn Disk) -> io::Result<()> {
+        let Err(error) = self.apply(disk) else { return Ok(()) };
+        match self.kind {
+            // A directory that was deleted has no next run.
+            WriteKind::Exclusion if error.kind() != io::ErrorKind::NotFound => {
+                mutant!(ExclusionNeedsFreeSpace => return Ok(()));
+                // Overwriting needs neither a new inode nor a new block on most file systems.
+                let file = disk.open(RUNS)?;
+                file.write_at(0, &frame(&self.body))?;
+                file.sync_all()?;
             }
-            _ => {}
+            // The frequent write would flood the log.
+            WriteKind::Peers => {}
+            _ => tracing::warn!(%error, "cannot record the members' runs"),
         }
+        Ok(())
     }
 
-    /// The bytes to write at the beginning of the file.
-    fn content(&self) -> Vec<u8> {
-        let sum = crc32c::crc32c(&self.body);
-        let length = self.body.len() as u32;
-        let mut content =
-            [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), &self.body].concat();
-        mutant!(PeersHaveNoCopy => return content);
-        // The copy survives if a later write without a sync is torn.
-        if self.kind == WriteKind::PeersSynced && content.len() <= COPY_OFFSET {
-            let length = content.len();
-            content.resize(COPY_OFFSET, 0);
-            content.extend_from_within(..length);
-        }
-        content
-    }
-
-    /// Makes the write. `runs` is written under another name and then renamed, so that a crash
-    /// leaves either the old or the new file.
     pub(crate) fn apply(&self, disk: &dyn Disk) -> io::Result<()> {
-        let name = if self.kind == WriteKind::Runs { RUNS_NEW } else { PEERS };
-        let file = match disk.open(name) {
-            Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name)?,
-            opened => opened?,
-        };
-        file.write_at(0, &self.content())?;
-        if self.kind == WriteKind::Peers {
-            return Ok(());
+        let mut content = frame(&self.body);
+        let length = content.len();
+        match self.kind {
+            WriteKind::Peers => open_or_create(disk, PEERS)?.write_at(0, &content),
+            WriteKind::PeersSynced => {
+                // The copy survives if a later write without a sync is torn.
+                let has_copy = length <= COPY_OFFSET;
+                mutant!(PeersHaveNoCopy => let has_copy = false);
+                if has_copy {
+                    content.resize(COPY_OFFSET, 0);
+                    content.extend_from_within(..length);
+                }
+                write_synced(disk, PEERS, &content)?;
+                disk.sync_dir()
+            }
+            WriteKind::Runs | WriteKind::Exclusion => {
+                content.resize(length + RESERVE_BYTES, 0);
+                replace(disk, RUNS, &content)
+            }
         }
-        file.sync_all()?;
-        if self.kind == WriteKind::Runs {
-            disk.rename(RUNS_NEW, RUNS)?;
-        }
-        disk.sync_dir()
+    }
+}
+
+/// Puts the header before a body.
+pub(crate) fn frame(body: &[u8]) -> Vec<u8> {
+    let sum = crc32c::crc32c(body);
+    let length = body.len() as u32;
+    [&MAGIC[..], &sum.to_le_bytes(), &length.to_le_bytes(), body].concat()
+}
+
+/// Writes a file under another name and then renames it, so that a crash leaves either the old or
+/// the new file.
+pub(crate) fn replace(disk: &dyn Disk, name: &str, content: &[u8]) -> io::Result<()> {
+    let new = format!("{name}.new");
+    write_synced(disk, &new, content)?;
+    disk.rename(&new, name)?;
+    disk.sync_dir()
+}
+
+fn write_synced(disk: &dyn Disk, name: &str, content: &[u8]) -> io::Result<()> {
+    let file = open_or_create(disk, name)?;
+    file.write_at(0, content)?;
+    file.sync_all()
+}
+
+fn open_or_create(disk: &dyn Disk, name: &str) -> io::Result<Box<dyn DiskFile>> {
+    match disk.open(name) {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => disk.create(name),
+        opened => opened,
     }
 }
 
 /// Decodes the content at `offset` of a file; `None` if it is missing or damaged.
-fn read<T: Wire>(disk: &dyn Disk, name: &str, offset: usize) -> Option<T> {
+pub(crate) fn read<T: Wire>(disk: &dyn Disk, name: &str, offset: usize) -> Option<T> {
     let file = disk.open(name).ok()?;
     let mut header = [0; HEADER_BYTES];
     file.read_at(offset as u64, &mut header).ok()?;

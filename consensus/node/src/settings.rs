@@ -6,7 +6,7 @@ use std::time::Duration;
 use synod_core::{Level, MemberAttributes, NodeId};
 use synod_replica::Limits;
 
-use crate::start::StartedRun;
+use crate::started_run::StartedRun;
 
 /// The configuration of a node, apart from its protocol's options.
 #[derive(Clone, Debug)]

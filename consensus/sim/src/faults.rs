@@ -79,7 +79,7 @@ kinds! {
     Rollback "rollback" "An older copy of a data directory is put back.",
     LateMount "late-mount" "A founder starts without its volume, also after the cluster has grown.",
     Clone "clone" "A copy of a data directory is started elsewhere, while its member runs.",
-    MissedRestore "missed-restore" "A backup is restored on all members but one, or the founder of a restored cluster returns alone.",
+    MissedRestore "missed-restore" "A backup is restored on all members but one, a founder returns alone, or a member is forced to continue alone.",
     Revert "revert" "A running machine is reverted to a snapshot with its memory, or is cloned.",
     VolumeSnapshots "volume-snapshots" "Snapshots of all volumes, taken at different moments, are put back.",
     WitnessSlow "witness-slow" "The witness answers one member slowly.",

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_net::{Address, PeerTls};
-use synod_node::{Detection, MEMBERS_MAX, Settings};
+use synod_node::{Detection, DirectoryState, MEMBERS_MAX, Settings};
 use synod_replica::CompactionPolicy;
 
 use crate::Error;
@@ -31,8 +31,8 @@ pub struct Config {
     pub(crate) contacts: Option<Vec<String>>,
     /// The ID that the program has given, if the node runs under another one.
     pub(crate) configured_id: Option<u64>,
-    /// Set if the other nodes have just agreed to this node's first start.
-    pub(crate) admitted: Option<Admitted>,
+    /// How the node starts. It is set once that is decided.
+    pub(crate) launch: Launch,
     pub(crate) replaces_itself: bool,
     pub(crate) accepts_joins: bool,
     pub(crate) transport: Option<Transport>,
@@ -51,13 +51,12 @@ pub struct Config {
     pub(crate) scrub_interval: Duration,
 }
 
-/// What a node without data has learned from its cluster.
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Admitted {
-    /// The members' addresses; `None` for a founder.
+/// The outcome of a node's start.
+#[derive(Clone, Debug)]
+pub(crate) struct Launch {
+    pub(crate) state: DirectoryState,
+    /// The members' addresses, if the node has just joined them. The founders may all be gone.
     pub(crate) members: Option<BTreeMap<u64, Address>>,
-    /// Whether the node takes the place of a member that has run at its address.
-    pub(crate) is_replacement: bool,
 }
 
 // Programs for release 0.3 may rely on these traits. A panic cannot leave a configuration half
@@ -82,7 +81,7 @@ impl Config {
             join_as: None,
             contacts: None,
             configured_id: None,
-            admitted: None,
+            launch: Launch { state: DirectoryState::Used, members: None },
             replaces_itself: false,
             accepts_joins: false,
             transport: None,
@@ -256,8 +255,11 @@ impl Config {
     /// whole log. Commands that only the others had are lost. Use it for one start of one node.
     /// Only with Raft.
     ///
-    /// Move the other nodes' data away first. If a majority of them starts again with its data, it
-    /// can acknowledge commands until it learns of this cluster, and those commands are lost.
+    /// It is ignored if the last start had it too. For a second recovery, first start once without
+    /// it.
+    ///
+    /// Move the other nodes' data away first. If a majority of them runs with its data while it
+    /// cannot reach this node, it can acknowledge commands, and those commands are lost.
     pub fn force_new_cluster(self) -> Config {
         Config { is_forced: true, ..self }
     }
@@ -288,10 +290,6 @@ impl Config {
         Ok(Config { id, founders, join_as, ..self })
     }
 
-    pub(crate) fn with_admission(self, admitted: Admitted) -> Config {
-        Config { admitted: Some(admitted), ..self }
-    }
-
     /// The address at which the other nodes reach this one.
     pub(crate) fn own_address(&self) -> Result<Address, Error> {
         if let Some(moved) = self.new_addresses()?.remove(&self.id) {
@@ -309,6 +307,15 @@ impl Config {
             .iter()
             .map(|(id, address)| Ok((*id, self.url(address).map_err(Error::Start)?)))
             .collect()
+    }
+
+    /// The founders' addresses by ID, with the changes of [`Config::moved`].
+    pub(crate) fn moved_founders(&self) -> Result<BTreeMap<u64, Address>, Error> {
+        let (mut founders, _) = self.addresses()?;
+        for (id, address) in self.new_addresses()? {
+            founders.entry(id).and_modify(|old| *old = address);
+        }
+        Ok(founders)
     }
 
     /// The URL for a `host:port`.
@@ -378,4 +385,11 @@ impl Config {
 pub(crate) fn cluster_id(name: &str, founders: &BTreeMap<u64, Address>) -> u64 {
     let ids: Vec<u8> = founders.keys().flat_map(|id| id.to_le_bytes()).collect();
     u64::from(crc32c::crc32c(name.as_bytes())) << 32 | u64::from(crc32c::crc32c(&ids))
+}
+
+/// Hashes the founders' addresses, to distinguish clusters with the same name and IDs. The cluster
+/// ID cannot include the addresses, because existing data directories store it without them.
+pub(crate) fn founders_digest(founders: &BTreeMap<u64, Address>) -> u64 {
+    let addresses: Vec<String> = founders.values().map(Address::authority).collect();
+    crc32c::crc32c(addresses.join(",").as_bytes()).into()
 }

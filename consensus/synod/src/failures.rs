@@ -43,8 +43,10 @@ pub(crate) fn with_remedy(why: Exclusion) -> String {
         _ => "",
     };
     ErrorKind::Removed.label(format!(
-        "{why}. Its files are kept. Put its newest data directory back; or remove it from the \
-         cluster, and add a node with a new ID{other_cause}"
+        "{why}. Keep its files: they may hold the only copy of some commands. Put its newest data \
+         directory back; or continue from these files with `force_new_cluster`; or, if the other \
+         nodes have the data, remove it from the cluster, and add a node with a new \
+         ID{other_cause}"
     ))
 }
 

@@ -1,57 +1,49 @@
-//! Determines a node's ID and its cluster's founders, where the configuration does not settle them:
-//! with `Config::join`, and after a replacement.
+//! Runs the [start's decision](synod_node::start) for a node, and so finds its ID and its founders.
 //!
-//! They come from the data directory, or else [from the cluster](crate::joining). The result is a
-//! configuration as if the program had known them, so the rest of the start has no special case.
+//! The result is a configuration as if the program had known them, so opening the node has no
+//! special case for `Config::join` or for a replacement.
 
-use std::collections::{BTreeMap, BTreeSet};
-use std::time::Instant;
+use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use synod_core::{NodeId, ProtocolType};
-use synod_net::{Address, Identity};
-use synod_node::{Past, manages_members};
+use synod_core::{Members, NodeId, Order, ProtocolType};
+use synod_net::{Address, Identity, PeerSecurity};
+use synod_node::start::{
+    Contents, Entry, Force, Refusal, Request, Restore, Source, Start, StateFiles, Step,
+};
+use synod_node::{DirectoryState, ForcedRecovery, LoneFounder, manages_members};
 use synod_wal::RealDisk;
 use tokio::sync::oneshot;
 
-use crate::config::{Admitted, cluster_id};
+use crate::config::{Launch, cluster_id, founders_digest};
 use crate::directory::{self, NodeFile};
-use crate::engine::{ArrivalPort, entropy};
-use crate::failures::{data_lost, unusable};
-use crate::joining::candidate::{Admission, Candidate, LISTEN_FIRST, Obstacle};
-use crate::joining::page::{CLUSTER_PAGE, Page};
+use crate::engine::{self, ArrivalPort, entropy};
+use crate::failures::unusable;
+use crate::joining::inquiry::{Differences, Inquiry, Process, Topic};
+use crate::joining::page::{CLUSTER_PAGE, ListedMember, Page};
 use crate::joining::remote;
+use crate::refusals::{describe_obstacle, describe_refusal};
+use crate::state::origin::Origin;
 use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Position, peer_port};
 
 /// Generated IDs have this many bits, so that they survive as numbers in JSON.
 const ID_BITS: u32 = 53;
 
 /// What the state machine holds before the node's first start.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum StateFiles {
-    /// Nothing, as far as the state machine can tell.
-    New,
-    /// Data that belongs to no cluster.
-    OwnData,
-    /// The state of a member.
-    Replicated,
-}
-
-impl StateFiles {
-    pub(crate) fn of<S: DiskStateMachine>(machine: &S) -> Result<StateFiles, BoxError> {
-        let position = machine.applied_position()?;
-        if position.index > 0 {
-            return Ok(StateFiles::Replicated);
-        }
-        let is_own = position == Position::default() && machine.has_data()? == Some(true);
-        Ok(if is_own { StateFiles::OwnData } else { StateFiles::New })
+pub(crate) fn inspect<S: DiskStateMachine>(machine: &S) -> Result<StateFiles, BoxError> {
+    let position = machine.applied_position()?;
+    if position.index > 0 {
+        return Ok(StateFiles::Replicated);
     }
+    let is_own = position == Position::default() && machine.has_data()? == Some(true);
+    Ok(if is_own { StateFiles::OwnData } else { StateFiles::New })
 }
 
 /// Returns the configuration with this node's real ID and the founders.
 pub(crate) async fn resolve(
     protocol: &'static ProtocolType,
     config: Config,
-    inspect: impl FnOnce() -> Result<StateFiles, BoxError> + Send + 'static,
+    inspect: impl Fn() -> Result<StateFiles, BoxError> + Send + 'static,
 ) -> Result<Config, Error> {
     let no_thread =
         |error| Error::Start(ErrorKind::Retry.caused_by("cannot start a thread", error));
@@ -76,56 +68,86 @@ pub(crate) async fn resolve(
 
 async fn find(
     protocol: &'static ProtocolType,
-    mut config: Config,
-    inspect: impl FnOnce() -> Result<StateFiles, BoxError>,
+    configured: Config,
+    inspect: impl Fn() -> Result<StateFiles, BoxError>,
 ) -> Result<Config, Error> {
-    if (config.replaces_itself || config.accepts_joins) && !manages_members(&protocol.properties) {
+    check_protocol(protocol, &configured)?;
+    // A wrong configuration must leave no directory behind.
+    request(protocol, &configured)?;
+    let path = &configured.data_dir;
+    // The lock keeps a second process from applying for the same directory.
+    let disk = RealDisk::open(path).map_err(Error::of_log)?;
+    loop {
+        let mut config = configured.clone();
+        let stored = NodeFile::load(path).map_err(Error::Start)?;
+        if let Some(file) = &stored {
+            config = with_stored_identity(config, file)?;
+            let expected = NodeFile::new(&config, protocol.properties.name)?;
+            expected.check_same(file, path).map_err(Error::Start)?;
+        }
+        let contents = examine(&config, &disk, stored.as_ref())?;
+        let files = match contents {
+            Contents::Member { .. } => StateFiles::New,
+            _ => inspect().map_err(|error| {
+                Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
+            })?,
+        };
+        let (step, page) = decide(protocol, &config, contents, files, stored.as_ref()).await??;
+        config.launch.state = match (step, page) {
+            (Step::Resume, _) if config.is_forced => {
+                tracing::warn!(
+                    "ignoring `force_new_cluster`, because the last start had it too; remove it. \
+                     For a second recovery, first start once without it"
+                );
+                DirectoryState::Used
+            }
+            (Step::Resume, _) => DirectoryState::Used,
+            (Step::Force, _) => DirectoryState::Forced,
+            (Step::Create, _) => DirectoryState::New,
+            (Step::Restore(_), _) => DirectoryState::Restored,
+            (Step::Enter { id, .. }, Some(page)) => {
+                // The old files move only after the admission: without a working cluster, they may
+                // be all that there is to recover from.
+                directory::set_aside(path, id).map_err(|error| unusable(path, error))?;
+                return as_member_of(config, id, &page);
+            }
+            (Step::RebuildIdentity(_), page) => {
+                rebuild_file(protocol, config, page.as_ref())?;
+                continue;
+            }
+            (step, _) => unreachable!("a node's request does not lead to {step:?}"),
+        };
+        return Ok(config);
+    }
+}
+
+/// Whether a node may run whose state machine has lost its files.
+pub(crate) async fn may_await_copy(
+    protocol: &'static ProtocolType,
+    config: &Config,
+    file: &NodeFile,
+) -> Result<bool, Error> {
+    Ok(decide(protocol, config, Contents::LostState, StateFiles::New, Some(file)).await?.is_ok())
+}
+
+/// Refuses protocols under which nodes may apply commands in different orders, or must distrust
+/// their peers.
+fn check_protocol(protocol: &ProtocolType, config: &Config) -> Result<(), Error> {
+    let properties = &protocol.properties;
+    if (config.replaces_itself || config.accepts_joins) && !manages_members(properties) {
         return Err(Error::start(format!(
             "`auto_replace` and `accept_joins` need a leader that can change the members, which {} \
              does not have",
-            protocol.properties.name
+            properties.name
         )));
     }
-    let path = config.data_dir.clone();
-    let stored = NodeFile::load(&path).map_err(Error::Start)?;
-    if let Some(file) = &stored {
-        config = with_stored_identity(config, file)?;
+    if properties.order == Order::Total && properties.has_one_order && properties.peers_are_honest {
+        return Ok(());
     }
-    let may_replace = config.replaces_itself && !config.is_forced;
-    let must_join = config.contacts.is_some() && stored.is_none();
-    if !may_replace && !must_join {
-        return Ok(config);
-    }
-
-    // The lock keeps a second process from applying for the same directory.
-    let disk = RealDisk::open(&path).map_err(Error::of_log)?;
-    let has_log = synod_wal::has_log(&disk).map_err(|error| unusable(&path, error))?;
-    if stored.is_some() && has_log {
-        return Ok(config);
-    }
-    let files = inspect().map_err(|error| {
-        Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
-    })?;
-    // A crash may come between setting the old files aside and creating the new ones.
-    let has_run_here = stored.is_some() || directory::has_files_aside(&path);
-    // One of the two paths may be mistyped. A replacement would then evict a healthy member, or
-    // overwrite the database of another cluster.
-    if !has_run_here && files == StateFiles::Replicated {
-        return Err(Error::start(format!(
-            "{} is empty, but the state machine's files hold replicated data, perhaps data that \
-             the cluster does not know; check both paths, or move those files away",
-            path.display()
-        )));
-    }
-    // A node with any trace of an earlier run must not found a cluster.
-    let past = if has_run_here {
-        Past::HasRun
-    } else if config.contacts.is_none() && config.addresses()?.0.contains_key(&config.id) {
-        Past::MayCreate
-    } else {
-        Past::MustJoin
-    };
-    ask_cluster(protocol, config, past, files, stored.as_ref()).await
+    Err(Error::start(format!(
+        "{} is not a crash-tolerant protocol with one final order",
+        properties.name
+    )))
 }
 
 /// Takes the ID that an earlier start with this configuration has got.
@@ -147,125 +169,214 @@ fn with_stored_identity(config: Config, file: &NodeFile) -> Result<Config, Error
     config.with_identity(file.id, file.founders.clone())
 }
 
-/// Waits until the other nodes agree to found the cluster, or have a place for this node.
-async fn ask_cluster(
+fn examine(config: &Config, disk: &RealDisk, stored: Option<&NodeFile>) -> Result<Contents, Error> {
+    let path = &config.data_dir;
+    let has_log = synod_wal::has_log(disk).map_err(|error| unusable(path, error))?;
+    Ok(match stored {
+        Some(file) if has_log => Contents::Member {
+            is_restored: file.is_restored,
+            was_forced: ForcedRecovery::read(disk).is_requested,
+        },
+        Some(_) => Contents::Lost,
+        None if directory::has_traces(path) => Contents::NoIdentity {
+            is_damaged: directory::has_node_file(path),
+            owner: directory::log_owner(path),
+        },
+        None => Contents::Empty,
+    })
+}
+
+/// The founders at their original addresses. A new node of `Config::join` knows none yet.
+fn known_founders(config: &Config) -> Result<BTreeMap<u64, Address>, Error> {
+    if config.id == 0 && config.contacts.is_some() {
+        return Ok(BTreeMap::new());
+    }
+    Ok(config.addresses()?.0)
+}
+
+fn request(protocol: &ProtocolType, config: &Config) -> Result<Request, Error> {
+    let founders = known_founders(config)?;
+    let identity = LoneFounder {
+        id: NodeId(config.id),
+        cluster: cluster_id(&config.cluster_name, &founders),
+        founders_digest: founders_digest(&founders),
+        // A node has no name.
+        name: 0,
+    };
+    let applicant = NodeId((entropy() >> (u64::BITS - ID_BITS)).max(1));
+    let is_founder = founders.contains_key(&config.id);
+    let applies = config.contacts.is_some() || (config.replaces_itself && !is_founder);
+    let entry = if applies { Entry::Apply } else { Entry::Found };
+    let request_timeout = config.settings()?.request_timeout;
+    let alone = Members::of([applicant]);
+    Ok(Request {
+        force: if config.is_forced { Force::Member } else { Force::No },
+        restore: if config.backup.is_some() && is_founder { Restore::File } else { Restore::No },
+        replaces_itself: config.replaces_itself,
+        can_continue_alone: engine::can_continue_alone(protocol, applicant, &alone),
+        patience: (!config.replaces_itself).then_some(request_timeout),
+        ..Request::new(identity, applicant, entry)
+    })
+}
+
+/// The last step of a start, with the description that it names; or the refusal.
+type Verdict = Result<(Step, Option<Page>), Error>;
+
+/// Asks the peers until the start is decided. Fails if they cannot be asked.
+async fn decide(
     protocol: &'static ProtocolType,
-    config: Config,
-    past: Past,
+    config: &Config,
+    contents: Contents,
     files: StateFiles,
     stored: Option<&NodeFile>,
-) -> Result<Config, Error> {
+) -> Result<Verdict, Error> {
+    let start = Start::new(contents, files, request(protocol, config)?);
     let own = config.own_address()?;
-    // A node of `Config::join` knows no founders yet.
-    let founders = if config.id == 0 && config.contacts.is_some() {
-        BTreeMap::new()
-    } else {
-        config.addresses()?.0
-    };
-    let security = peer_port::security(&config)?;
-    let mut known = known_addresses(&config, &founders, stored)?;
-    known.remove(&own);
-    let hosts = known.iter().map(|address| address.host.clone()).collect();
-    let candidate = Candidate {
-        id: NodeId((entropy() >> (u64::BITS - ID_BITS)).max(1)),
+    let founders = known_founders(config)?;
+    let security = peer_port::security(config)?;
+    let listed = listed_peers(config, &start, stored)?;
+    let mut port = None;
+    if start.is_applicant() || (!start.has_member() && listed.is_empty()) {
+        port = Some(open_port(protocol, config, &start, &listed, &security).await?);
+    }
+    let needs_members =
+        start.may_join() || matches!(contents, Contents::NoIdentity { owner: Some(_), .. });
+    let check = |page: &Page| check_cluster(protocol, config, &founders, page);
+    let process = Process {
         name: "",
         urls: vec![own.clone()],
-        past,
-        cluster: cluster_id(&config.cluster_name, &founders),
         token: &config.cluster_name,
-        known: known.into_iter().map(|address| vec![address]).collect(),
+        listed: listed.into_iter().map(|address| (Source::Listed, vec![address])).collect(),
         security: &security,
+        port: port.as_ref(),
+        topic: if needs_members { Topic::Cluster } else { Topic::OwnId },
+        compare: &|page| Differences {
+            is_incompatible: check(page).is_err(),
+            has_other_token: false,
+        },
     };
+    let mut inquiry = Inquiry::new(start, process);
+    let verdict = loop {
+        match inquiry.next_step().await {
+            Ok(Step::Wait(obstacle)) => {
+                let reason = describe_obstacle(obstacle, inquiry.survey());
+                let members = inquiry.survey().summary();
+                tracing::warn!(reason, members, "this member has no data, and is waiting");
+            }
+            Ok(step @ (Step::Enter { peer, .. } | Step::RebuildIdentity(Some(peer)))) => {
+                let page = inquiry.page(peer);
+                break check(page).map(|()| (step, Some(page.clone())));
+            }
+            Ok(step) => break Ok((step, None)),
+            Err(Refusal::Incompatible(peer)) => {
+                break Err(check(inquiry.page(peer)).expect_err("it is incompatible"));
+            }
+            Err(refusal) => {
+                let own = own.authority();
+                break Err(describe_refusal(refusal, protocol, config, &own, inquiry.survey()));
+            }
+        }
+    };
+    drop(inquiry);
+    if let Some(port) = port {
+        port.close().await;
+    }
+    Ok(verdict)
+}
+
+/// The addresses at which the configuration or the data directory expects other members.
+fn listed_peers(
+    config: &Config,
+    start: &Start,
+    stored: Option<&NodeFile>,
+) -> Result<Vec<Address>, Error> {
+    let mut members = BTreeMap::new();
+    let mut listed = Vec::new();
+    // A member knows better than its configuration who its peers are.
+    if !start.has_member() {
+        members = known_founders(config)?;
+        for contact in config.contacts.iter().flatten() {
+            listed.push(config.url(contact).map_err(Error::Start)?);
+        }
+    }
+    members.extend(stored.map(NodeFile::known_addresses).unwrap_or_default());
+    members.extend(config.new_addresses()?);
+    members.remove(&config.id);
+    listed.extend(members.into_values());
+    let own = config.own_address()?;
+    listed.retain(|address| *address != own);
+    Ok(listed)
+}
+
+/// Opens the peer port of a process without data.
+async fn open_port(
+    protocol: &'static ProtocolType,
+    config: &Config,
+    start: &Start,
+    listed: &[Address],
+    security: &Arc<PeerSecurity>,
+) -> Result<ArrivalPort, Error> {
+    let own = config.own_address()?;
     let identity = Identity {
-        me: candidate.id,
+        me: start.request().applicant,
         // The process belongs to no cluster yet.
         cluster: 0,
         protocol: protocol.properties.name,
-        addresses: Vec::new(),
+        addresses: vec![own.clone()],
         security: security.clone(),
     };
-    if candidate.known.is_empty() {
-        peer_port::check_reachable(&config, &identity, &own).await?;
+    if listed.is_empty() {
+        peer_port::check_reachable(config, &identity, &own).await?;
     }
-    let creates = (past == Past::MayCreate).then_some(candidate.cluster);
-    let body = remote::waiting_page(candidate.id, creates);
-    let listeners = peer_port::listen(&config, &own).await?;
-    let port = ArrivalPort::with_page(identity, listeners, CLUSTER_PAGE.to_owned(), body, hosts);
-
-    // Without the node's file, an earlier run means that a replacement was interrupted.
-    let mut is_replacement = past == Past::HasRun && stored.is_none();
-    let check = |page: &Page| {
-        check_cluster(protocol, &config, &founders, page)?;
-        if let Some(holder) = candidate.holder(page)
-            && holder.id != candidate.id
-            && holder.has_run()
-        {
-            if !config.replaces_itself {
-                return Err(data_lost(holder.id.0, &config.data_dir));
-            }
-            is_replacement = true;
-        }
-        // A refusal after the admission would leave the cluster with a member that never starts.
-        let is_foreign =
-            files == StateFiles::OwnData || files == StateFiles::Replicated && !is_replacement;
-        if is_foreign && page.leads == Some(true) {
-            return Err(Error::start(
-                "the state machine's files hold data that the cluster does not know; check their \
-                 path, or move them away",
-            ));
-        }
-        Ok(())
-    };
-    let deadline = Instant::now() + LISTEN_FIRST + config.settings()?.request_timeout;
-    let explain = |obstacle| explain(&config, &own, past, deadline, obstacle);
-    let Admission::Listed(page, id) = candidate.arrive(port, check, explain).await? else {
-        return Ok(config.with_admission(Admitted::default()));
-    };
-
-    // A founder's ID is safe only if all other founders vouch for it, and this node may have asked
-    // only some.
-    if page.founders.iter().any(|founder| founder.id == id) {
-        return Err(Error::start(format!(
-            "{} is the address of founder {}, which must first start with `Config::new` and that ID",
-            own.authority(),
-            id.0
-        )));
-    }
-    // The old files move only after the admission: without a working cluster, they may be all that
-    // there is to recover from.
-    if id == candidate.id {
-        let path = &config.data_dir;
-        directory::set_aside(path, id).map_err(|error| unusable(path, error))?;
-    }
-    let founders = founders_of(&page).into_iter().map(|(id, url)| (id, url.authority())).collect();
-    let members =
-        page.members.iter().filter_map(|member| Some((member.id.0, member.urls.first()?.clone())));
-    let admitted = Admitted { members: Some(members.collect()), is_replacement };
-    Ok(config.with_identity(id.0, founders)?.with_admission(admitted))
+    let body = remote::waiting_page(identity.me, start.creates());
+    let hosts = listed.iter().chain([&own]).map(|address| address.host.clone()).collect();
+    let listeners = peer_port::listen(config, &own).await?;
+    Ok(ArrivalPort::with_page(identity, listeners, CLUSTER_PAGE.to_owned(), body, hosts))
 }
 
-/// The addresses at which the configuration or the data directory expects members.
-fn known_addresses(
-    config: &Config,
-    founders: &BTreeMap<u64, Address>,
-    stored: Option<&NodeFile>,
-) -> Result<BTreeSet<Address>, Error> {
-    let mut members = founders.clone();
-    members.extend(config.new_addresses()?);
-    let mut known: BTreeSet<Address> = members.into_values().collect();
-    for contact in config.contacts.iter().flatten() {
-        known.insert(config.url(contact).map_err(Error::Start)?);
-    }
-    if let Some(file) = stored {
-        let urls = file.peers().addresses.into_values().flatten();
-        known.extend(urls.filter_map(|url| url.parse::<Address>().ok()));
-    }
-    Ok(known)
+/// The configuration of the member `id` of the described cluster, on a new directory.
+fn as_member_of(config: Config, id: NodeId, page: &Page) -> Result<Config, Error> {
+    let founders = by_id(&page.founders).into_iter().map(|(id, url)| (id, url.authority()));
+    let mut config = config.with_identity(id.0, founders.collect())?;
+    config.launch = Launch { state: DirectoryState::New, members: Some(by_id(&page.members)) };
+    Ok(config)
 }
 
-fn founders_of(page: &Page) -> BTreeMap<u64, Address> {
-    let founders = page.founders.iter();
-    founders.filter_map(|founder| Some((founder.id.0, founder.urls.first()?.clone()))).collect()
+/// Writes `node.json` for the owner of the log, from a peer's description or the configuration.
+fn rebuild_file(
+    protocol: &ProtocolType,
+    mut config: Config,
+    page: Option<&Page>,
+) -> Result<(), Error> {
+    let path = config.data_dir.clone();
+    let mut origin = None;
+    if let (Some(page), Some(owner)) = (page, directory::log_owner(&path)) {
+        // After a join or a replacement, only the address shows that the log is this node's.
+        let here = page.member_at(&[config.own_address()?]).map(|member| member.id).or(page.alias);
+        if owner.node.0 != config.id && here != Some(owner.node) {
+            return Err(Error::start(format!(
+                "{} has the log of node {}, which is not the member at this node's address; check \
+                 the path, or move the directory away",
+                path.display(),
+                owner.node.0
+            )));
+        }
+        origin = page.member_with(owner.node).and_then(|member| Origin::of_name(&member.name));
+        config = as_member_of(config, owner.node, page)?;
+    }
+    let mut file = NodeFile::new(&config, protocol.properties.name)?;
+    file.is_restored = config.backup.is_some();
+    file.origin = origin;
+    file.save(&path).map_err(|error| unusable(&path, error))?;
+    tracing::warn!(
+        directory = %path.display(),
+        "node.json and its copy are damaged or missing; rebuilt them from the log"
+    );
+    Ok(())
+}
+
+fn by_id(members: &[ListedMember]) -> BTreeMap<u64, Address> {
+    members.iter().filter_map(|member| Some((member.id.0, member.urls.first()?.clone()))).collect()
 }
 
 /// Refuses to join another cluster than the configured one. `founders` is empty if the
@@ -276,7 +387,7 @@ fn check_cluster(
     founders: &BTreeMap<u64, Address>,
     page: &Page,
 ) -> Result<(), Error> {
-    let theirs = founders_of(page);
+    let theirs = by_id(&page.founders);
     let difference = if page.protocol != protocol.properties.name {
         format!("uses {}, not {}", page.protocol, protocol.properties.name)
     } else if page.cluster != cluster_id(&config.cluster_name, &theirs) {
@@ -287,54 +398,4 @@ fn check_cluster(
         return Ok(());
     };
     Err(Error::start(format!("the cluster that answers, founded by {theirs:?}, {difference}")))
-}
-
-/// Says why the node waits, or fails if waiting cannot help. Without `auto_replace`, it waits only
-/// until `deadline`.
-fn explain(
-    config: &Config,
-    own: &Address,
-    past: Past,
-    deadline: Instant,
-    obstacle: Obstacle,
-) -> Result<String, Error> {
-    let reason = match obstacle {
-        Obstacle::NobodyToAsk => {
-            return Err(Error::start(format!(
-                "{} has no log, and this node knows no other member; give the address of a running \
-                 member to `Config::join`, or restore a backup",
-                config.data_dir.display()
-            )));
-        }
-        Obstacle::NotWanted => {
-            // A new node has no membership to lose.
-            let kind = if past == Past::MustJoin { ErrorKind::Never } else { ErrorKind::Removed };
-            return Err(Error::Start(kind.label(format!(
-                "the cluster has no member at {}; add it with `add_learner`, or start the members \
-                 with `accept_joins`",
-                own.authority()
-            ))));
-        }
-        Obstacle::WrongToken => return Err(Error::start("the leader has another `cluster_name`")),
-        // Giving up now would leave the cluster with a member that never starts.
-        Obstacle::InProgress => return Ok("the leader is changing the members".to_owned()),
-        // This wait has a limit of its own.
-        Obstacle::MembersSilent => return Ok("members have not answered yet".to_owned()),
-        Obstacle::FoundersMissing => {
-            "with `auto_replace`, a cluster is founded only when all founders run, because a missing \
-             one may have the data"
-                .to_owned()
-        }
-        Obstacle::NoMemberAnswers(answers) => format!("no member with data answers: {answers}"),
-        Obstacle::NoLeader => {
-            "no leader can admit this node; if a majority has lost its data, use \
-             `force_new_cluster` on a remaining node, or restore a backup"
-                .to_owned()
-        }
-        Obstacle::Declined(reason) => reason,
-    };
-    if !config.replaces_itself && Instant::now() >= deadline {
-        return Err(Error::Start(ErrorKind::Retry.label(reason)));
-    }
-    Ok(reason)
 }

@@ -71,6 +71,7 @@ mod machine;
 mod node;
 mod peer_port;
 pub mod protocol;
+mod refusals;
 mod running;
 #[cfg(feature = "sim")]
 pub mod sim;

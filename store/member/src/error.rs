@@ -69,7 +69,7 @@ pub enum MemberError {
     },
     /// The directory belongs to a member, but its log is missing.
     #[error(
-        "{0} has lost its log: a member that has lost its data must not vote. If the log is elsewhere, set --wal-dir; otherwise remove the member from the cluster and add it again with an empty data directory"
+        "{0} has lost its log: a member that has lost its data must not vote. If the log is elsewhere, set --wal-dir; otherwise, if other members have the data, move this directory away, remove the member from the cluster and add it again with an empty data directory"
     )]
     LostLog(String),
     /// The member was removed from the cluster.
@@ -78,7 +78,9 @@ pub enum MemberError {
     )]
     Removed,
     /// The data directory must not be used.
-    #[error("{0}. Its files are kept; `synod recover` reads them")]
+    #[error(
+        "{0}. Its files are kept; `synod recover` reads them. Do not delete them: they may hold the only copy of some writes"
+    )]
     Excluded(Exclusion),
     /// The node has stopped, and the data directory is as usable as before.
     #[error("{0}")]
@@ -87,8 +89,8 @@ pub enum MemberError {
     /// it, or the member has lost its data or differs from its peers.
     #[error("{0}")]
     Join(String),
-    /// Creating or recovering a cluster has failed or was refused: a restore, `synod recover`,
-    /// `--force-new-cluster`, or an empty start beside an earlier backup.
+    /// Creating or recovering a cluster has failed or was refused: a restore, `synod recover`, or an
+    /// empty start beside an earlier backup.
     #[error("{0}")]
     Founding(String),
     /// A snapshot could not be loaded, or a committed command is unknown or needs a damaged value.

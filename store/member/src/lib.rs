@@ -7,7 +7,7 @@
 //!
 //! 1. `member.rs`: the function `serve` is a member's life, from the first check to the shutdown.
 //! 2. `layout/mod.rs` and `identity_file.rs`: what is in a data directory.
-//! 3. `node/joining.rs` and `open.rs`: when a member may start. A member that has lost its data has
+//! 3. `start/mod.rs` and `open.rs`: when a member may start. A member that has lost its data has
 //!    forgotten its votes, so it must neither vote under its old ID nor create a second cluster.
 //! 4. `node/mod.rs`, `node/machine.rs` and `node/service.rs`: how clients and the store are
 //!    connected to the engine.
@@ -23,7 +23,8 @@
 //! | [`contract`] | the table of each protocol's guarantees |
 //! | `member`, `listeners` | start and shutdown; the ports |
 //! | `layout`, `identity_file`, `identity`, `open` | the data directory, whose it is, and what a replica starts with |
-//! | `replace` | joining without data, and scaling |
+//! | `start` | whether and how the member starts |
+//! | `replace` | admitting a process without data, and scaling |
 //! | `second_cluster` | a second cluster that no peer's call reveals |
 //! | `pacing` | when watchers are woken |
 //! | `node` | the store as a service of [`synod::engine`], which has the event loop, the disk threads and the peers |
@@ -57,6 +58,7 @@ mod replace;
 pub mod restore;
 mod salvage;
 mod second_cluster;
+mod start;
 mod stop;
 mod take_over;
 

@@ -37,14 +37,14 @@ use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, corruption, housekeeping, joining, scrub, value_repair};
-use crate::open::{OpenedStorage, distrust_state, open, options_of};
+use crate::node::{Handle, corruption, housekeeping, scrub, value_repair};
+use crate::open::{OpenedStorage, continue_alone, distrust_state, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
-use crate::second_cluster::earlier_backup;
 use crate::second_cluster::listed_peers::{self, ListedPeers};
+use crate::start::{Launch, Starter};
 use crate::stop::{STOP_MAX, StopRequest, Stopper};
-use crate::{recover, remedy, take_over};
+use crate::{remedy, take_over};
 
 /// How long requests in flight may take after the member was asked to stop. Their connections are
 /// then closed.
@@ -224,59 +224,36 @@ async fn serve(
     let security = Arc::new(security);
     let client_tls = open_client_tls(settings)?;
 
-    // 1. Restore a backup or wait for admission, if the flags ask for that. This can take long, so
-    //    it precedes the client ports: a client is better refused than kept waiting.
-    let joining_settings = tokio::select! {
-        joining = replace::from_backup::run(settings, &security), if loss.is_none() => joining?,
-        () = std::future::ready(()), if loss.is_some() => None,
-        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-    };
-    let settings = joining_settings.as_ref().unwrap_or(settings);
-    let admitted = tokio::select! {
-        admitted = replace::prepare(settings, &security, loss) => admitted?,
-        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-    };
-
-    // 2. Bind the ports.
-    let client_ports = ClientPorts::listen(settings, client_tls.as_ref())?;
-    let client_port = client_ports.tcp_port();
-    if admitted.is_none() && !settings.ports.are_peer_ports_unknown() {
-        tokio::select! {
-            outcome = joining::listen_if_only_founder(settings, &security) => outcome?,
-            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-        }
-    }
+    // 1. Bind the ports. A restore or an admission can take long, so the client ports then come
+    //    afterwards: a client is better refused than kept waiting.
+    replace::check_flags(settings)?;
+    let listen_for_clients = || ClientPorts::listen(settings, client_tls.as_ref());
+    let may_take_long = settings.auto_replace || settings.restore.is_some();
+    let early_ports = if may_take_long { None } else { Some(listen_for_clients()?) };
     let peer_listeners = listen_peers(settings)?;
 
-    // 3. Find out which member this is, and refuse a start that would create a second cluster.
+    // 2. Bring the data directory into the current layout.
     let lock = LayoutLock::take(&settings.data_dir)?;
     layout::settle(&settings.data_dir, &lock)?;
     take_over::restored(settings, &lock)?;
-    let empty_port = joining::answer_while_empty(settings, &security, &peer_listeners)?;
-    let membership = match admitted {
-        Some(membership) => membership,
-        None => tokio::select! {
-            found = joining::find(settings, &security, empty_port.as_ref()) => found?,
-            _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-        },
-    };
-    let backup_check = tokio::select! {
-        pending = earlier_backup::check(settings, &membership, &security) => pending?,
+
+    // 3. Find out which member this is, and refuse a start that would create a second cluster.
+    let starter =
+        Starter { settings, security: &security, listeners: &peer_listeners, lock: &lock };
+    let launch = tokio::select! {
+        launch = starter.run(loss) => launch?,
         _ = stopped.wait_for(|stop| *stop) => return Ok(()),
     };
-    if let Some(port) = empty_port {
-        port.close().await;
-    }
+    let state = launch.directory_state();
+    let Launch { membership, forces, backup_check } = launch;
     listed_peers::warn_if_restored_alone(settings, &membership);
-    tokio::select! {
-        outcome = recover::check_forced(settings, &membership, &security) => outcome?,
-        _ = stopped.wait_for(|stop| *stop) => return Ok(()),
-    }
+    let client_ports = early_ports.map_or_else(listen_for_clients, Ok)?;
+    let client_port = client_ports.tcp_port();
 
     // 4. Open the data directory. From then on, the disk's own lock keeps other processes out.
     let decoding = Decoding::default();
-    let OpenedStorage { membership, directory, files } = open(settings, membership, &decoding)?;
-    let OpenedDirectory { mut log, applied, mut found, run } = directory;
+    let OpenedStorage { membership, mut directory, files } =
+        open(settings, membership, state, &decoding)?;
     let _sealer = Sealer::start(&settings.name, &files).map_err(MemberError::Start)?;
     let machine = SharedMachine::new(
         settings.protocol.properties().order,
@@ -285,16 +262,19 @@ async fn serve(
         decoding.clone(),
     );
     drop(lock);
-    log_start(settings, &membership, &found);
+    log_start(settings, &membership, &directory.found);
 
     // 5. Prepare what the replica starts with.
     let node = new_handle(settings, &membership, &machine);
     let config = protocol_config(settings, &membership, &node)?;
     enable_signing(settings, &config.options, &node);
     if let Some(halt) = unreadable {
-        distrust_state(&mut found, halt)?;
+        distrust_state(&mut directory.found, halt)?;
     }
-    recover::continue_alone_if_forced(settings, &membership, &config, &mut log, &mut found)?;
+    if forces {
+        continue_alone(settings, &membership, &config, &mut directory)?;
+    }
+    let OpenedDirectory { log, applied, found, run } = directory;
     check_options_against_log(settings, &config.options, &found.records)?;
     let mut node_settings = engine_settings(settings, &membership, &config, client_port)?;
     node_settings.run = Some(run);
@@ -353,7 +333,7 @@ async fn serve(
     tasks.spawn(value_repair::run(node.clone(), peers_can_repair.then_some(repair_inbox)));
     tasks.spawn(corruption::watch(node.clone(), settings.upkeep.corruption, security.clone()));
     tasks.spawn(ListedPeers::new(settings, &security).watch(node.clone()));
-    if let Some(pending) = backup_check {
+    if let Some(pending) = backup_check.pending {
         tasks.spawn(pending.finish(node.clone()));
     }
 

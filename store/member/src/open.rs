@@ -6,12 +6,12 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use synod::engine::{Directory, DirectoryError, DirectoryState, OpenedDirectory};
+use synod::engine::{self, Directory, DirectoryError, DirectoryState, OpenedDirectory};
 use synod_core::repair::{Condition, Salvage};
-use synod_core::{AnyOptions, Members, Recovered, Time};
+use synod_core::{AnyOptions, Config, Members, Recovered, Time};
 use synod_kv::linked;
 use synod_kv::values::{Files, Options};
-use synod_node::{Exclusion, RunError};
+use synod_node::{Exclusion, ForcedRecovery, RunError};
 use synod_replica::Halt;
 use synod_wal::{Identity, RealDisk, SnapshotFile};
 
@@ -38,6 +38,7 @@ pub(crate) struct OpenedStorage {
 pub(crate) fn open(
     settings: &Settings,
     mut membership: Membership,
+    state: DirectoryState,
     decoding: &Decoding,
 ) -> Result<OpenedStorage, MemberError> {
     let paths = &membership.paths;
@@ -47,10 +48,14 @@ pub(crate) fn open(
     let log_dir = settings.wal_dir.as_ref().unwrap_or(&paths.log);
     log_move::run(&paths.log, log_dir)?;
     layout::warn_of_leftovers(&settings.data_dir, log_dir);
-    let state = directory_state(settings, &membership);
     let disk = paths.disk(locked, log_dir)?;
     for warning in disk.warnings() {
         tracing::warn!("{warning}");
+    }
+    // A restored member may still be forced in this start, so its request is recorded afterwards.
+    if matches!(state, DirectoryState::New | DirectoryState::Used) {
+        let noted = ForcedRecovery::note_request(&disk, settings.force_new_cluster);
+        noted.map_err(|source| unrecorded(paths, source))?;
     }
     let identity = Identity { cluster: membership.cluster, node: membership.member };
 
@@ -124,17 +129,36 @@ fn check_data_volume(settings: &Settings, paths: &Paths) -> Result<(), DataDirEr
     )))
 }
 
-/// Decides what kind of start this is. `--force-new-cluster` counts only for a member that has run.
-fn directory_state(settings: &Settings, membership: &Membership) -> DirectoryState {
-    if !membership.was_known {
-        DirectoryState::New
-    } else if membership.restored_records.is_some() {
-        DirectoryState::Restored
-    } else if settings.force_new_cluster {
-        DirectoryState::Forced
-    } else {
-        DirectoryState::Used
+/// `--force-new-cluster`: the member continues as a cluster of one, with its whole log.
+///
+/// # Errors
+/// If the directory cannot be written.
+pub(crate) fn continue_alone(
+    settings: &Settings,
+    membership: &Membership,
+    config: &Config<AnyOptions>,
+    directory: &mut OpenedDirectory,
+) -> Result<(), MemberError> {
+    let OpenedDirectory { log, found, run, .. } = directory;
+    let has_changed = !found.records.is_empty()
+        && engine::continue_alone(settings.protocol.consensus, config, log, found)?;
+    let dropped = membership.addresses().into_keys().filter(|id| *id != membership.member);
+    let recorded = run.record_forced(&*log.disk(), dropped.collect());
+    recorded.map_err(|source| unrecorded(&membership.paths, source))?;
+    if has_changed {
+        tracing::warn!(
+            "--force-new-cluster: this member continues alone with every entry in its log; remove \
+             the flag. Move the other members' data directories away before you add them again: \
+             they may have newer writes, which `synod recover` saves"
+        );
+    } else if !found.records.is_empty() {
+        tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
     }
+    Ok(())
+}
+
+fn unrecorded(paths: &Paths, source: std::io::Error) -> DataDirError {
+    DataDirError::Io { path: paths.state.clone(), action: "writing the file `forced`", source }
 }
 
 /// Converts the engine's error into the member's, which decides on advice and on `--auto-replace`.

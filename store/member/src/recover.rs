@@ -10,19 +10,17 @@ use std::io;
 use std::path::Path;
 use std::sync::Arc;
 
-use synod::engine::{self, AppliedFile, recovered};
+use synod::engine::{AppliedFile, recovered};
 use synod_core::{
     AnyOptions, AnyRecord, CommandId, Config, Index, Lsn, Machine, Members, NodeId, Order,
     ProtocolType, ReadId, Recovered, Refusal, SnapshotRef, Time,
 };
 use synod_etcd_files::image;
-use synod_front::values::Address;
 use synod_kv::Store;
 use synod_kv::op::Reply;
 use synod_kv::salvage::{LostValue, without_lost_values};
 use synod_kv::snapshot::FrozenStore;
 use synod_kv::values::{Files, Options};
-use synod_net::PeerSecurity;
 use synod_replica::{CompactionPolicy, Halt, Io, Limits, Opening, Packet, Piece, Replica, World};
 use synod_wal::{Disk, Identity, Log, OnDamage, ReadableLog, RealDisk, Recovery};
 
@@ -30,7 +28,6 @@ use crate::config::{self, Invocation, Settings};
 use crate::error::MemberError;
 use crate::identity_file::Membership;
 use crate::layout::{Paths, log_move};
-use crate::node::cluster_page::{self, Page};
 use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::open::options_of;
@@ -335,79 +332,6 @@ impl StoppedMember<'_> {
             || Time(1),
         )
     }
-}
-
-/// Checks `--force-new-cluster` before the directory is opened, because a forced run erases the
-/// evidence of a rollback.
-///
-/// # Errors
-/// If another member still runs, or the protocol does not support it.
-pub(crate) async fn check_forced(
-    settings: &Settings,
-    membership: &Membership,
-    security: &PeerSecurity,
-) -> Result<(), MemberError> {
-    if !settings.force_new_cluster {
-        return Ok(());
-    }
-    // An empty directory is accepted, as in etcd, because scripts set the flag at the first start
-    // too.
-    if !membership.was_known {
-        tracing::warn!(
-            data_dir = %settings.data_dir.display(),
-            "--force-new-cluster: the directory has no member, so the cluster starts empty; if its \
-             volume is not mounted, stop this member and mount it"
-        );
-        return Ok(());
-    }
-    let refuse = |why: String| Err(MemberError::Founding(format!("--force-new-cluster: {why}")));
-    let founders = membership.founding_members();
-    if !engine::can_continue_alone(settings.protocol.consensus, membership.member, &founders) {
-        return refuse(format!(
-            "--protocol={} does not let a member continue alone; save its data with `synod recover \
-             {} --save FILE`, then create a new cluster with `synod snapshot restore`",
-            settings.protocol.properties().name,
-            settings.data_dir.display()
-        ));
-    }
-    let others = membership.addresses().into_iter().filter(|(id, _)| *id != membership.member);
-    let others: Vec<Vec<Address>> = others.map(|(_, urls)| urls).collect();
-    let is_ours = |page: &Page| page.cluster == membership.cluster;
-    let findings = cluster_page::ask_all("continuing alone", &others, security, is_ours).await;
-    if let Some((address, _)) = cluster_page::pages(&findings).find(|(_, page)| is_ours(page)) {
-        return refuse(format!(
-            "another member of this cluster is running at {address} and would continue without \
-             this one: stop the others permanently first, or start without this flag"
-        ));
-    }
-    Ok(())
-}
-
-/// `--force-new-cluster`, after [`check_forced`]: the member continues as a cluster of one, with
-/// its whole log.
-///
-/// # Errors
-/// If the log cannot be written.
-pub(crate) fn continue_alone_if_forced(
-    settings: &Settings,
-    membership: &Membership,
-    config: &Config<AnyOptions>,
-    log: &mut Log,
-    found: &mut Recovered<AnyRecord>,
-) -> Result<(), MemberError> {
-    if !settings.force_new_cluster || !membership.was_known || found.records.is_empty() {
-        return Ok(());
-    }
-    let has_changed = engine::continue_alone(settings.protocol.consensus, config, log, found)?;
-    if !has_changed {
-        tracing::warn!("--force-new-cluster: this member is already the only one; remove the flag");
-        return Ok(());
-    }
-    tracing::warn!(
-        "--force-new-cluster: this member continues alone with every entry in its log; wipe the \
-         other members before adding them again, and remove the flag"
-    );
-    Ok(())
 }
 
 /// Drives a replica without peers, on a simulated clock. With `Opening::Alone`, it applies the

@@ -43,7 +43,8 @@ fn after_exclusion(settings: &Settings, why: Exclusion) -> String {
         ),
         _ => format!(
             "If its volume or a peer's is not mounted, mount it and start them again. If it has \
-             the history that you want, stop the others and recover from it. {}",
+             the history that you want, stop the others and recover from it (--force-new-cluster, \
+             or `synod recover --save`). {}",
             replacement(settings, "ID")
         ),
     }
@@ -94,7 +95,7 @@ fn promotion(settings: &Settings) -> &'static str {
 ///
 /// A read replica must not get a vote. And if one member of a pair with a witness is added as a
 /// voter, writes stop until it runs.
-pub(crate) fn learner_flag(settings: &Settings) -> &'static str {
+fn learner_flag(settings: &Settings) -> &'static str {
     let joins_as_learner = settings.serving.calls.is_read_replica || settings.witness.url.is_some();
     if joins_as_learner { "--learner " } else { "" }
 }

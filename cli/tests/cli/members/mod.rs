@@ -5,6 +5,7 @@ mod absences;
 mod accidents;
 mod distance;
 mod failover;
+mod forced;
 mod leadership;
 mod outages;
 mod pressure;
@@ -15,6 +16,7 @@ mod replacement;
 mod salvage;
 mod second_cluster;
 mod silence;
+mod spellings;
 mod volumes;
 mod witness;
 

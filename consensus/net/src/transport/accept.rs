@@ -193,7 +193,7 @@ async fn serve(
     // This precedes the check of the caller's address, which fails while the name servers are down.
     // A process without data would then miss its cluster, and create another one.
     if let Opening::Hello(hello) = &opening
-        && shared.inbound.intercept(&hello.caller())
+        && shared.inbound.intercept(&hello.caller(&shared.identity.addresses))
     {
         return Ok(());
     }
@@ -247,7 +247,7 @@ async fn admit(
         }
     } else if hello.from.cluster != identity.cluster {
         let (answer, judged) = oneshot::channel();
-        shared.inbound.other_cluster(hello.caller(), answer);
+        shared.inbound.other_cluster(hello.caller(&shared.identity.addresses), answer);
         if let Ok(Err(rejection)) = judged.await {
             refusal = Some(Refusal::Rejected(rejection));
         }

@@ -98,6 +98,12 @@ impl DialError {
 pub(super) type Opened = (PeerStream, Option<SocketAddr>);
 
 impl PeerSecurity {
+    /// Whether an application supplies the connections.
+    #[must_use]
+    pub fn is_supplied(&self) -> bool {
+        self.supplier.is_some()
+    }
+
     /// Whether a connection to this address begins with a TLS handshake of this process.
     #[must_use]
     pub fn has_tls_with(&self, address: &Address) -> bool {
@@ -173,6 +179,8 @@ pub(super) struct Dialler {
     pub(super) identity: Identity,
     pub(super) inbound: Arc<dyn Inbound>,
     pub(super) to: NodeId,
+    /// The peer's URLs in this member's configuration.
+    pub(super) urls: Vec<Address>,
     /// The queue of the task that calls peers back.
     pub(super) call_back_orders: mpsc::Sender<CallBackOrder>,
 }
@@ -244,13 +252,13 @@ impl Dialler {
             from: hello::Origin { cluster: identity.cluster, member: identity.me },
             to: self.to,
             channel,
-            // Three entries are reserved for the feature level, the credentials and the notices.
+            // Four entries are reserved for what follows the addresses.
             addresses: identity
                 .addresses
                 .iter()
-                .take(ADDRESSES_MAX as usize - 3)
+                .take(ADDRESSES_MAX as usize - 4)
                 .map(|address| Bytes::from(address.to_string()))
-                .chain([hello::announcement()])
+                .chain([hello::announcement(), hello::dialled(&self.urls)])
                 .chain(credentials.map(hello::presented))
                 .chain(notices)
                 .collect(),

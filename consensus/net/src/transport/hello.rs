@@ -7,13 +7,14 @@
 //!
 //! Both announce their feature level where older releases ignore it: as one of the addresses of the
 //! `Hello`, and as the payload of the `Welcome`. The credentials of the connecting member are
-//! another such address, and so is the mark of a link that reads notices.
+//! another such address, and so are the URLs that it dials, and the mark of a link that reads
+//! notices.
 
 use bytes::{Bytes, BytesMut};
 use synod_core::Level;
 use synod_core::wire::{Reader, put_bytes, put_u64};
 use synod_core::{NodeId, Wire, WireError};
-use synod_node::{Caller, Credentials, Greeting};
+use synod_node::{Caller, Credentials, DialledUrl, Greeting};
 
 use super::frame::{self, HELLO_BYTES_MAX, Kind};
 use crate::Address;
@@ -33,6 +34,9 @@ const CREDENTIALS_PREFIX: &[u8] = b"\xffcredentials ";
 
 /// Marks a link that understands the frames `Progress` and `CallBack`. It is not UTF-8 either.
 pub(super) const READS_NOTICES: &[u8] = b"\xffnotices";
+
+/// Marks the peer URLs that the sender has for the receiver, which commas separate.
+const DIALLED_PREFIX: &[u8] = b"\xffdialled ";
 
 /// Addresses in a `Hello`.
 pub(super) const ADDRESSES_MAX: u64 = 64;
@@ -184,6 +188,12 @@ pub(super) fn presented(credentials: Credentials) -> Bytes {
     [CREDENTIALS_PREFIX, &credentials.to_bytes()].concat().into()
 }
 
+/// Encodes the receiver's peer URLs as an entry of a `Hello`'s addresses.
+pub(super) fn dialled(urls: &[Address]) -> Bytes {
+    let urls = Vec::from_iter(urls.iter().map(Address::to_string)).join(",");
+    [DIALLED_PREFIX, urls.as_bytes()].concat().into()
+}
+
 /// Parses a peer's [`announcement`]. Any other text gives `Level::UNANNOUNCED`.
 pub(super) fn announced(text: &[u8]) -> Level {
     let number = std::str::from_utf8(text)
@@ -198,9 +208,16 @@ impl Hello {
         self.addresses.iter().any(|entry| entry == READS_NOTICES)
     }
 
-    /// The sender, as a process of any cluster sees it.
-    pub(super) fn caller(&self) -> Caller {
-        Caller { cluster: self.from.cluster, to: self.to, greeting: self.greeting() }
+    /// The sender, as a process of any cluster with the peer URLs `own` sees it.
+    pub(super) fn caller(&self, own: &[Address]) -> Caller {
+        let is_own = |url: &str| url.parse().is_ok_and(|url| own.contains(&url));
+        let stated = self.addresses.iter().find_map(|entry| entry.strip_prefix(DIALLED_PREFIX));
+        let dialled = match stated {
+            Some(urls) if String::from_utf8_lossy(urls).split(',').any(is_own) => DialledUrl::Own,
+            Some(_) if !own.is_empty() => DialledUrl::Foreign,
+            _ => DialledUrl::Unstated,
+        };
+        Caller { cluster: self.from.cluster, to: self.to, greeting: self.greeting(), dialled }
     }
 
     /// What the node needs to admit the peer.
@@ -255,6 +272,32 @@ impl Hello {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    /// The dialled URLs are compared by value. Other releases read this entry, so never edit it.
+    #[test]
+    fn the_dialled_urls_never_change() {
+        let entry = Bytes::from_static(b"\xffdialled http://a.shop:1,http://10.0.0.1:1");
+        let urls = ["http://a.shop:1", "http://10.0.0.1:1"].map(|url| url.parse().unwrap());
+        assert_eq!(dialled(&urls), entry);
+        for (addresses, own, expected) in [
+            (vec![entry.clone()], "http://A.shop:1", DialledUrl::Own),
+            (vec![entry.clone()], "http://10.0.0.1:1", DialledUrl::Own),
+            (vec![entry], "http://a.blog:1", DialledUrl::Foreign),
+            (vec![], "http://a.blog:1", DialledUrl::Unstated),
+        ] {
+            let hello = Hello {
+                version: WIRE_VERSION,
+                protocol: Bytes::new(),
+                from: from(1, 2),
+                to: NodeId(3),
+                channel: Channel::Messages,
+                addresses,
+            };
+            let caller = hello.caller(&[own.parse().unwrap()]);
+            assert_eq!(caller.dialled, expected, "{own}");
+            assert!(caller.greeting.addresses.is_empty());
+        }
+    }
 
     fn from(cluster: u64, member: u64) -> Origin {
         Origin { cluster, member: NodeId(member) }

@@ -310,6 +310,7 @@ impl Transport {
             identity: self.shared.identity.clone(),
             inbound: self.shared.inbound.clone(),
             to: id,
+            urls: addresses.to_vec(),
             call_back_orders: self.call_back_orders.clone(),
         };
         let call_backs = Arc::new(CallBacks::default());

@@ -1,6 +1,8 @@
 //! The task of a link: it chooses a route, connects, and connects again when the connection breaks
 //! or the route fails.
 
+use std::collections::BTreeSet;
+use std::io::ErrorKind;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
@@ -17,6 +19,7 @@ use super::probes::Routes;
 use super::pump::{LinkEnd, pump};
 use super::side_attempts::{SideAttempts, SideConnection};
 use super::{BACKOFF_MAX, CLOSED_PORT_BACKOFF_MAX, Channel};
+use crate::Address;
 use crate::connect::StepLimit;
 
 /// The first pause after a failed connection attempt.
@@ -55,6 +58,8 @@ pub(super) struct Redialler {
     was_up: bool,
     /// What the node was last told about the attempts.
     progress: Option<DialProgress>,
+    /// The URLs at which the last attempt was refused, or found the host down.
+    dead_urls: BTreeSet<Address>,
     /// The last error that was logged.
     last_error: String,
 }
@@ -81,6 +86,7 @@ impl Redialler {
             failed: Vec::new(),
             was_up: false,
             progress: None,
+            dead_urls: BTreeSet::new(),
             last_error: String::new(),
         }
     }
@@ -142,10 +148,9 @@ impl Redialler {
         match dialled {
             Ok(connection) => self.use_connection(route, connection, Opener::ThisMember).await,
             Err(error) => {
-                let progress =
-                    if error.is_definite() { DialProgress::Absent } else { DialProgress::Slow };
-                report(&mut self.progress, progress, &self.link, &self.dialler);
+                // The node must learn the reason of a refusal before it stops waiting for the peer.
                 self.on_dial_error(&error);
+                self.report_failure(route, &error);
                 let urls = self.link.all_addresses().len();
                 self.side_attempts.on_failure(
                     route,
@@ -237,11 +242,29 @@ impl Redialler {
         end
     }
 
+    /// Tells the node what a failed attempt shows. The peer may still answer at another of its URLs.
+    fn report_failure(&mut self, route: &Route, error: &DialError) {
+        let is_host_down = error.kind() == Some(ErrorKind::HostUnreachable);
+        if error.is_definite() || is_host_down {
+            self.dead_urls.insert(route.address.clone());
+        } else {
+            self.dead_urls.remove(&route.address);
+        }
+        let are_all_dead = self.dialler.urls.iter().all(|url| self.dead_urls.contains(url));
+        let progress = match error {
+            DialError::Refused { .. } => DialProgress::Absent,
+            DialError::Io(_) if !are_all_dead => DialProgress::Slow,
+            DialError::Io(_) if is_host_down => DialProgress::HostDown,
+            DialError::Io(_) => DialProgress::Absent,
+        };
+        report(&mut self.progress, progress, &self.link, &self.dialler);
+    }
+
     /// Shortens the pause if the peer may be restarting, and passes a refusal on to the node.
     fn on_dial_error(&mut self, error: &DialError) {
         // A stopped peer must be dialled often, because a founder that has lost its disk listens
         // only briefly.
-        let is_supplied = self.dialler.identity.security.supplier.is_some();
+        let is_supplied = self.dialler.identity.security.is_supplied();
         let may_be_restarting =
             error.is_closed_port() || (is_supplied && matches!(error, DialError::Io(_)));
         if may_be_restarting && self.link.channel == Channel::Messages {

@@ -65,6 +65,9 @@ impl HistoryGuard {
             return self.check_duplicate(view, greeting);
         };
         self.check_founders(view, greeting, theirs, out)?;
+        if self.dropped.contains(&greeting.from) && !view.roster.latest().contains(greeting.from) {
+            return Err(Rejection::Removed(greeting.from));
+        }
         self.check_exchanges(greeting.from, theirs)?;
         self.check_duplicate(view, greeting)?;
         self.check_rival(view, greeting.from, theirs, out)
@@ -88,8 +91,7 @@ impl HistoryGuard {
             return Ok(());
         }
         if theirs.has_history {
-            let reason = "its cluster was founded at other addresses";
-            self.conflicts.report(from, theirs.process, reason, out);
+            self.conflicts.report_stranger(greeting, theirs.process, out);
         }
         Err(Rejection::OtherFounders(from))
     }
@@ -163,6 +165,7 @@ impl HistoryGuard {
     ) {
         match event {
             LinkEvent::Up(_) => {
+                self.note_heard(peer);
                 self.forget_connection(peer);
                 self.send_claim(view, peer, out);
             }

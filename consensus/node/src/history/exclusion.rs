@@ -57,9 +57,12 @@ impl HistoryGuard {
     /// Notes what the host's attempts to connect have shown of a peer.
     pub(crate) fn on_dial(&mut self, peer: NodeId, progress: DialProgress) {
         match progress {
-            DialProgress::Slow => self.slow_peers.insert(peer),
+            DialProgress::Slow | DialProgress::HostDown => self.slow_peers.insert(peer),
             DialProgress::Absent => self.slow_peers.remove(&peer),
         };
+        if progress != DialProgress::Slow {
+            self.note_heard(peer);
+        }
     }
 
     /// Ends the probation if the peers accept this member, and stops the member if the time is

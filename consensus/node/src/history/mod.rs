@@ -10,6 +10,7 @@
 //! | a copy of a directory runs beside the original | two processes vote as one member | `admission` |
 //! | a machine is reverted or cloned with its memory | a leader fills the same log positions twice | `reverts` |
 //! | a restore misses some members | two clusters serve the same clients | `rivals` |
+//! | the old majority returns after a forced recovery | it acknowledges writes that the survivor never gets | `roll_call` |
 //! | all volumes are put back | older copies outvote the newest copy | `first_election` |
 //!
 //! So members regularly send each other a [`Claim`]: where the sender is in its history, what its
@@ -28,6 +29,7 @@ mod phases;
 mod promises;
 mod reverts;
 mod rivals;
+mod roll_call;
 #[cfg(test)]
 mod tests;
 mod verdict;
@@ -42,6 +44,7 @@ use self::first_election::HoldBack;
 use self::marks::Marker;
 use self::phases::Phase;
 use self::promises::{OwnPromise, PeerRecords};
+use self::roll_call::RollCall;
 use self::verdict::ConflictReports;
 pub(crate) use self::verdict::ROLLED_BACK;
 use crate::claim::{Claim, ClaimVerdict, Credentials, LastField, RevertCheck};
@@ -49,7 +52,7 @@ use crate::effects::{Effect, Effects};
 use crate::exchanges::Exchanges;
 use crate::run_files::RunWrite;
 use crate::runs::{PromisedPosition, Runs, Usability};
-use crate::start::StartedRun;
+use crate::started_run::StartedRun;
 use crate::view::View;
 use crate::{Envelope, Stop};
 
@@ -119,10 +122,13 @@ pub(crate) struct HistoryGuard {
     /// The content of the file `peers`.
     records: PeerRecords,
     promise: OwnPromise,
+    /// The members that a forced recovery has dropped.
+    dropped: Vec<NodeId>,
 
     phase: Phase,
     /// Until when a starting member waits for peers that have not connected.
     listen_until: Time,
+    roll_call: RollCall,
     hold_back: HoldBack,
     marker: Marker,
 
@@ -155,7 +161,7 @@ pub(crate) struct HistoryGuard {
 impl HistoryGuard {
     /// Creates the guard of a run. The replica must be paused until the guard resumes it.
     pub(crate) fn new(
-        StartedRun { runs, remembered }: StartedRun,
+        StartedRun { runs, remembered, dropped }: StartedRun,
         listen_until: Time,
     ) -> HistoryGuard {
         let process = runs.current().process;
@@ -164,6 +170,8 @@ impl HistoryGuard {
             has_closed_runs: false,
             records: PeerRecords::new(remembered),
             promise: OwnPromise::default(),
+            dropped,
+            roll_call: RollCall::default(),
             phase: Phase::Replaying,
             listen_until,
             hold_back: HoldBack::default(),
@@ -289,7 +297,7 @@ impl HistoryGuard {
             self.announced = Announcement { head, promise, at: view.now };
         }
 
-        let mut are_all_settled = self.phase == Phase::Running;
+        let mut are_all_settled = self.phase == Phase::Running && self.roll_call.is_over();
         let peers: Vec<NodeId> = self.contacts.keys().copied().collect();
         for peer in peers {
             let is_settled = self.contacts[&peer].is_settled();

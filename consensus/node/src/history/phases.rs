@@ -52,6 +52,7 @@ impl HistoryGuard {
 
     /// Moves to the next phase, if the present phase is over.
     pub(crate) fn advance_phase(&mut self, view: &View, out: &mut Effects) {
+        self.advance_roll_call(view);
         match self.phase {
             Phase::Replaying if view.replica.has_applied_all() => self.end_replay(view, out),
             Phase::Probation => self.judge_probation(view, out),
@@ -84,6 +85,7 @@ impl HistoryGuard {
             Usability::Suspended(_) | Usability::Excluded(_) => Phase::Probation,
         };
         self.enter(next, out);
+        self.advance_roll_call(view);
     }
 
     /// Marks the repaired directory as usable, and lets the member take part again.
@@ -113,6 +115,10 @@ impl HistoryGuard {
     fn has_listened(&self, view: &View) -> bool {
         // A process that a peer takes for a duplicate must not vote beside the original.
         if self.is_refused_as_duplicate(view) {
+            return false;
+        }
+        // The only voter needs no peer for a quorum, so ignoring its peers would not hold it back.
+        if view.is_only_voter() && !self.roll_call.is_over() {
             return false;
         }
         // A peer that has connected is about to answer, however far away it is.

@@ -5,8 +5,8 @@
 //! only in the handshake.
 //!
 //! Every caller with data is reported as a conflict, because the clients of its cluster may come to
-//! this member too. But a caller may be a stranger with a wrong address. So a member stops only if
-//! the caller has known it by its name or ID, and then by these rules:
+//! this member too. But a caller may be a [stranger](crate::caller). So a member stops only if the
+//! caller has known it at its own peer URL, by its name or ID, and then by these rules:
 //!
 //! | this member | the caller | who stops |
 //! |---|---|---|
@@ -23,7 +23,7 @@ use crate::effects::Effects;
 use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::view::View;
-use crate::{Caller, Rejection};
+use crate::{Caller, DialledUrl, Rejection};
 
 impl HistoryGuard {
     /// Processes the call of a process with another cluster ID. Returns an error if the caller is
@@ -36,6 +36,13 @@ impl HistoryGuard {
     ) -> Result<(), Rejection> {
         let from = caller.greeting.from;
         let Some(theirs) = caller.greeting.credentials else { return Ok(()) };
+        // A restore has changed the caller's ID, so its address shows which member it replaces.
+        let replaced =
+            view.roster.member_at(&caller.greeting.addresses).filter(|id| *id != view.me);
+        if caller.dials_foreign_url() && replaced.is_none() {
+            self.conflicts.report_stranger(&caller.greeting, theirs.process, out);
+            return Ok(());
+        }
         let is_conflict = caller.has_data();
         mutant!(ReportsOnlyKnownRivals => let is_conflict = theirs.expected_directory.is_some());
         if is_conflict {
@@ -47,16 +54,18 @@ impl HistoryGuard {
         if theirs.founders_digest != settings.founders_digest {
             return Ok(());
         }
-        // A restore has changed the caller's ID, so its address shows which member it replaces.
         if theirs.is_restored
-            && let Some(peer) = view.roster.member_at(&caller.greeting.addresses)
+            && let Some(peer) = replaced
         {
             self.restored_elsewhere.insert(peer, view.now);
         }
         // Zero stands for a member without a name.
         let own_name =
             settings.attributes.as_ref().map_or(0, |own| name_digest(&settings.token, &own.name));
-        if !caller.has_known(view.me, own_name) {
+        // An older release does not say which URL it dials, and a name alone may be a stranger's.
+        let may_be_stranger =
+            caller.dialled == DialledUrl::Unstated && caller.to != view.me && replaced.is_none();
+        if may_be_stranger || !caller.has_known(view.me, own_name) {
             return Ok(());
         }
         // This member belonged to the caller's cluster, and has founded another cluster since.

@@ -26,7 +26,8 @@ impl Process {
         node.last_index = entries;
         node.status.applied = entries;
         runs.begin(process);
-        let guard = HistoryGuard::new(StartedRun { runs, remembered: BTreeMap::new() }, node.now);
+        let run = StartedRun { runs, remembered: BTreeMap::new(), dropped: Vec::new() };
+        let guard = HistoryGuard::new(run, node.now);
         let started = Process { node, guard };
         if entries == 0 { started } else { started.on_history(7) }
     }
@@ -42,7 +43,8 @@ impl Process {
         self
     }
 
-    /// Starts another process on this directory, or on a copy that has only `entries` entries.
+    /// Starts another process on this directory, or on a copy that has only `entries` entries. It
+    /// has not heard from any peer yet.
     fn start_again(&self, entries: u64) -> Process {
         let runs = self.guard.runs.clone();
         Process::start(self.node.me, runs.current().process + 100, runs, entries)
@@ -289,4 +291,33 @@ fn probation_waits_for_a_slow_peer() {
     assert_eq!(seconds_until_stop(&[]), 3);
     assert_eq!(seconds_until_stop(&[DialProgress::Slow, DialProgress::Absent]), 3);
     assert_eq!(seconds_until_stop(&[DialProgress::Slow]), 30);
+}
+
+/// Two restarted members accept each other only after the third has answered, is down, or has been
+/// silent for long. It may have been forced to continue alone.
+#[test]
+fn a_restarted_majority_waits_for_the_third_member() {
+    for progress in [DialProgress::Slow, DialProgress::HostDown, DialProgress::Absent] {
+        let [mut a, mut b] = pair().map(|member| member.start_again(10));
+        a.node.drive(|view, out| a.guard.on_link(view, B, LinkEvent::Up(Level::CURRENT), out));
+        meet(&mut a, &mut b);
+        assert!(!a.listens_to(B) && !b.listens_to(A));
+
+        a.guard.on_dial(C, progress);
+        meet(&mut a, &mut b);
+        assert_eq!(b.listens_to(A), progress != DialProgress::Slow);
+        a.node.wait(crate::start::SILENT_PEER_MAX);
+        a.node.roster.on_link(a.node.now, B, LinkEvent::Answered);
+        meet(&mut a, &mut b);
+        assert!(a.listens_to(B) && b.listens_to(A));
+    }
+}
+
+/// A survivor refuses a dropped member before it has a tombstone for that member.
+#[test]
+fn a_survivor_refuses_the_old_members_at_once() {
+    let mut survivor = Process::healthy(A);
+    survivor.node.roster.set_members(Members::of([A, B, C]), Members::of([A]));
+    survivor.guard.dropped = vec![B, C];
+    assert_eq!(survivor.admit(&Process::healthy(B)), Err(Rejection::Removed(B)));
 }

@@ -23,7 +23,7 @@ use crate::failure::Exclusion;
 use crate::mutants::Mutant;
 use crate::runs::{PeerRecord, Usability};
 use crate::view::View;
-use crate::{MEMBERS_MAX, Report};
+use crate::{Greeting, MEMBERS_MAX, Report};
 
 /// The cause of the repair after a rollback, for the operator.
 pub(crate) const ROLLED_BACK: &str =
@@ -60,6 +60,7 @@ impl HistoryGuard {
         }
 
         let verdict_before = contact.own_verdict;
+        self.advance_roll_call(view);
         self.judge_claim(view, from, out);
         self.count_exchange(view, from, &claim, out);
         if self.contacts[&from].own_verdict != verdict_before {
@@ -80,12 +81,15 @@ impl HistoryGuard {
     pub(super) fn judge_claim(&mut self, view: &View, from: NodeId, out: &mut Effects) {
         assert_ne!(self.phase, Phase::Replaying, "a member compares all that its disk has");
         let Some(claim) = self.contacts[&from].claim else { return };
-        let verdict = match self.compare_histories(view, from, &claim, out) {
+        let mut verdict = match self.compare_histories(view, from, &claim, out) {
             ClaimVerdict::Conflict => ClaimVerdict::Conflict,
             _ => self.check_own_promises(view, from, &claim, out),
         };
         if verdict == ClaimVerdict::Accepted {
             self.ever_accepted.insert(from);
+        }
+        if !self.roll_call.is_over() {
+            verdict = verdict.min(ClaimVerdict::SameHistory);
         }
         let contact = self.contacts.get_mut(&from).expect("it has sent the claim");
         contact.own_verdict = verdict;
@@ -308,20 +312,38 @@ impl ConflictReports {
 
     /// Reports a peer's process, unless it was reported recently.
     pub(super) fn report(&mut self, peer: NodeId, process: u64, reason: &str, out: &mut Effects) {
+        if self.count(peer, process, out) {
+            tracing::error!(
+                %peer,
+                reason,
+                "a peer is on another history, and its messages are ignored; check which of the two \
+                 members was wiped, copied or restored, and keep both directories until you know"
+            );
+        }
+    }
+
+    /// Reports a member of an unrelated cluster, whose clients may reach this member too.
+    pub(super) fn report_stranger(&mut self, greeting: &Greeting, process: u64, out: &mut Effects) {
+        if self.count(greeting.from, process, out) {
+            tracing::warn!(
+                peer = %greeting.from,
+                addresses = ?greeting.addresses,
+                "a member of another cluster dials this member's address, and is ignored; if that \
+                 lasts, check the peer URLs and DNS records of that cluster"
+            );
+        }
+    }
+
+    /// Counts a conflict, unless that process was counted recently. Returns whether it is new.
+    fn count(&mut self, peer: NodeId, process: u64, out: &mut Effects) -> bool {
         // Callers from other clusters can have any number of IDs, so the map must be bounded.
         if self.processes.len() > 2 * MEMBERS_MAX {
             self.processes.clear();
         }
-        let previous = self.processes.insert(peer, process);
-        if previous == Some(process) {
-            return;
+        let is_new = self.processes.insert(peer, process) != Some(process);
+        if is_new {
+            out.push(Effect::Report(Report::HistoryConflict));
         }
-        tracing::error!(
-            %peer,
-            reason,
-            "a peer is on another history, and its messages are ignored; check which of the two members was wiped, \
-             copied or restored, and replace that one"
-        );
-        out.push(Effect::Report(Report::HistoryConflict));
+        is_new
     }
 }

@@ -41,8 +41,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         }
     }
 
-    /// Notes what the attempts to connect have shown of a peer. A host whose attempts all end at
-    /// once need not call this.
+    /// Notes what the attempts to connect have shown of a peer. After a refusal, the host must
+    /// first pass its reason to [`Node::link`].
     pub fn dial_progress(&mut self, now: Time, peer: NodeId, progress: DialProgress) {
         self.drive_history(now, |guard, _, _| guard.on_dial(peer, progress));
     }

@@ -9,16 +9,13 @@
 use std::collections::VecDeque;
 use std::time::Duration;
 
-use synod_core::{Index, Managed, Members, NodeId};
-use synod_node::{
-    Application, Arrival, Caller, Credentials, KnownPeers, Listing, LoneFounder, Past, PeerRecord,
-    PeerReport, PromisedPosition, Stop, read_peer_records,
-};
+use synod_core::{Index, Members, NodeId};
+use synod_node::{Credentials, KnownPeers, PeerRecord, PromisedPosition, Stop, read_peer_records};
 use synod_wal::sim_disk::{Loss, SimDisk};
 
 use super::node::{Health, JoinMethod, Mount, Volume};
 use super::storage::{AppliedNote, DurableLog};
-use super::{CLUSTER, Event, World};
+use super::{Event, World};
 use crate::faults::FaultKind;
 use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};
@@ -258,62 +255,6 @@ impl<S: Subject> World<S> {
                 format!("{id:?} applies {:?} with a wrong directory", applied.id),
             ));
         }
-    }
-
-    /// Returns whether a founder with an empty directory starts, given what it hears from the
-    /// members that it reaches. It must not create a cluster while a member of the existing one
-    /// reaches it.
-    pub(super) fn empty_founder_starts(&mut self, id: NodeId) -> bool {
-        let mut reports = Vec::new();
-        let mut informant = None;
-        for peer in (1..=self.nodes.len() as u64).map(NodeId).filter(|peer| *peer != id) {
-            // A founder can ask only the other founders. It hears of later members when they dial
-            // it.
-            let is_asked = peer.0 <= self.plan.nodes;
-            if !self.has_peer(peer, id) || self.is_parted(peer, id) || self.paused(peer).is_some() {
-                if is_asked {
-                    reports.push(PeerReport::Unknown);
-                }
-                continue;
-            }
-            informant = Some(peer);
-            let report = if is_asked {
-                self.report_on_founder(peer, id)
-            } else {
-                let caller = Caller { cluster: CLUSTER, to: id, greeting: self.greeting(peer, id) };
-                caller.report(LoneFounder { id, cluster: CLUSTER, founders_digest: 0, name: 0 })
-            };
-            reports.push(report);
-        }
-        let arrival = Arrival::choose(
-            if self.plan.is_automatic { Past::MayCreate } else { Past::MustCreate },
-            &reports,
-        );
-        self.recorder.note(self.now, Some(id), || {
-            TraceKind::Note(format!("has no data, hears {reports:?}: {arrival:?}"))
-        });
-        if let (Arrival::Create, Some(peer)) = (arrival, informant) {
-            self.report_violation((
-                "one history",
-                format!("{id:?} founds a second cluster while {peer:?} dials it"),
-            ));
-        }
-        matches!(arrival, Arrival::Create | Arrival::Enter)
-    }
-
-    /// Returns a peer's answer to a founder that asks whether it is a member and has run before.
-    fn report_on_founder(&mut self, peer: NodeId, founder: NodeId) -> PeerReport {
-        let node = self.node(peer);
-        let Some(running) = &mut node.running else { return PeerReport::Unknown };
-        let stored = running
-            .member
-            .machine_mut()
-            .with_state(|state| state.member_table().get(&founder.0).cloned());
-        let has_run = stored.is_some_and(|attributes| attributes.has_started())
-            || node.known.levels.contains_key(&founder);
-        let is_member = running.replica().protocol().members_in_force().contains(founder);
-        let report = PeerReport::of(is_member.then_some(Listing { has_run, is_founder: true }));
-        if running.member.is_open() { report } else { report.while_replaying() }
     }
 
     /// Greets the other voters as a second process of member `id` would, and returns the peers that

@@ -7,9 +7,13 @@
 use std::time::Duration;
 
 use synod_core::{Members, NodeId};
+use synod_node::start::{
+    self, Answer, Contents, Evidence, Peer, Reply, Request, Source, Start, StateFiles,
+};
 use synod_node::{Applicant, MemberRequest};
 
 use super::nemesis::MACHINES_MAX;
+use super::starts::plain_request;
 use super::{Event, Health, JoinMethod, Loss, World};
 use crate::faults::{Cue, FaultKind};
 use crate::network::NODES_MAX;
@@ -96,10 +100,8 @@ impl<S: Subject> World<S> {
         let again = self.now + self.plan.election / 4;
         match step {
             Step::Apply(id) if self.node(id).health == Health::Fine => {
-                let has_started = self.enter(id);
+                let has_started = self.ask_for_place(id);
                 if !has_started {
-                    let urls = self.node(id).urls();
-                    self.apply(id, urls);
                     self.events.push(again, Event::Applicant(step));
                 }
             }
@@ -122,11 +124,35 @@ impl<S: Subject> World<S> {
         }
     }
 
-    /// Starts an applicant if the leader has made it a member, and returns whether the leader has.
-    fn enter(&mut self, id: NodeId) -> bool {
-        let leader = self.leader().and_then(|leader| self.node(leader).running.as_ref());
-        let members = leader.map(|running| running.replica().protocol().members_in_force());
-        let Some(members) = members.filter(|members| members.contains(id)) else { return false };
+    /// Takes the next step of an applicant's start, and returns whether it has become a member.
+    fn ask_for_place(&mut self, id: NodeId) -> bool {
+        let leader = self.leader();
+        let mut evidence = Evidence { has_listened: true, ..Evidence::default() };
+        // The present leader answers first. A deposed leader gets the application too.
+        let mut peers = Vec::from_iter((1..=self.nodes.len() as u64).map(NodeId));
+        peers.sort_by_key(|peer| Some(*peer) != leader);
+        for peer in &peers {
+            let answer = self.describe_cluster(*peer, id).map_or(Answer::Absent, Answer::Member);
+            evidence.peers.push(Peer { source: Source::Listed, urls: Vec::new(), answer });
+        }
+        let running = leader.and_then(|leader| self.node(leader).running.as_ref());
+        let members = running.map(|running| running.replica().protocol().members_in_force());
+        let members = members.unwrap_or_default();
+        evidence.reply = members.contains(id).then_some(Reply::Admitted);
+
+        let request = Request { replaces_itself: true, ..plain_request(id) };
+        match Start::new(Contents::Lost, StateFiles::New, request).decide(&evidence) {
+            Ok(start::Step::Enter { id: admitted, .. }) => {
+                assert_eq!(admitted, id, "its ID is new")
+            }
+            Ok(start::Step::Apply(_)) => {
+                let urls = self.node(id).urls();
+                self.apply(id, urls);
+                return false;
+            }
+            Ok(start::Step::Wait(_)) => return false,
+            other => panic!("an applicant decides {other:?}"),
+        }
         self.counts.admitted += 1;
         self.introduce(id, &members);
         self.bring_up(id);

@@ -9,7 +9,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use synod_core::{Level, NodeId, Time};
-use synod_node::{Caller, Greeting, KnownPeers, LinkEvent, Rejection};
+use synod_node::{Caller, DialProgress, DialledUrl, Greeting, KnownPeers, LinkEvent, Rejection};
 
 use super::{CLUSTER, Event, Waits, World, turn_after_pause};
 use crate::faults::FaultKind;
@@ -99,9 +99,12 @@ impl<S: Subject> World<S> {
         self.network.is_cut(one, other) || self.network.is_cut(other, one)
     }
 
-    /// Schedules a step of the current attempt, after the network's minimum latency plus `pause`.
+    /// Schedules a step of the current attempt, after the network's minimum latency, the machines'
+    /// distance, and `pause`.
     fn schedule(&mut self, from: NodeId, to: NodeId, pause: Duration, what: Stage) {
-        let at = self.now + self.network.rates.delay_min + pause;
+        let distance_of = |id: NodeId| self.nodes.get(id.0 as usize - 1).map(|node| node.distance);
+        let distance = distance_of(from).max(distance_of(to)).unwrap_or_default();
+        let at = self.now + self.network.rates.delay_min + distance + pause;
         if let Some(Connection { attempt, .. }) = self.connection(from, to).copied() {
             self.events.push(at, Event::Connection(Step { from, to, attempt, what }));
         }
@@ -276,8 +279,14 @@ impl<S: Subject> World<S> {
                     if is_up { LinkEvent::Up(self.node(to).level) } else { LinkEvent::Gone };
                 self.with_member(from, |member, now| member.link(now, to, event));
             }
-            _ if self.node(to).running.is_none() => self.fail_attempt(from, to, None),
-            _ if self.is_parted(from, to) => self.fail_attempt(from, to, backoff),
+            _ if self.node(to).running.is_none() => {
+                self.fail_attempt(from, to, None);
+                self.report_absence(from, to);
+            }
+            _ if self.is_parted(from, to) => {
+                self.fail_attempt(from, to, backoff);
+                self.report_absence(from, to);
+            }
             Stage::Dial => {
                 if let Some(connection) = self.connection(from, to) {
                     connection.state = State::Dialling;
@@ -299,8 +308,18 @@ impl<S: Subject> World<S> {
                 if let Some(event) = LinkEvent::of_refusal(from, rejection.wire_text().as_bytes()) {
                     self.with_member(from, |member, now| member.link(now, to, event));
                 }
+                self.report_absence(from, to);
             }
         }
+    }
+
+    /// Notifies a member that its attempt to connect was refused. A partition refuses too: a run is
+    /// shorter than the wait for a silent peer.
+    fn report_absence(&mut self, from: NodeId, to: NodeId) {
+        let node = &mut self.nodes[from.0 as usize - 1];
+        let Some(running) = &mut node.running else { return };
+        running.member.dial_progress(node.clock.shows(self.now), to, DialProgress::Absent);
+        self.ask_for_wake_up(from);
     }
 
     /// Returns the greeting with which one member would now open a connection to another.
@@ -347,7 +366,7 @@ impl<S: Subject> World<S> {
         // All simulated files have one cluster ID, so a restore's new ID exists only in the
         // handshake.
         if self.restore_changes_id && self.node(from).is_restored != self.node(to).is_restored {
-            let caller = Caller { cluster: !CLUSTER, to, greeting };
+            let caller = Caller { cluster: !CLUSTER, to, greeting, dialled: DialledUrl::Own };
             let refusal = Err(Rejection::Unknown(from));
             self.with_member(to, |member, now| {
                 answer = member.greeted_by_other_cluster(now, &caller).and(refusal)

@@ -61,7 +61,9 @@ impl<S: Subject> World<S> {
             }
             let outcome = running.member.flush(own);
             for write in running.member.host_mut().run_writes.drain(..) {
-                write.apply_or_log(&node.disk);
+                // A server repeats a failed write until its disk works again. Here that disk ends
+                // the process, and a peer that still runs stops the next process again.
+                _ = write.apply_or_log(&node.disk);
             }
             let is_removed = match outcome {
                 Ok(()) => false,

@@ -48,7 +48,12 @@ impl<S: Subject> World<S> {
         voters.rotate_left(turn);
         self.restore_changes_id = self.rng.chance(0.5);
         let is_final = self.ledger.judging() == Judging::Places;
-        match (kinds[self.rng.below(kinds.len() as u64) as usize], &voters[..]) {
+        let kind = kinds[self.rng.below(kinds.len() as u64) as usize];
+        if kind == FaultKind::MissedRestore && self.can_force(&voters) && self.rng.chance(0.4) {
+            self.run_forced_trial(&voters);
+            return;
+        }
+        match (kind, &voters[..]) {
             (FaultKind::Clone, _) => self.try_clone(voters[0]),
             (FaultKind::Revert, _) => self.run_revert_trial(&voters),
             (FaultKind::VolumeSnapshots, _) if is_final => self.put_all_volumes_back(&voters),
@@ -163,6 +168,7 @@ impl<S: Subject> World<S> {
         // With automatic replacement the founder may not have started, because it waits for the
         // other founders.
         if self.node(first).running.is_some() {
+            self.call_as_stranger(first);
             for id in voters {
                 self.bring_up(*id);
             }
@@ -195,6 +201,7 @@ impl<S: Subject> World<S> {
             return;
         }
         self.write_past(first, Some(0));
+        self.call_as_stranger(first);
         // The second time the founder is down, so the others must remember why they stopped.
         for _ in 0..2 {
             for id in &others {
@@ -225,7 +232,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Starts a member even if it had stopped permanently.
-    fn start_again(&mut self, id: NodeId) {
+    pub(super) fn start_again(&mut self, id: NodeId) {
         self.node(id).health = Health::Fine;
         self.bring_up(id);
     }

@@ -26,7 +26,7 @@ use crate::subject::{Start, Subject};
 use crate::trace::{FaultDuration, TraceKind};
 
 /// The size of a log's first segment. It is small, so that logs often start new segments.
-const SEGMENT_BYTES: u64 = 16 << 10;
+pub(super) const SEGMENT_BYTES: u64 = 16 << 10;
 
 /// The padding of each snapshot in runs with limited bandwidth, so that its transfer takes time.
 pub(super) const BALLAST_BYTES: u64 = 16 << 10;
@@ -104,13 +104,11 @@ impl<S: Subject> World<S> {
             self.mount_own(id);
             return;
         }
-        // A founder that an accident has left without data first asks its peers, as the server
-        // does.
-        if !node.has_run
-            && !node.is_restored
-            && !self.is_judged(id)
-            && !self.empty_founder_starts(id)
+        let Some(state) = self.decide_start(id) else { return };
+        if state == DirectoryState::Forced
+            && let Err(error) = self.force_log(id, &config.members)
         {
+            self.disk_failed(id, &error);
             return;
         }
 
@@ -156,13 +154,6 @@ impl<S: Subject> World<S> {
         }
 
         if self.compares_histories && node.level >= Level::HISTORIES {
-            let state = if node.has_run {
-                DirectoryState::Used
-            } else if node.is_restored {
-                DirectoryState::Restored
-            } else {
-                DirectoryState::New
-            };
             settings.run =
                 match StartedRun::begin(&node.disk, state, &found.recovered.condition, seed) {
                     Ok(run) => Some(run),
@@ -185,6 +176,13 @@ impl<S: Subject> World<S> {
                         return;
                     }
                 };
+        }
+        if let (DirectoryState::Forced, Some(run)) = (state, &mut settings.run) {
+            let dropped = node.known.addresses.keys().copied().filter(|peer| *peer != id);
+            if let Err(error) = run.record_forced(&node.disk, dropped.collect()) {
+                self.disk_failed_with(id, &error.to_string());
+                return;
+            }
         }
         // An older directory must not reuse command numbers, so runs with accidents choose them as
         // the server does. Other runs count upwards, which makes traces easier to read.
@@ -458,6 +456,7 @@ impl<S: Subject> World<S> {
         };
         let was_up = node.running.take().is_some();
         node.life += 1;
+        node.starting = None;
         node.sends_left = None;
         node.paused_until = Time::ZERO;
         match loss {

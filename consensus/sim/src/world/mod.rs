@@ -27,8 +27,8 @@
 //! # Reading order
 //!
 //! 1. The loop: this file, `events`, and `node` for a machine. `phases` is a run from start to end.
-//! 2. A member: `lives` starts and crashes it, `outside` collects the effects of a flush, and
-//!    `effects` checks and executes them.
+//! 2. A member: `starts` decides whether it may start, `lives` starts and crashes it, `outside`
+//!    collects the effects of a flush, and `effects` checks and executes them.
 //! 3. Its surroundings: `sending` and `connections` are the network, `disks` and `storage` the
 //!    disk, `callers` and `watchers` the clients. `witness` is the witness of a pair, and
 //!    `witness_trials` has its trials.
@@ -37,7 +37,7 @@
 //!    `memory_copies` bring old state back; `lies` is for Byzantine replicas.
 //! 5. Further checks: `foresight`, `showing` and `quorums`.
 //! 6. Trials: `trials`, `slow_trials` and `space_trials`; then `forks`, which also starts
-//!    `revert_trials`, `volume_snapshots` and `replaced_founder`.
+//!    `revert_trials`, `forced_trials`, `volume_snapshots` and `replaced_founder`.
 //! 7. Other uses: `lab`, `manual` and `experiment` for experiments, `operator` for long runs, and
 //!    `stills` for observers.
 
@@ -50,6 +50,7 @@ mod disks;
 mod effects;
 mod events;
 mod experiment;
+mod forced_trials;
 mod foresight;
 mod forks;
 mod lab;
@@ -74,6 +75,7 @@ mod sending;
 mod showing;
 mod slow_trials;
 mod space_trials;
+mod starts;
 mod stills;
 mod storage;
 mod trials;
@@ -457,6 +459,9 @@ impl<S: Subject> World<S> {
             mounted: node::Mount::Own,
             revert: None,
             is_restored: false,
+            is_forced: false,
+            starting: None,
+            distance: Duration::ZERO,
             replaces_itself: false,
             flights_void: 0,
             sends_left: None,

@@ -64,6 +64,12 @@ pub(crate) struct SimMachine<S: Subject> {
     pub(crate) revert: Option<Revert>,
     /// Whether a restore has created its directory.
     pub(crate) is_restored: bool,
+    /// Whether its configuration asks to force a new cluster.
+    pub(crate) is_forced: bool,
+    /// Set while its process waits for the answers that decide its start.
+    pub(crate) starting: Option<PendingStart>,
+    /// The extra duration of each step of a handshake from or to this machine.
+    pub(crate) distance: Duration,
     /// Whether its member gives up a blocked repair.
     pub(crate) replaces_itself: bool,
     /// The machine's packets up to this packet number are dropped. They come from before its
@@ -106,6 +112,16 @@ impl<S: Subject> SimMachine<S> {
     pub(crate) fn urls(&self) -> Vec<String> {
         vec![format!("{:?}", self.address)]
     }
+}
+
+/// A start that is not decided yet.
+pub(crate) struct PendingStart {
+    pub(super) start: synod_node::start::Start,
+    pub(super) began: Time,
+    /// When each machine's first answer can arrive.
+    pub(super) answers_at: Vec<Time>,
+    /// Whether an unrelated cluster dials the process.
+    pub(super) has_stranger: bool,
 }
 
 /// How a machine joins the cluster.

@@ -14,11 +14,11 @@
 //! calls.
 
 use synod_core::NodeId;
-use synod_node::{
-    Arrival, Caller, Edit, Guard, LoneFounder, MEMBERS_MAX, MemberChange, MemberRequest, Past,
-};
+use synod_node::start::{Contents, Evidence, Start, StateFiles};
+use synod_node::{Caller, DialledUrl, Edit, Guard, MEMBERS_MAX, MemberChange, MemberRequest};
 
 use super::node::JoinMethod;
+use super::starts::plain_request;
 use super::{CLUSTER, World};
 use crate::faults::FaultKind;
 use crate::subject::Subject;
@@ -103,13 +103,19 @@ impl<S: Subject> World<S> {
     fn call_for(&mut self, peer: NodeId, successor: NodeId) -> Option<Caller> {
         let greeting = self.greeting(peer, successor);
         let has_history = greeting.credentials?.has_history;
-        has_history.then_some(Caller { cluster: !CLUSTER, to: successor, greeting })
+        has_history.then_some(Caller {
+            cluster: !CLUSTER,
+            to: successor,
+            greeting,
+            dialled: DialledUrl::Own,
+        })
     }
 
     /// Checks that an empty founder refuses to create a cluster after this call.
     fn expect_no_founding(&mut self, caller: &Caller) {
-        let founder = LoneFounder { id: FOUNDER, cluster: CLUSTER, founders_digest: 0, name: 0 };
-        if Arrival::choose(Past::MustCreate, &[caller.report(founder)]) != Arrival::Refuse {
+        let mut start = Start::new(Contents::Empty, StateFiles::New, plain_request(FOUNDER));
+        let callers = vec![caller.clone()];
+        if start.decide(&Evidence { callers, has_listened: true, ..Evidence::default() }).is_ok() {
             let peer = caller.greeting.from;
             self.report_violation((
                 "one history",

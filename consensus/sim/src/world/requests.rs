@@ -222,6 +222,11 @@ impl<S: Subject> World<S> {
     /// it. If only an automatic replacement can have removed it, a new machine applies at its
     /// address.
     pub(super) fn depart(&mut self, id: NodeId) {
+        // After a forced recovery, the ledger no longer knows the members.
+        if self.is_forked && self.nodes.iter().any(|node| node.is_forced) {
+            self.take_down(id);
+            return;
+        }
         if self.has_requests()
             && self.membership.present.contains(&id)
             && self.ledger.judging() == Judging::Places

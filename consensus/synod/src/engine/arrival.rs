@@ -11,16 +11,12 @@ use bytes::Bytes;
 use parking_lot::Mutex;
 use synod_core::NodeId;
 use synod_net::{Identity, Inbound, PageFuture, PeerListener, Transport};
+use synod_node::start::{LISTEN_BEFORE_FOUNDING, SILENT_PEER_MAX};
 use synod_node::{Caller, Greeting, LinkEvent, LoneFounder, MEMBERS_MAX, PeerReport, Rejection};
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, sleep_until, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use super::Pages;
-use crate::joining::question::{RETRY, SILENT_PEER_MAX};
-
-/// How long the only founder listens for a first packet before it creates its cluster. Members dial
-/// a closed port at least five times a second, at any distance.
-const LISTEN_BEFORE_FOUNDING: Duration = Duration::from_millis(400);
 
 /// A connection is slow if its caller has not introduced itself after this time.
 const SLOW_INTRODUCTION: Duration = Duration::from_secs(1);
@@ -32,7 +28,6 @@ const LISTEN_FOR_REDIAL: Duration = Duration::from_secs(3);
 pub struct ArrivalPort {
     receiver: Arc<Receiver>,
     transport: Transport,
-    member: NodeId,
 }
 
 struct Receiver {
@@ -52,9 +47,8 @@ impl ArrivalPort {
         hosts: Vec<String>,
     ) -> ArrivalPort {
         let receiver = Arc::new(Receiver { pages, hosts, callers: Mutex::default() });
-        let member = identity.me;
         let transport = Transport::start(identity, listeners, receiver.clone());
-        ArrivalPort { receiver, transport, member }
+        ArrivalPort { receiver, transport }
     }
 
     /// As [`ArrivalPort::open`], with one page that never changes.
@@ -72,11 +66,6 @@ impl ArrivalPort {
             Some(Box::pin(std::future::ready(body.clone())))
         });
         ArrivalPort::open(identity, listeners, pages, hosts)
-    }
-
-    /// The ID that the process has given itself.
-    pub(crate) fn member(&self) -> NodeId {
-        self.member
     }
 
     /// Waits for the members that have begun to dial this address, until they are among the
@@ -107,25 +96,14 @@ impl ArrivalPort {
         self.transport.close().await;
     }
 
-    /// Waits until a member has dialled that expects this founder, or no member seems to dial.
-    async fn await_expectation(&self, founder: LoneFounder) {
-        let expects = |caller: &Caller| caller.report(founder) == PeerReport::HasRun;
+    /// Listens for at least `duration`, until no further member seems to dial. It is for a process
+    /// that knows no peer that it could ask.
+    pub(crate) async fn listen_alone(&self, duration: Duration) {
         let gives_up_at = Instant::now() + SILENT_PEER_MAX;
-        let mut listens_until = Instant::now() + LISTEN_BEFORE_FOUNDING;
+        let mut listens_until = Instant::now() + duration;
         loop {
             sleep_until(listens_until).await;
-            if self.callers().iter().any(expects) {
-                return;
-            }
-            let is_expected = async {
-                while !self.callers().iter().any(expects) {
-                    sleep(RETRY).await;
-                }
-            };
-            tokio::select! {
-                () = self.await_callers() => {}
-                () = is_expected => return,
-            }
+            self.await_callers().await;
             // A member gives up a handshake that takes too long, for example because this machine
             // is busy, and dials again. So a slow connection that closes does not show absence.
             let was_slow = listens_until.elapsed() >= SLOW_INTRODUCTION;
@@ -148,20 +126,8 @@ impl ArrivalPort {
     ) -> Vec<PeerReport> {
         let hosts = identity.addresses.iter().map(|address| address.host.clone()).collect();
         let port = ArrivalPort::open(identity, listeners, Box::new(|_, _| None), hosts);
-        port.await_expectation(founder).await;
-        let mut reports = Vec::new();
-        for caller in port.callers() {
-            let report = caller.report(founder);
-            if report == PeerReport::HasRun {
-                tracing::error!(
-                    peer = %caller.greeting.from,
-                    addresses = ?caller.greeting.addresses,
-                    cluster_id = format!("{:x}", caller.cluster),
-                    "a cluster with data expects a member at this address; not creating a new cluster"
-                );
-            }
-            reports.push(report);
-        }
+        port.listen_alone(LISTEN_BEFORE_FOUNDING).await;
+        let reports = port.callers().iter().map(|caller| caller.report(founder)).collect();
         port.close().await;
         reports
     }

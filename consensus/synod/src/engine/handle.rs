@@ -54,6 +54,7 @@ impl<W: Send + 'static> Engine<W> {
             counters: Counters::default(),
             disk: Arc::default(),
             witness_outcome: Mutex::default(),
+            must_exit: Default::default(),
             is_stopping: false.into(),
         }))
     }
@@ -87,6 +88,7 @@ impl<W: Send + 'static> Engine<W> {
             disk,
             shared: self.0.clone(),
             service,
+            unrecorded: Default::default(),
             low_priority_since: None,
             unsaved_applied_since: None,
             witness_stores: parts.witness_stores,
@@ -228,6 +230,7 @@ impl<W: Send + 'static> Engine<W> {
 
     /// Stops the event loop after the requests queued so far.
     pub fn stop(&self) {
+        self.0.must_exit.store(true, Relaxed);
         self.push(Event::Stop);
     }
 

@@ -17,6 +17,7 @@ use super::Service;
 use super::disk::{DiskThreads, guarded};
 use super::inbox::{Answer, Event};
 use super::shared::Shared;
+use super::unrecorded::Unrecorded;
 use super::witness_requests;
 use crate::witness::Stores;
 
@@ -31,6 +32,7 @@ pub(super) struct EngineHost<S: Service> {
     pub(super) witness_stores: Stores,
     /// The data directory.
     pub(super) files: Arc<dyn synod_wal::Disk>,
+    pub(super) unrecorded: Unrecorded,
     /// When the oldest message of low priority was queued that may not have been sent yet.
     pub(super) low_priority_since: Option<Instant>,
     /// Since when an applied index waits for the log's thread to be woken.
@@ -75,7 +77,8 @@ impl<S: Service> Host<S::Machine> for EngineHost<S> {
 
     fn record(&mut self, write: RunWrite) {
         let files = self.files.clone();
-        self.disk.in_background(move || write.apply_or_log(&*files));
+        let unrecorded = self.unrecorded.clone();
+        self.disk.in_background(move || unrecorded.write(write, &*files));
     }
 
     fn report(&mut self, report: Report<'_>) {

@@ -24,6 +24,7 @@ mod scrub;
 mod shared;
 mod startup;
 mod turn;
+mod unrecorded;
 mod witness_requests;
 mod witness_status;
 

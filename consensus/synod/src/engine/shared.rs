@@ -26,6 +26,8 @@ pub(super) struct Shared<W> {
     pub(super) witness_outcome: Mutex<WitnessOutcome>,
     /// Whether a planned stop has begun, after its wait for the peer.
     pub(super) is_stopping: AtomicBool,
+    /// Whether the engine was asked to stop. Unlike the inbox, this still works after a failure.
+    pub(super) must_exit: AtomicBool,
 }
 
 /// The outcome of the newest request to the witness that has ended.

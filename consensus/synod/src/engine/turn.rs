@@ -94,10 +94,13 @@ impl<S: Service> EventLoop<S> {
         let closing = InboxGuard(self.shared.clone());
         let outcome = self.turns().await;
         drop(closing);
-        let disk = self.node.stop().disk;
-        match outcome {
+        let EngineHost { disk, files, unrecorded, .. } = self.node.stop();
+        match &outcome {
             Ok(()) => disk.finish(),
-            Err(_) => disk.finish_after_failure(),
+            Err(cause) => {
+                disk.finish_after_failure();
+                unrecorded.repeat(files, cause, &self.shared.must_exit).await;
+            }
         }
         outcome
     }

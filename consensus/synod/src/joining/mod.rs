@@ -1,5 +1,5 @@
 //! How a process without data becomes a member: the requests around the decisions of
-//! [`synod_node::Arrival`] and of the leader. The library's node and the store's member both use
+//! [`synod_node::start`] and of the leader. The library's node and the store's member both use
 //! them. Like [`engine`](crate::engine), this module may change with a minor version.
 //!
 //! | module | what |
@@ -7,12 +7,16 @@
 //! | [`question`] | a question to a peer: an answer, certain absence, or nothing known |
 //! | [`page`] | a member's description of its cluster |
 //! | [`remote`] | the requests of a process that is not a member |
-//! | [`survey`] | repeated rounds of those requests |
-//! | [`candidate`] | such a process asks until it may create the cluster, or is admitted |
+//! | [`survey`] | repeats those requests |
+//! | [`inquiry`] | asks until the start is decided |
+//! | `alias` | a place under another spelling of the same address |
+//! | [`log_owner`] | whose log it is, if the identity file is lost |
 //! | [`admission`] | the leader's answer |
 
 pub mod admission;
-pub mod candidate;
+mod alias;
+pub mod inquiry;
+pub mod log_owner;
 pub mod page;
 pub mod question;
 pub mod remote;

@@ -6,13 +6,13 @@ use std::collections::BTreeMap;
 use serde_json::Value;
 use synod_core::{MemberAttributes, NodeId};
 use synod_net::Address;
-use synod_node::{Listing, PeerReport, Vacancy};
+use synod_node::Vacancy;
 
 /// The path of the page.
 pub const CLUSTER_PAGE: &str = "/synod/cluster";
 
 /// A member as described by another one.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct ListedMember {
     /// The member's ID.
     pub id: NodeId,
@@ -63,7 +63,7 @@ impl ListedMember {
 }
 
 /// The description of the cluster by another member.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct Page {
     /// The cluster's ID.
     pub cluster: u64,
@@ -84,6 +84,9 @@ pub struct Page {
     /// The ID of the answering member's history, which distinguishes clusters with the same cluster
     /// ID. `None` before the first leader, from older releases, and from the library.
     pub history: Option<u64>,
+    /// The member whose URLs resolve like those of the process that has asked. That process looks
+    /// it up, so it is not part of the body.
+    pub alias: Option<NodeId>,
 }
 
 impl Page {
@@ -109,14 +112,14 @@ impl Page {
             || self.members.iter().any(|member| member.started)
     }
 
-    /// Returns what this page means for a process without data. `member` is the listed member whose
-    /// place the process would take, if there is one.
-    pub fn report_on(&self, member: Option<&ListedMember>) -> PeerReport {
-        let report = PeerReport::of(member.map(|member| Listing {
-            has_run: member.has_run(),
-            is_founder: self.founders.iter().any(|founder| founder.id == member.id),
-        }));
-        if self.is_replaying { report.while_replaying() } else { report }
+    /// The member with exactly these sorted peer URLs.
+    pub fn member_at(&self, urls: &[Address]) -> Option<&ListedMember> {
+        self.members.iter().find(|member| member.urls == urls)
+    }
+
+    /// The member with this ID.
+    pub fn member_with(&self, id: NodeId) -> Option<&ListedMember> {
+        self.members.iter().find(|member| member.id == id)
     }
 }
 
@@ -149,6 +152,7 @@ pub fn parse(body: &str) -> Option<Page> {
         is_replaying: value["replaying"] == true,
         is_restored: value["restored"] == true,
         history: hex(&value["history"]),
+        alias: None,
     })
 }
 

@@ -9,8 +9,13 @@ use synod_net::http::{Connection, Request};
 use synod_net::{Address, MEMBERSHIP_PATH, PeerSecurity};
 use synod_node::{MemberReply, MemberRequest};
 
-use super::page::{self, CLUSTER_PAGE, Page};
+use super::page::{self, CLUSTER_PAGE, ListedMember, Page};
 use super::question::{Outcome, QUESTION_STEP_MAX, fetch};
+
+/// The page of a library node that says whether a node has run before. Nodes of other releases
+/// request it with the query `cluster=C&id=N` and compare the body with `true`, so path, query and
+/// body must never change.
+pub(crate) const STARTED_PAGE: &str = "/synod/started";
 
 /// How long the leader may take to answer a process that is not a member, which includes calling
 /// that process back. The process then asks again.
@@ -48,17 +53,6 @@ pub enum Occupant {
     Etcd(String),
 }
 
-impl Occupant {
-    /// The description of the cluster, if a member answers.
-    #[must_use]
-    pub fn page(&self) -> Option<&Page> {
-        match self {
-            Occupant::Member(page) => Some(page),
-            Occupant::Waiting { .. } | Occupant::Etcd(_) => None,
-        }
-    }
-}
-
 /// What a process without data serves in place of a description of its cluster: see
 /// [`Occupant::Waiting`]. The leader verifies by the ID who holds the address.
 pub fn waiting_page(id: NodeId, creates: Option<u64>) -> String {
@@ -78,6 +72,24 @@ pub async fn ask(address: &Address, security: &PeerSecurity) -> Outcome<Occupant
         Some(Some(occupant)) => Outcome::Answer(occupant),
         Some(None) => Outcome::Absent("its description of the cluster is invalid".to_owned()),
         None => Outcome::Absent("it is not a member of a Synod cluster".to_owned()),
+    })
+}
+
+/// Asks a library node of `cluster` whether the member `id` has run, and returns a description with
+/// only that member. Unlike [`ask`], it works with every release, and covers removed members.
+pub async fn ask_started(
+    address: &Address,
+    cluster: u64,
+    id: NodeId,
+    security: &PeerSecurity,
+) -> Outcome<Occupant> {
+    let path = format!("{STARTED_PAGE}?cluster={cluster}&id={}", id.0);
+    fetch(address, &path, security, QUESTION_STEP_MAX).await.and_then(|body| {
+        let Some(body) = body else {
+            return Outcome::Absent("it is not a node of this cluster".to_owned());
+        };
+        let members = vec![ListedMember { id, started: body == "true", ..ListedMember::default() }];
+        Outcome::Answer(Occupant::Member(Page { cluster, members, ..Page::default() }))
     })
 }
 

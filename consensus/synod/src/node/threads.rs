@@ -46,7 +46,7 @@ impl Threads {
     ) -> Result<Threads, Error> {
         let reservation = config.transport.as_ref().map(Transport::reserve).transpose()?;
         let files = machine.clone();
-        let inspect = move || files.read(identity::StateFiles::of);
+        let inspect = move || files.read(identity::inspect);
         let config = identity::resolve(protocol, config, inspect).await?;
         let shared = Arc::new(Shared::new(config, Application::of::<S>())?);
         let theirs = shared.clone();

@@ -12,12 +12,7 @@ use super::shared::Shared;
 use crate::engine::Pages;
 use crate::joining::admission;
 use crate::joining::page::{CLUSTER_PAGE, ListedMember, Page};
-use crate::joining::remote::{self, RequestError};
-
-/// The page of the peer port that says whether a node has run before. Nodes of other releases
-/// request it with the query `cluster=C&id=N` and compare the body with `true`, so path, query and
-/// body must never change.
-pub(crate) const STARTED_PAGE: &str = "/synod/started";
+use crate::joining::remote::{self, RequestError, STARTED_PAGE};
 
 pub(crate) struct PeerPages {
     pub(crate) shared: Arc<Shared>,
@@ -83,6 +78,7 @@ impl PeerPages {
             is_replaying: self.is_restart && !engine.signals().borrow().is_open,
             is_restored: self.is_restored,
             history: None,
+            alias: None,
         }
     }
 

@@ -111,7 +111,12 @@ impl Origin {
         if !member.has_started() {
             return None;
         }
-        let word = member.name.split(' ').find_map(|word| word.strip_prefix("origin="))?;
+        Origin::of_name(&member.name)
+    }
+
+    /// The origin in a published name, if it has one.
+    pub(crate) fn of_name(name: &str) -> Option<Origin> {
+        let word = name.split(' ').find_map(|word| word.strip_prefix("origin="))?;
         Some(match word.split(':').collect::<Vec<_>>()[..] {
             ["empty"] => Origin::Empty,
             ["data"] => Origin::Data,

@@ -9,6 +9,7 @@ mod existing_data;
 mod fixtures;
 mod joining;
 mod ledger;
+mod node_file;
 mod nodes;
 mod on_disk;
 mod operations;

@@ -86,6 +86,16 @@ async fn a_survivor_continues_alone_and_grows_again() {
     node.add_learner(4, &site.0[3]).await.unwrap();
     let new = Node::start(site.config(4).join_as(&site.0[3]), site.ledger(4)).await.unwrap();
     until(async || new.read(|it| it.sum).await == Ok(6)).await;
+
+    // The option was left in place, and forces again only after a start without it.
+    drop((node, new));
+    for members in [2, 1] {
+        let node = forced().await.unwrap();
+        node.propose(1).await.unwrap();
+        assert_eq!(node.status().members.len(), members);
+        node.shutdown().await.unwrap();
+        Node::start(site.config(1), site.ledger(1)).await.unwrap().shutdown().await.unwrap();
+    }
 }
 
 #[tokio::test]

@@ -147,7 +147,7 @@ const AIMS: &[Aim] = &[
     Aim {
         flags: "--faults growth,late-mount --nodes 1 --seconds 5",
         conditions: &[NO_DETECTOR, SHORT_TIMEOUT],
-        mutants: &[("node", "asks-only-founders")],
+        mutants: &[("node", "asks-only-founders believes-strangers")],
     },
     Aim {
         flags: "--faults growth,missed-restore --nodes 1 --seconds 5",
@@ -207,6 +207,14 @@ const AIMS: &[Aim] = &[
         flags: "--faults members,partition,kill,snapshots --nodes 3 --seconds 5",
         conditions: &[DENSE_FAULTS, NO_DETECTOR, DIRECT_CHANGES],
         mutants: &[("raft", "members-when-committed"), ("multipaxos", "snapshot-forgets-members")],
+    },
+    Aim {
+        flags: "--faults missed-restore --nodes 3 --seconds 1",
+        conditions: &[NO_DETECTOR],
+        mutants: &[
+            ("node", "silence-means-absence serves-before-roll-call"),
+            ("node", "exclusion-needs-free-space forces-again"),
+        ],
     },
     Aim {
         flags: "--faults nearly-full --nodes 3 --seconds 1 \

@@ -45,12 +45,6 @@ pub enum ClusterState {
 }
 
 impl Founding {
-    /// The peer URLs of each member of `--initial-cluster` but the one with this name.
-    pub(crate) fn others(&self, name: &str) -> Vec<Vec<Address>> {
-        let listed = self.cluster.members.iter();
-        listed.filter(|(other, _)| *other != name).map(|(_, urls)| urls.clone()).collect()
-    }
-
     /// Reads the flags for the member `name`.
     ///
     /// # Errors

@@ -1,10 +1,9 @@
 //! What is left of a member that can no longer run: whose it is, and setting it aside.
 
-use std::fs::File;
-use std::io::Read as _;
 use std::path::{Path, PathBuf};
 
-use synod_wal::{Identity, RealDisk, segment};
+use synod::joining::log_owner;
+use synod_wal::{Identity, RealDisk};
 
 use super::files::{create_dir, names, rename};
 use super::paths::{IDENTITY, Paths};
@@ -14,8 +13,6 @@ use crate::error::{DataDirError, MemberError};
 
 /// The directory with the files of the last member that was replaced here.
 const LOST: &str = "member.lost";
-/// The bytes to read from the start of a log segment, enough for its header.
-const START_BYTES: u64 = 4096;
 
 fn log_dir(settings: &Settings) -> PathBuf {
     settings.wal_dir.clone().unwrap_or(Paths::of(&settings.data_dir).log)
@@ -34,11 +31,7 @@ pub(crate) fn exist(settings: &Settings) -> Result<bool, DataDirError> {
 pub(crate) fn owner(settings: &Settings) -> Option<Identity> {
     let dir = log_dir(settings);
     let files = log_move::segments(&dir).ok()?.into_iter().map(|name| dir.join(name));
-    files.filter(|path| path.is_file()).find_map(|path| {
-        let mut start = Vec::new();
-        File::open(path).ok()?.take(START_BYTES).read_to_end(&mut start).ok()?;
-        segment::owner(&start)
-    })
+    log_owner::find(files)
 }
 
 /// Moves the files into `member.lost`, in the data directory and in `--wal-dir`. Deletes nothing.

@@ -5,10 +5,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
-use synod::joining::question::{RETRY, SILENT_PEER_MAX};
+use synod::joining::question::RETRY;
 use synod::joining::remote::{self, RequestError};
 use synod::joining::survey::Surveyor;
 use synod_net::{Address, PeerSecurity, PeerTls};
+use synod_node::start::SILENT_PEER_MAX;
 use synod_node::{Decline, MemberReply, MemberRequest};
 use synod_tls::client::ClientFiles;
 

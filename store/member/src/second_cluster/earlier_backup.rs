@@ -14,35 +14,28 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
 use std::time::Duration;
 
-use synod::joining::question::SILENT_PEER_MAX;
 use synod_backup::{Client, DirectoryName, Error, Location, System};
 use synod_front::backend::Backend;
-use synod_net::PeerSecurity;
+use synod_node::start::SILENT_PEER_MAX;
 use tokio::sync::oneshot;
 use tokio::time::{sleep, timeout};
 
 use crate::config::{InitialCluster, Settings};
 use crate::error::MemberError;
-use crate::identity_file::Membership;
-use crate::layout::leftovers;
 use crate::node::Handle;
-use crate::node::cluster_page::{self, Page};
 
 /// How long a founder waits for a `--backup-url` that refuses the listing or the connection, before
 /// it starts without it. A bucket that is silent or overloaded gets as long as a silent peer.
 const LISTING_WAIT_MAX: Duration = Duration::from_secs(5);
 /// The pause after a listing has failed.
 const LISTING_RETRY: Duration = Duration::from_secs(10);
-/// How many times the other founders are asked whether they already run this cluster.
-const ASK_ROUNDS: u32 = 5;
-/// The pause before the other founders are asked again, and before a read barrier is requested
-/// again.
+/// The pause before a read barrier is requested again.
 const RETRY: Duration = Duration::from_millis(500);
 /// Members of `--initial-cluster` up to which a founder also looks for the backup of a cluster that
 /// has grown to that list.
 const GROWN_MEMBERS_MAX: usize = 9;
 
-/// The bits of a cluster ID that a restore does not change: see [`Membership::beginning_with`].
+/// The bits of a cluster ID that a restore does not change: see `Membership::beginning_with`.
 const BITS_KEPT_BY_RESTORE: u64 = 0xffff_0000_0000_ffff;
 
 /// A check that had no listing when the member started.
@@ -51,22 +44,23 @@ pub(crate) struct PendingCheck {
     cluster_ids: ClusterIds,
 }
 
-/// Checks the backup before a founder's first start. Returns the rest of the check if the bucket
-/// has not answered.
+/// The result of a look at the backup.
+#[derive(Default)]
+pub(crate) struct BackupCheck {
+    /// The directories with a backup of this cluster.
+    found: Vec<DirectoryName>,
+    /// The URL that was listed.
+    location: String,
+    /// The rest of the check, if the bucket has not answered.
+    pub(crate) pending: Option<PendingCheck>,
+}
+
+/// Lists the backup before a founder's first start.
 ///
 /// # Errors
-/// If the URL holds a backup of this cluster, and the other founders do not run that cluster.
-pub(crate) async fn check(
-    settings: &Settings,
-    membership: &Membership,
-    security: &PeerSecurity,
-) -> Result<Option<PendingCheck>, MemberError> {
-    let Some(Ok(backup)) = &settings.backup else { return Ok(None) };
-    let is_first_start_of_founder = !membership.was_known && !membership.joined;
-    if !is_first_start_of_founder || settings.force_new_cluster || leftovers::exist(settings)? {
-        return Ok(None);
-    }
-
+/// If no thread can be started.
+pub(crate) async fn check(settings: &Settings) -> Result<BackupCheck, MemberError> {
+    let Some(Ok(backup)) = &settings.backup else { return Ok(BackupCheck::default()) };
     let cluster_ids = ClusterIds::of(&settings.founding.cluster);
     let is_refusing = Arc::new(AtomicBool::new(false));
     let mut listing = start_listing(backup.location.clone(), is_refusing.clone())?;
@@ -81,16 +75,32 @@ pub(crate) async fn check(
             "cannot check whether --backup-url holds an earlier backup of this cluster; starting, \
              and checking again later"
         );
-        return Ok(Some(PendingCheck { listing, cluster_ids }));
+        let pending = Some(PendingCheck { listing, cluster_ids });
+        return Ok(BackupCheck { pending, ..BackupCheck::default() });
     };
-
     let found = cluster_ids.select(directories);
-    // The founders are asked after the listing. If they have written what it shows, their cluster
-    // exists by now.
-    if found.is_empty() || is_founded_by_peers(settings, membership.cluster, security).await {
-        return Ok(None);
+    Ok(BackupCheck { found, location: backup.location.to_string(), pending: None })
+}
+
+impl BackupCheck {
+    pub(crate) fn has_found(&self) -> bool {
+        !self.found.is_empty()
     }
-    Err(refusal(settings, &backup.location, &found))
+
+    /// The error of a founder that does not start because of what was found.
+    pub(crate) fn refusal(&self, settings: &Settings) -> MemberError {
+        let BackupCheck { found, location, .. } = self;
+        let data_dir = settings.data_dir.display();
+        MemberError::Founding(format!(
+            "{data_dir} is empty, but --backup-url holds a backup of this cluster ({}), so this \
+             member does not create an empty one. If its volume is not mounted, mount it. If other \
+             members have the data, start them first. If all data is lost, start all members with \
+             --restore-url={location} (`synod backup list` shows the values for \
+             --restore-cluster). To create a new cluster on purpose, use another --backup-url or \
+             another --initial-cluster-token",
+            names(found)
+        ))
+    }
 }
 
 impl PendingCheck {
@@ -203,42 +213,6 @@ async fn list(
 ) -> Result<Vec<DirectoryName>, Error> {
     let client = Client::new(location.open()?, Arc::new(System)).on_retry(on_retry);
     DirectoryName::list(&client).await
-}
-
-/// Whether other founders have already created this cluster, so that this one is only late.
-///
-/// A founder that merely runs is no proof: it may have started while the bucket did not answer.
-async fn is_founded_by_peers(settings: &Settings, cluster: u64, security: &PeerSecurity) -> bool {
-    let others = settings.founding.others(&settings.name);
-    if others.is_empty() {
-        return false;
-    }
-    let is_founded = |page: &Page| page.cluster == cluster && page.has_data();
-    for _ in 0..ASK_ROUNDS {
-        let findings =
-            cluster_page::ask_all("refusing to start", &others, security, is_founded).await;
-        if cluster_page::pages(&findings).any(|(_, page)| is_founded(page)) {
-            return true;
-        }
-        if !findings.is_complete() {
-            break;
-        }
-        sleep(RETRY).await;
-    }
-    false
-}
-
-fn refusal(settings: &Settings, location: &Location, found: &[DirectoryName]) -> MemberError {
-    let data_dir = settings.data_dir.display();
-    MemberError::Founding(format!(
-        "{data_dir} is empty, but --backup-url holds a backup of this cluster ({}), so this member \
-         does not create an empty one. If its volume is not mounted, mount it. If other members \
-         have the data, start them first. If all data is lost, start all members with \
-         --restore-url={location} (`synod backup list` shows the values for --restore-cluster). To \
-         create a new cluster on purpose, use another --backup-url or another \
-         --initial-cluster-token",
-        names(found)
-    ))
 }
 
 fn names(directories: &[DirectoryName]) -> String {

@@ -1,13 +1,9 @@
-//! What a process without data does, given what the other members report.
+//! What a member that dials this process proves about it.
 //!
-//! Two empty disks of three look exactly like a new cluster while the third member is down. So a
-//! *founder*, which is a member of the initial configuration, starts under its initial ID only when
-//! *every* other founder has answered, and none knows that it has run. A member that an operator
-//! has added starts under the ID that it was given. Any other process needs a leader, which
-//! [admits](crate::succession) it under a new ID.
-//!
-//! A founder that cannot be replaced does not wait for the others, as in etcd. What it misses now,
-//! the [comparison of histories](crate::history) finds when it meets them.
+//! The caller may belong to this process's earlier cluster, which a lost disk or a restore has left
+//! behind. Or it is a *stranger*: a member of an unrelated cluster, which dials a name whose IP
+//! address this process has got since. Two installations of one manifest have the same member names
+//! and the same token, so only the peer URL that the caller dials tells the two apart.
 
 use synod_core::{NodeId, mutant};
 
@@ -32,36 +28,6 @@ pub enum PeerReport {
     HasRun,
 }
 
-/// What a member knows of the member at this process's address.
-#[derive(Clone, Copy, Debug)]
-pub struct Listing {
-    /// Whether the listed member has published its name, or has connected.
-    pub has_run: bool,
-    /// Whether the listed member is a founder.
-    pub is_founder: bool,
-}
-
-impl PeerReport {
-    /// The report of a member that has applied its whole log. `listing` is `None` if it knows no
-    /// member at this process's address.
-    #[must_use]
-    pub fn of(listing: Option<Listing>) -> PeerReport {
-        match listing {
-            None => PeerReport::NotListed,
-            Some(Listing { has_run: true, .. }) => PeerReport::HasRun,
-            Some(Listing { is_founder: true, .. }) => PeerReport::AwaitsFounder,
-            Some(_) => PeerReport::AwaitsAdded,
-        }
-    }
-
-    /// The report of a member that is still applying its log. The rest of that log may show that
-    /// the process has run, so no other answer is final.
-    #[must_use]
-    pub fn while_replaying(self) -> PeerReport {
-        if self == PeerReport::HasRun { self } else { PeerReport::Unknown }
-    }
-}
-
 /// A member that dials this process's address.
 #[derive(Clone, Debug)]
 pub struct Caller {
@@ -71,9 +37,22 @@ pub struct Caller {
     pub to: NodeId,
     /// What the caller says of itself.
     pub greeting: Greeting,
+    /// Whether the caller means a member at this process's peer URL.
+    pub dialled: DialledUrl,
 }
 
-/// A process that would create a cluster as its only member.
+/// Compares the peer URLs that a caller has for the member that it dials with this process's URLs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DialledUrl {
+    /// One of the URLs is this process's.
+    Own,
+    /// The URLs only resolve to this process's address.
+    Foreign,
+    /// The caller's release does not say what it dials.
+    Unstated,
+}
+
+/// The identity of a starting process. The only founder of a cluster compares it with its callers.
 #[derive(Clone, Copy, Debug)]
 pub struct LoneFounder {
     /// The founder's member ID.
@@ -87,6 +66,17 @@ pub struct LoneFounder {
 }
 
 impl Caller {
+    /// Whether the caller has another cluster ID than `cluster`, and dials a foreign URL.
+    #[must_use]
+    pub fn is_stranger(&self, cluster: u64) -> bool {
+        self.cluster != cluster && self.dials_foreign_url()
+    }
+
+    pub(crate) fn dials_foreign_url(&self) -> bool {
+        mutant!(BelievesStrangers => return false);
+        self.dialled == DialledUrl::Foreign
+    }
+
     /// Whether the caller has known a member with this ID or this name digest at this address. A
     /// `name` of zero stands for no name, and matches nothing.
     pub(crate) fn has_known(&self, id: NodeId, name: u64) -> bool {
@@ -130,6 +120,9 @@ impl Caller {
         if self.cluster == founder.cluster {
             return true;
         }
+        if self.dials_foreign_url() {
+            return false;
+        }
         mutant!(FoundsBesideRestoredCluster => return self.has_known(founder.id, founder.name));
         // A restore changes the cluster ID, and a replacement changes the member ID. So only a name
         // can show that the caller expects another member. A member that was added, and has not
@@ -150,57 +143,9 @@ fn is_same_name(one: u64, other: u64) -> bool {
     one & NAME_BITS == other & NAME_BITS
 }
 
-/// What the process knows of itself.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Past {
-    /// Its disk is empty, and it may create a cluster.
-    MayCreate,
-    /// Its disk is empty, and it cannot be replaced. It creates a cluster without waiting for
-    /// answers.
-    MustCreate,
-    /// Its disk is empty, and it was told that the cluster exists.
-    MustJoin,
-    /// Its disk has the remains of a member.
-    HasRun,
-}
-
-/// How the process becomes a member.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Arrival {
-    /// It starts as an initial member of a new cluster.
-    Create,
-    /// It starts under the ID that the cluster has for it.
-    Enter,
-    /// It applies to the leader under a new ID, and waits while there is none.
-    Apply,
-    /// It has lost its data, and does not start.
-    Refuse,
-}
-
-impl Arrival {
-    /// Decides how the process starts, from one report for each other member. The first rule that
-    /// matches wins, so one report that the process has run outweighs all other reports.
-    #[must_use]
-    pub fn choose(past: Past, reports: &[PeerReport]) -> Arrival {
-        let is_unanimous = reports
-            .iter()
-            .all(|report| matches!(report, PeerReport::Empty | PeerReport::AwaitsFounder));
-        match past {
-            Past::HasRun => Arrival::Apply,
-            Past::MustCreate if reports.contains(&PeerReport::HasRun) => Arrival::Refuse,
-            Past::MustCreate => Arrival::Create,
-            _ if reports.contains(&PeerReport::HasRun) => Arrival::Apply,
-            _ if reports.contains(&PeerReport::AwaitsAdded) => Arrival::Enter,
-            _ if is_unanimous && reports.contains(&PeerReport::AwaitsFounder) => Arrival::Enter,
-            Past::MayCreate if is_unanimous => Arrival::Create,
-            Past::MayCreate | Past::MustJoin => Arrival::Apply,
-        }
-    }
-}
-
 #[cfg(test)]
 mod tests {
-    use super::PeerReport::{AwaitsAdded, AwaitsFounder, Empty, HasRun, NotListed, Unknown};
+    use super::PeerReport::{HasRun, Unknown};
     use super::*;
     use crate::{Credentials, name_digest};
 
@@ -226,7 +171,7 @@ mod tests {
             level: synod_core::Level::CURRENT,
             credentials: Some(credentials),
         };
-        Caller { cluster: 8, to, greeting }
+        Caller { cluster: 8, to, greeting, dialled: DialledUrl::Own }
     }
 
     fn founder() -> LoneFounder {
@@ -270,23 +215,14 @@ mod tests {
         }
     }
 
-    /// One member that is silent, or knows better, keeps a process from voting under its initial
-    /// ID.
+    /// A cluster with the same names and token does not keep a founder from starting, if it dials
+    /// another URL. With the founder's own cluster ID it does: the URL may have been updated.
     #[test]
-    fn initial_ids_need_every_answer() {
-        for (past, reports, expected) in [
-            (Past::MayCreate, [Empty, Empty], Arrival::Create),
-            (Past::MayCreate, [Empty, AwaitsFounder], Arrival::Enter),
-            (Past::MayCreate, [Empty, Unknown], Arrival::Apply),
-            (Past::MayCreate, [Empty, NotListed], Arrival::Apply),
-            (Past::MayCreate, [AwaitsFounder, Unknown], Arrival::Apply),
-            (Past::MayCreate, [AwaitsFounder, HasRun], Arrival::Apply),
-            (Past::MustJoin, [Empty, Empty], Arrival::Apply),
-            (Past::MustJoin, [AwaitsAdded, Unknown], Arrival::Enter),
-            (Past::MustJoin, [AwaitsAdded, HasRun], Arrival::Apply),
-            (Past::HasRun, [Empty, Empty], Arrival::Apply),
-        ] {
-            assert_eq!(Arrival::choose(past, &reports), expected, "{past:?} {reports:?}");
-        }
+    fn a_foreign_url_shows_a_stranger() {
+        let mut caller = caller(OTHER_ID, founder().name);
+        caller.dialled = DialledUrl::Foreign;
+        assert_eq!(caller.report(founder()), Unknown);
+        caller.cluster = founder().cluster;
+        assert_eq!(caller.report(founder()), HasRun);
     }
 }

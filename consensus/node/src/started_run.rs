@@ -9,6 +9,7 @@ use synod_core::{NodeId, Rng, mutant};
 use synod_wal::Disk;
 
 use crate::failure::Exclusion;
+use crate::forced::ForcedRecovery;
 use crate::mutants::Mutant;
 use crate::run_files::{RunWrite, read_peer_records, read_runs};
 use crate::runs::{PeerRecord, Runs, Usability};
@@ -50,6 +51,8 @@ pub enum RunError {
 pub struct StartedRun {
     pub(crate) runs: Runs,
     pub(crate) remembered: BTreeMap<NodeId, PeerRecord>,
+    /// The members that a forced recovery has dropped.
+    pub(crate) dropped: Vec<NodeId>,
 }
 
 impl StartedRun {
@@ -100,7 +103,17 @@ impl StartedRun {
         }
         let written = RunWrite::of_runs(&runs).apply(disk);
         written.map_err(|source| RunError::Io { path: disk.path("runs"), source })?;
-        Ok(StartedRun { runs, remembered })
+        Ok(StartedRun { runs, remembered, dropped: ForcedRecovery::read(disk).dropped })
+    }
+
+    /// Records that this run continues without the members `dropped`. The log must say so already,
+    /// because after this call the next start no longer forces.
+    ///
+    /// # Errors
+    /// If the directory cannot be written.
+    pub fn record_forced(&mut self, disk: &dyn Disk, dropped: Vec<NodeId>) -> io::Result<()> {
+        self.dropped.clone_from(&dropped);
+        ForcedRecovery { is_requested: true, dropped }.write(disk)
     }
 }
 

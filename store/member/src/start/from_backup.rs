@@ -8,37 +8,29 @@
 #![expect(clippy::disallowed_methods, reason = "it runs before the member is ready")]
 
 use std::cell::Cell;
-use std::collections::BTreeSet;
 use std::path::PathBuf;
 use std::sync::{Arc, OnceLock};
 use std::time::Instant;
 
-use synod::engine::ArrivalPort;
-use synod::joining::candidate::{self, LISTEN_FIRST};
-use synod::joining::question::{Outcome, QUESTION_STEP_MAX, REPORT, RETRY, fetch};
-use synod::joining::remote::Occupant;
-use synod::joining::survey::{Survey, Surveyor};
-use synod_backup::host::Host;
+use synod::joining::question::{QUESTION_STEP_MAX, REPORT, fetch};
+use synod::joining::survey::Survey;
 use synod_backup::{
     Bucket, Client, Error, Progress, Restore, RestorePoint, Restored, System, Target,
 };
-use synod_core::NodeId;
 use synod_net::PeerSecurity;
-use synod_node::{Arrival, Past, PeerReport};
+use synod_node::start::RestoredState;
 use tokio::sync::oneshot;
 
-use super::applicant;
-use crate::config::{ClusterState, RestoreOptions, Settings};
+use crate::config::{RestoreOptions, Settings};
 use crate::error::{DataDirError, MemberError};
 use crate::identity_file::Membership;
-use crate::layout::{LayoutLock, Paths, leftovers};
-use crate::listeners::listen_peers;
+use crate::layout::{LayoutLock, Paths};
 use crate::node::cluster_page::{RESTORE_FILE, RESTORE_PAGE};
 use crate::restore;
 
 /// The state that all members restore.
 #[derive(Clone)]
-struct Choice {
+pub(super) struct Choice {
     /// The name of the cluster's directory at the URL.
     cluster: String,
     point: RestorePoint,
@@ -58,41 +50,35 @@ impl Choice {
     }
 }
 
-/// Creates the data directory from the backup, if the flags ask for that. If the cluster runs
-/// already, returns the settings with which this member joins it instead.
+fn options(settings: &Settings) -> &RestoreOptions {
+    settings.restore.as_ref().expect("only --restore-url leads to a restore")
+}
+
+/// Returns the state to restore, unless another founder has yet to publish it.
+pub(super) async fn find(
+    settings: &Settings,
+    state: RestoredState,
+    founders: &Survey,
+    security: &PeerSecurity,
+) -> Result<Option<Choice>, MemberError> {
+    let options = options(settings);
+    match peers_choice(founders, options, security).await {
+        None if state == RestoredState::OwnChoice => choose(options).await.map(Some),
+        published => Ok(published),
+    }
+}
+
+/// Publishes the choice, and creates the data directory from it.
 ///
 /// # Errors
 /// If the backup does not have the state, or the bucket or the disk fails.
-pub(crate) async fn run(
+pub(super) async fn restore(
     settings: &Settings,
-    security: &Arc<PeerSecurity>,
-) -> Result<Option<Settings>, MemberError> {
-    let Some(options) = &settings.restore else { return Ok(None) };
-    if leftovers::exist(settings)? {
-        return Ok(None);
-    }
-    if let Some(wrong) = &settings.founding.trouble {
-        return Err(MemberError::Options(wrong.to_string()));
-    }
-    restore::can_begin(settings)?;
-    let lock = LayoutLock::take(&settings.data_dir)?;
-    // A peer with other flags, or with none, would create another cluster.
-    let creates = settings.founding.cluster.cluster_id() ^ options.digest;
-    let published = Arc::new(OnceLock::new());
-    let port = applicant::open_port(
-        settings,
-        security,
-        listen_peers(settings)?,
-        NodeId(System.random().max(1)),
-        Some(creates),
-        published.clone(),
-    );
-    let Some(choice) = agree(settings, options, security, &port, creates).await? else {
-        port.close().await;
-        let mut joining = settings.clone();
-        joining.founding.state = ClusterState::Existing;
-        return Ok(Some(joining));
-    };
+    choice: Choice,
+    published: &OnceLock<String>,
+    lock: &LayoutLock,
+) -> Result<(), MemberError> {
+    let options = options(settings);
     let text = published.get_or_init(|| choice.text(options));
     let revision = choice.point.revision;
     tracing::info!(
@@ -106,97 +92,14 @@ pub(crate) async fn run(
     for warning in &warnings {
         tracing::warn!("{warning}");
     }
-    restore::lay_out(settings, &lock, Membership::find(settings)?, store, options.bump)?;
+    restore::lay_out(settings, lock, Membership::find(settings)?, store, options.bump)?;
     // The running member keeps serving the choice, for peers that restart before their download is
     // complete.
     let path = Paths::of(&settings.data_dir).state.join(RESTORE_FILE);
     let written = std::fs::write(&path, text).and_then(|()| std::fs::File::open(&path)?.sync_all());
     written.map_err(|source| DataDirError::Io { path, action: "writing", source })?;
     tracing::info!(revision, %time, "restored the backup");
-    port.close().await;
-    Ok(None)
-}
-
-/// Waits until every other member has answered and the state to restore is chosen. Returns `None`
-/// if the cluster exists already: this member has run in it, or is not one of its founders.
-async fn agree(
-    settings: &Settings,
-    options: &RestoreOptions,
-    security: &Arc<PeerSecurity>,
-    port: &ArrivalPort,
-    creates: u64,
-) -> Result<Option<Choice>, MemberError> {
-    let members = &settings.founding.cluster.members;
-    let urls = &members[&settings.name];
-    let known = BTreeSet::from_iter(settings.founding.others(&settings.name));
-    let report = |outcome: &Outcome<Occupant>| match outcome {
-        Outcome::Answer(Occupant::Waiting { creates: theirs, .. }) if *theirs == Some(creates) => {
-            PeerReport::Empty
-        }
-        Outcome::Answer(Occupant::Member(page)) => {
-            page.report_on(page.members.iter().find(|member| member.urls == *urls))
-        }
-        _ => PeerReport::Unknown,
-    };
-    tokio::time::sleep(LISTEN_FIRST).await;
-    port.await_callers().await;
-    let mut surveyor = Surveyor::new(security.clone());
-    let mut report_at = Instant::now() + RETRY * 3;
-    loop {
-        let survey = candidate::survey(&known, port, urls, &mut surveyor).await;
-        let reports: Vec<_> = survey.0.iter().map(|(_, answer)| report(answer)).collect();
-        let cluster_exists = reports.iter().any(|report| {
-            matches!(report, PeerReport::HasRun | PeerReport::NotListed | PeerReport::AwaitsAdded)
-        });
-        if cluster_exists {
-            tracing::warn!(
-                members = survey.summary(),
-                "the cluster exists already; ignoring --restore-url. If it has no quorum, use \
-                 `synod recover` on a member with data, or move the data of all members away to \
-                 restore the backup"
-            );
-            return Ok(None);
-        }
-        let arrival = Arrival::choose(Past::MayCreate, &reports);
-        // A silent member would delay every round.
-        let published = if survey.is_complete() {
-            peers_choice(&survey, options, security).await
-        } else {
-            None
-        };
-        let reason = match (arrival, published) {
-            (Arrival::Create | Arrival::Enter, Some(choice)) => return Ok(Some(choice)),
-            (Arrival::Create, None) if members.keys().next() == Some(&settings.name) => {
-                return choose(options).await.map(Some);
-            }
-            (Arrival::Create, None) => "the member with the first name is reading the backup",
-            (Arrival::Enter, None) => {
-                "other members have started without these --restore flags: delete their data"
-            }
-            (Arrival::Apply | Arrival::Refuse, _) => {
-                "all members of --initial-cluster must run, with the same list, token and \
-                 --restore flags"
-            }
-        };
-        if Instant::now() >= report_at {
-            let differs = |outcome: &Outcome<Occupant>| match outcome {
-                Outcome::Answer(Occupant::Waiting { creates: theirs, .. }) => {
-                    *theirs != Some(creates)
-                }
-                _ => false,
-            };
-            let other_flags =
-                survey.0.iter().find(|(_, answer)| differs(answer)).map(|(at, _)| at.to_string());
-            tracing::warn!(
-                reason,
-                other_flags,
-                members = survey.summary(),
-                "waiting to restore the backup"
-            );
-            report_at = Instant::now() + REPORT;
-        }
-        tokio::time::sleep(RETRY).await;
-    }
+    Ok(())
 }
 
 /// Returns the choice that a peer with the same flags has published, if there is one.

@@ -1,0 +1,317 @@
+//! The decision as a table, and its safety rules for every combination of inputs.
+
+use std::time::Duration;
+
+use synod_core::NodeId;
+
+use super::*;
+use crate::{Decline, LoneFounder};
+
+const CLUSTER: u64 = 7;
+const ME: NodeId = NodeId(1);
+const ADDED: NodeId = NodeId(4);
+const APPLICANT: NodeId = NodeId(99);
+
+const DIRECTORIES: [&str; 10] = [
+    "empty",
+    "remains",
+    "damaged",
+    "own-log",
+    "joined-log",
+    "lost",
+    "no-state",
+    "member",
+    "restored",
+    "forced",
+];
+const OPTIONS: [&str; 8] =
+    ["replace", "force", "force-any", "file", "url", "backup", "harmless", "cannot-force"];
+const ENTRIES: [&str; 5] = ["found", "first", "later", "join", "apply"];
+const ANSWERS: [&str; 14] = [
+    "silent",
+    "gone",
+    "absent",
+    "empty",
+    "etcd",
+    "awaits",
+    "added",
+    "has-run",
+    "leader",
+    "unlisted",
+    "replaying",
+    "restored",
+    "old-token",
+    "stranger",
+];
+
+fn contents(name: &str) -> Contents {
+    let log_of = |node| Some(synod_wal::Identity { cluster: CLUSTER, node });
+    match name {
+        "empty" => Contents::Empty,
+        "remains" => Contents::NoIdentity { is_damaged: false, owner: None },
+        "damaged" => Contents::NoIdentity { is_damaged: true, owner: None },
+        "own-log" => Contents::NoIdentity { is_damaged: true, owner: log_of(ME) },
+        "joined-log" => Contents::NoIdentity { is_damaged: true, owner: log_of(ADDED) },
+        "lost" => Contents::Lost,
+        "no-state" => Contents::LostState,
+        "member" => Contents::Member { is_restored: false, was_forced: false },
+        "restored" => Contents::Member { is_restored: true, was_forced: false },
+        "forced" => Contents::Member { is_restored: false, was_forced: true },
+        other => panic!("no directory is called {other}"),
+    }
+}
+
+fn request<'a>(words: impl IntoIterator<Item = &'a str>) -> Request {
+    let identity = LoneFounder { id: ME, cluster: CLUSTER, founders_digest: 0, name: 0 };
+    let mut request = Request::new(identity, APPLICANT, Entry::Found);
+    for word in words {
+        match word {
+            "found" => {}
+            "first" => request.entry = Entry::FoundFirst,
+            "later" => request.entry = Entry::FoundLater,
+            "join" => request.entry = Entry::Join,
+            "apply" => request.entry = Entry::Apply,
+            "replace" => request.replaces_itself = true,
+            "scale" => request.awaits_scaling = true,
+            "force" => request.force = Force::Member,
+            "force-any" => request.force = Force::IfMember,
+            "file" => request.restore = Restore::File,
+            "url" => request.restore = Restore::Continuous { digest: 0, chooses: true },
+            "backup" => request.has_backup = true,
+            "harmless" => request.may_lose_disk = true,
+            "cannot-force" => request.can_continue_alone = false,
+            other => panic!("no option is called {other}"),
+        }
+    }
+    request
+}
+
+/// A member whose cluster has the member `id` at this process's address.
+fn listing(id: NodeId, has_run: bool) -> ClusterView {
+    let at_address = Some(Listing { id, has_run, is_founder: id == ME });
+    let with_id = at_address.filter(|member| member.id == ME);
+    ClusterView { cluster: CLUSTER, at_address, with_id, has_data: true, ..ClusterView::default() }
+}
+
+fn answer(name: &str, position: usize) -> Answer {
+    let other = ClusterView { cluster: 8, has_data: true, ..ClusterView::default() };
+    Answer::Member(match name {
+        "silent" => return Answer::Silent(SILENT_PEER_MAX / 2),
+        "gone" => return Answer::Silent(SILENT_PEER_MAX),
+        "absent" => return Answer::Absent,
+        "empty" => return Answer::Empty { id: NodeId(position as u64), creates: Some(CLUSTER) },
+        "itself" => return Answer::Empty { id: APPLICANT, creates: Some(CLUSTER) },
+        "etcd" => return Answer::Etcd,
+        "awaits" => listing(ME, false),
+        "added" => listing(ADDED, false),
+        "added-ran" => listing(ADDED, true),
+        "has-run" => listing(ME, true),
+        "leader" => ClusterView { is_leader: true, ..listing(ME, true) },
+        "admits" => ClusterView { is_leader: true, ..listing(APPLICANT, true) },
+        "unlisted" => ClusterView { cluster: CLUSTER, ..other },
+        "replaying" => ClusterView { is_replaying: true, ..listing(ME, false) },
+        "restored" => ClusterView { is_restored: true, has_other_token: true, ..other },
+        "grown" => ClusterView { cluster: 8, ..listing(ADDED, true) },
+        "old-token" => ClusterView { cluster: 8, has_other_token: true, ..listing(ADDED, true) },
+        "paxos" => ClusterView { is_incompatible: true, ..listing(ADDED, false) },
+        "stranger" => ClusterView { has_only_foreign_urls: true, is_leader: true, ..other },
+        other => panic!("no answer is called {other}"),
+    })
+}
+
+/// The answers of the listed peers after a minute. A name that ends in `!` is a caller's answer.
+fn evidence<'a>(names: impl IntoIterator<Item = &'a str>) -> Evidence {
+    let mut peers = Vec::new();
+    for (position, name) in names.into_iter().enumerate() {
+        let (name, source) = match name.strip_suffix('!') {
+            Some(name) => (name, Source::Caller),
+            None if position == 0 => (name, Source::FirstFounder),
+            None => (name, Source::Listed),
+        };
+        peers.push(Peer { source, urls: Vec::new(), answer: answer(name, position) });
+    }
+    Evidence { waited: Duration::from_secs(60), peers, has_listened: true, ..Evidence::default() }
+}
+
+/// The directory, the request, the peers' answers, and how the decision's text begins.
+const TABLE: &str = "
+    member     | join replace url   | silent has-run    | Ok(Resume
+    member     | file               |                   | Err(RestoreOverData
+    restored   | file               |                   | Ok(Resume
+    member     | force              | absent gone       | Ok(Force
+    member     | force              | empty stranger    | Ok(Force
+    member     | force              | absent silent     | Ok(Wait(SilentPeers
+    member     | force              | silent has-run    | Err(ForceBesidePeer(1)
+    member     | force cannot-force | absent absent     | Err(ForceUnsupported
+    forced     | force              | absent absent     | Ok(Resume
+    empty      | force              | absent absent     | Err(ForceWithoutData
+    empty      | force-any backup   | absent absent     | Ok(Create
+    no-state   | found              | absent has-run    | Ok(Resume
+    no-state   | found              | absent silent     | Ok(Wait(SilentPeers
+    no-state   | found              | absent empty      | Err(StateLost
+    own-log    | found              | absent absent     | Ok(RebuildIdentity(None
+    joined-log | replace            | silent leader     | Ok(RebuildIdentity(Some(1
+    joined-log | found              | absent absent     | Err(IdentityDamaged
+    damaged    | replace            | absent leader     | Ok(Apply(1
+    lost       | found              | absent leader     | Err(DataLost
+    lost       | replace            | silent leader     | Ok(Apply(1
+    lost       | replace            | empty empty       | Ok(Wait(NoMemberAnswers
+    lost       | replace            |                   | Err(NobodyToAsk
+    remains    | url backup         | absent absent     | Ok(Create
+    empty      | found              |                   | Ok(Create
+    empty      | found              | absent gone       | Ok(Create
+    empty      | found              | awaits stranger   | Ok(Create
+    empty      | found              | old-token etcd    | Ok(Create
+    empty      | found              | empty silent      | Ok(Wait(SilentPeers
+    empty      | found              | silent has-run    | Err(DataLost
+    empty      | found              | grown empty       | Err(DataLost
+    empty      | found              | unlisted empty    | Err(Removed
+    empty      | found              | empty restored    | Err(SecondCluster
+    empty      | harmless           | silent has-run    | Ok(Create
+    empty      | backup             | empty empty       | Ok(CheckBackup
+    empty      | file               | empty absent      | Ok(Restore(OwnChoice
+    empty      | later              | empty awaits      | Ok(Wait(FirstFounderMissing
+    empty      | later              | awaits absent     | Ok(Create
+    empty      | later              | added absent      | Ok(Enter
+    empty      | first              | absent added      | Ok(Enter
+    empty      | join               | unlisted added    | Ok(Enter { peer: 1
+    empty      | join               | stranger added    | Ok(Enter { peer: 1
+    empty      | join               | added silent      | Ok(Wait(SilentPeers
+    empty      | join               | added added-ran   | Err(DataLost
+    empty      | join               | unlisted absent   | Err(NotAdded
+    empty      | join               | paxos absent      | Err(Incompatible
+    empty      | join               | absent etcd       | Err(Etcd(1
+    empty      | join               | absent empty      | Err(TimedOut
+    empty      | join               |                   | Err(NobodyToAsk
+    empty      | replace            | empty empty       | Ok(Create
+    empty      | replace            | empty awaits      | Ok(Create
+    empty      | replace            | stranger!         | Ok(Create
+    empty      | replace            | leader!           | Ok(Apply
+    empty      | replace            | empty gone        | Ok(Wait(FoundersMissing
+    empty      | replace            | empty itself      | Ok(Wait(FoundersMissing
+    empty      | replace            | empty replaying   | Ok(Wait(NoLeader
+    empty      | replace            | awaits stranger   | Ok(Wait(NoLeader
+    empty      | replace            | stranger leader   | Ok(Apply(1
+    empty      | join replace       | added absent      | Ok(Enter
+    empty      | join replace       | awaits awaits     | Ok(Enter
+    empty      | join replace       | empty empty       | Ok(Wait(NoMemberAnswers
+    empty      | apply              | awaits            | Err(FounderAddress
+    empty      | apply              | leader            | Err(DataLost
+    empty      | apply              | stranger          | Ok(Apply
+    empty      | url                | empty empty       | Ok(Restore(OwnChoice
+    empty      | url                | empty awaits      | Ok(Restore(EarlierChoice
+    empty      | url                | stranger!         | Ok(Restore(OwnChoice
+    empty      | url                | empty gone        | Ok(Wait(FoundersMissing
+    empty      | url                | silent has-run    | Ok(SkipRestore";
+
+/// Each rule has a row.
+#[test]
+fn the_table_of_starts() {
+    for row in TABLE.trim().lines() {
+        let cells: Vec<&str> = row.split('|').map(str::trim).collect();
+        let request = request(cells[1].split(' '));
+        let mut start = Start::new(contents(cells[0]), StateFiles::New, request);
+        let decision = format!("{:?}", start.decide(&evidence(cells[2].split_whitespace())));
+        assert!(decision.starts_with(cells[3]), "{row}: {decision}");
+    }
+}
+
+/// Whether a step is safe, in terms that do not depend on the order of the rules.
+fn is_safe(step: &Step, directory: &str, request: &Request, answers: [&str; 2]) -> bool {
+    let hears = |names: &[&str]| answers.iter().any(|answer| names.contains(answer));
+    let has_run = hears(&["has-run", "leader"]);
+    let cluster_runs = has_run || hears(&["awaits", "added", "unlisted", "replaying"]);
+    let all_agree = answers.iter().all(|answer| matches!(*answer, "empty" | "awaits"));
+    match step {
+        Step::Resume if directory == "no-state" => cluster_runs,
+        Step::Resume => matches!(directory, "member" | "restored" | "forced"),
+        Step::Force => {
+            let is_new_request = request.force != Force::No && directory != "forced";
+            is_new_request && request.can_continue_alone && !cluster_runs && !hears(&["silent"])
+        }
+        Step::Restore(_) if request.restore != Restore::File => directory == "empty" && all_agree,
+        Step::Create | Step::Restore(_) | Step::CheckBackup => {
+            let is_founder = !matches!(request.entry, Entry::Join | Entry::Apply);
+            if request.replaces_itself {
+                return is_founder && directory == "empty" && all_agree;
+            }
+            let has_doubt = has_run || hears(&["silent", "unlisted", "added", "restored"]);
+            let is_blank = matches!(directory, "empty" | "remains");
+            is_founder && is_blank && (request.may_lose_disk || !has_doubt)
+        }
+        Step::Enter { id, .. } => {
+            let may_have_voted = hears(&["silent"]) || (*id == ME && has_run);
+            matches!(directory, "empty" | "remains") && !may_have_voted
+        }
+        Step::Apply(leader) => {
+            let is_misled = answers[*leader] == "stranger" && (cluster_runs || hears(&["silent"]));
+            !is_misled && (request.replaces_itself || (request.entry == Entry::Apply && !has_run))
+        }
+        Step::RebuildIdentity(_) => matches!(directory, "own-log" | "joined-log"),
+        // The wait for silent peers has an end.
+        Step::Wait(Obstacle::SilentPeers(_)) => hears(&["silent"]),
+        Step::Wait(_) | Step::SkipRestore => true,
+    }
+}
+
+/// No combination of a directory, a request and two answers leads to an unsafe step, or to a panic.
+#[test]
+fn every_combination_is_safe() {
+    let mut requests = Vec::new();
+    for entry in ENTRIES {
+        for bits in 0..1 << OPTIONS.len() {
+            let chosen = (0..OPTIONS.len()).filter(|bit| bits & 1 << bit != 0);
+            requests.push(request(chosen.map(|bit| OPTIONS[bit]).chain([entry])));
+        }
+    }
+    for answers in ANSWERS.into_iter().flat_map(|one| ANSWERS.map(|other| [one, other])) {
+        let evidence = evidence(answers);
+        for directory in DIRECTORIES {
+            for request in &requests {
+                let mut start = Start::new(contents(directory), StateFiles::New, *request);
+                let Ok(step) = start.decide(&evidence) else { continue };
+                let is_safe = is_safe(&step, directory, request, answers);
+                assert!(is_safe, "{directory} {request:?} {answers:?}: {step:?}");
+            }
+        }
+    }
+}
+
+/// An applicant enters only when the leader both admits and lists it. It remembers that it replaces
+/// a member, so it may keep that member's state.
+#[test]
+fn an_applicant_follows_the_replies() {
+    let mut start =
+        Start::new(Contents::Lost, StateFiles::Replicated, request(["replace", "scale"]));
+    let mut decide = |name, reply| start.decide(&Evidence { reply, ..evidence([name]) });
+    assert_eq!(decide("leader", None), Ok(Step::Apply(0)));
+    assert_eq!(decide("leader", Some(Reply::WrongToken)), Err(Refusal::WrongToken));
+    let unwanted = Some(Reply::Declined(Decline::NoMember));
+    assert_eq!(decide("leader", unwanted), Ok(Step::Wait(Obstacle::NotWanted)));
+    assert_eq!(decide("leader", Some(Reply::Admitted)), Ok(Step::Wait(Obstacle::InProgress)));
+    assert_eq!(decide("admits", Some(Reply::Admitted)), Ok(Step::Enter { peer: 0, id: APPLICANT }));
+}
+
+/// Files that the cluster does not know are refused before the leader is asked.
+#[test]
+fn foreign_files_do_not_apply() {
+    for (files, refusal) in [
+        (StateFiles::OwnData, Refusal::ForeignFiles),
+        (StateFiles::Replicated, Refusal::FilesWithoutDirectory),
+    ] {
+        let mut start = Start::new(Contents::Empty, files, request(["replace"]));
+        assert_eq!(start.decide(&evidence(["leader"])), Err(refusal));
+    }
+}
+
+/// Beside an earlier backup, only a founder starts whose peers have the data.
+#[test]
+fn a_backup_stops_empty_founders() {
+    for (peer, expected) in [("awaits", Ok(Step::Create)), ("empty", Err(Refusal::EarlierBackup))] {
+        let mut start = Start::new(Contents::Empty, StateFiles::New, request(["backup"]));
+        let found = |peer| Evidence { has_earlier_backup: Some(true), ..evidence([peer]) };
+        let at_first = Evidence { waited: Duration::ZERO, ..found("empty") };
+        assert!(matches!(start.decide(&at_first), Ok(Step::Wait(_))));
+        assert_eq!(start.decide(&found(peer)), expected);
+    }
+}

@@ -1,0 +1,230 @@
+//! Runs the server's [decision of a start](synod_node::start) for a simulated machine.
+//!
+//! The questions do not travel as packets. A peer answers once its own random delay has passed, and
+//! stays silent while it is paused or cut off. Runs are short, so the decision gets a faster clock,
+//! on which its wait for silent peers ends after [`SILENT_ELECTIONS`] election timeouts.
+
+use std::time::Duration;
+
+use synod_core::{Level, Managed, NodeId, Time};
+use synod_node::start::{
+    Answer, ClusterView, Contents, Decision, Entry, Evidence, Force, Listing, Peer, Refusal,
+    Request, SILENT_PEER_MAX, Source, Start, StateFiles, Step,
+};
+use synod_node::{
+    Application, Caller, Credentials, DialledUrl, DirectoryState, ForcedRecovery, Greeting,
+    LoneFounder,
+};
+
+use super::node::{JoinMethod, PendingStart};
+use super::{CLUSTER, Event, World};
+use crate::subject::Subject;
+use crate::trace::TraceKind;
+
+/// The election timeouts after which a start stops waiting for silent peers. A late answer takes
+/// less than one election timeout.
+const SILENT_ELECTIONS: u32 = 2;
+
+/// The request of a machine without any option.
+pub(super) fn plain_request(id: NodeId) -> Request {
+    let identity = LoneFounder { id, cluster: CLUSTER, founders_digest: 0, name: 0 };
+    Request::new(identity, id, Entry::Found)
+}
+
+/// The call of an unrelated cluster with the same member IDs, which dials a reused address.
+pub(super) fn stranger(to: NodeId, has_quorum: bool) -> Caller {
+    let credentials = Credentials {
+        process: 1,
+        directory: 1,
+        has_history: true,
+        is_restored: false,
+        founders_digest: 0,
+        expected_directory: Some(1),
+        expected_name: 0,
+        has_quorum,
+        exchanges: None,
+    };
+    let greeting = Greeting {
+        from: NodeId(u64::MAX),
+        addresses: vec!["elsewhere".to_owned()],
+        level: Level::CURRENT,
+        credentials: Some(credentials),
+    };
+    Caller { cluster: !CLUSTER, to, greeting, dialled: DialledUrl::Foreign }
+}
+
+impl<S: Subject> World<S> {
+    /// Returns how the machine's directory is opened, or `None` if its process waits or is refused.
+    pub(super) fn decide_start(&mut self, id: NodeId) -> Option<DirectoryState> {
+        let is_judged = self.is_judged(id);
+        let node = self.node(id);
+        let is_wiped_founder = !is_judged && node.joined == JoinMethod::AtFirst;
+        // Only accidents and forced starts have something to ask. Applicants have asked already.
+        let contents = match node.has_run {
+            true if node.is_forced => Contents::Member {
+                is_restored: false,
+                was_forced: ForcedRecovery::read(&node.disk).is_requested,
+            },
+            true => return Some(DirectoryState::Used),
+            false if node.is_restored => return Some(DirectoryState::Restored),
+            false if is_wiped_founder => Contents::Empty,
+            false => return Some(DirectoryState::New),
+        };
+        let mut pending = match node.starting.take() {
+            Some(pending) => pending,
+            None => self.begin_start(id, contents),
+        };
+        let evidence = self.gather_evidence(id, &pending);
+        let decision = pending.start.decide(&evidence);
+        // A founder that waits for all other founders would ask until the end of the run.
+        if matches!(decision, Ok(Step::Wait(_))) && evidence.waited < SILENT_PEER_MAX * 2 {
+            self.node(id).starting = Some(pending);
+            self.events.push(self.now + self.plan.election / 8, Event::Start { node: id });
+            return None;
+        }
+        self.recorder.note(self.now, Some(id), || {
+            TraceKind::Note(format!("decides its start: {decision:?}"))
+        });
+        self.judge_start(id, &decision, &evidence);
+        match decision {
+            Ok(Step::Create) => Some(DirectoryState::New),
+            Ok(Step::Resume) => Some(DirectoryState::Used),
+            Ok(Step::Force) => Some(DirectoryState::Forced),
+            // An applicant is another machine, which only the fault `wipe` creates.
+            _ => None,
+        }
+    }
+
+    fn begin_start(&mut self, id: NodeId, contents: Contents) -> PendingStart {
+        let request = Request {
+            force: if self.node(id).is_forced { Force::Member } else { Force::No },
+            replaces_itself: self.plan.is_automatic,
+            ..plain_request(id)
+        };
+        let slowest = if self.rng.chance(0.5) { self.plan.election } else { Duration::ZERO };
+        let answers_at =
+            (0..self.nodes.len()).map(|_| self.now + self.rng.span(slowest / 2, slowest));
+        PendingStart {
+            start: Start::new(contents, StateFiles::New, request),
+            began: self.now,
+            answers_at: answers_at.collect(),
+            has_stranger: self.rng.chance(0.5),
+        }
+    }
+
+    /// Whether a peer runs, and could answer this machine now.
+    fn can_answer(&mut self, peer: NodeId, id: NodeId) -> bool {
+        self.node(peer).running.is_some()
+            && !self.is_parted(peer, id)
+            && self.paused(peer).is_none()
+    }
+
+    fn gather_evidence(&mut self, id: NodeId, pending: &PendingStart) -> Evidence {
+        let limit = self.plan.election * SILENT_ELECTIONS;
+        let scaled = self.now.since(pending.began).as_nanos() * SILENT_PEER_MAX.as_millis();
+        let waited = Duration::from_millis((scaled / limit.as_nanos()) as u64);
+        let has_listened = waited >= pending.start.listens_for();
+        let mut evidence = Evidence { waited, has_listened, ..Evidence::default() };
+        if pending.has_stranger {
+            evidence.callers.push(stranger(id, true));
+        }
+        for peer in (1..=self.nodes.len() as u64).map(NodeId).filter(|peer| *peer != id) {
+            let answers_at = pending.answers_at.get(peer.0 as usize - 1).unwrap_or(&Time::ZERO);
+            let is_late = self.now < *answers_at;
+            let can_answer = self.can_answer(peer, id);
+            let dials = can_answer && self.has_peer(peer, id);
+            // A caller's first packet arrives at once, and the process waits for its introduction.
+            if dials && is_late {
+                evidence.has_listened = false;
+            } else if dials {
+                let greeting = self.greeting(peer, id);
+                let dialled = DialledUrl::Own;
+                evidence.callers.push(Caller { cluster: CLUSTER, to: id, greeting, dialled });
+            }
+            let source = if self.node(id).known.addresses.contains_key(&peer) {
+                Source::Listed
+            } else if dials && !is_late {
+                Source::Caller
+            } else {
+                continue;
+            };
+            let answer = match self.describe_cluster(peer, id) {
+                None => Answer::Absent,
+                Some(view) if can_answer && !is_late => Answer::Member(view),
+                Some(_) => Answer::Silent(waited),
+            };
+            evidence.peers.push(Peer { source, urls: self.node(peer).urls(), answer });
+        }
+        evidence
+    }
+
+    /// What a running peer says about its cluster to the machine `id`.
+    pub(super) fn describe_cluster(&mut self, peer: NodeId, id: NodeId) -> Option<ClusterView> {
+        let members = self.node(peer).running.as_ref()?.replica().protocol().members_in_force();
+        let address = self.node(id).address;
+        let holder = members.all().find(|member| self.node(*member).address == address);
+        let founders = self.plan.nodes;
+        let node = self.node(peer);
+        let member = &mut node.running.as_mut()?.member;
+        let table = member.machine_mut().with_state(|state| state.shared_member_table());
+        let listing = |id: NodeId| Listing {
+            id,
+            has_run: table.get(&id.0).is_some_and(|stored| stored.has_started())
+                || node.known.levels.contains_key(&id),
+            is_founder: id.0 <= founders,
+        };
+        let with_id = members.contains(id).then(|| listing(id));
+        Some(ClusterView {
+            cluster: CLUSTER,
+            at_address: with_id.or(holder.map(listing)),
+            with_id,
+            is_leader: member.status().leader == Some(peer),
+            is_replaying: !member.is_open(),
+            has_data: member.head().is_some(),
+            ..ClusterView::default()
+        })
+    }
+
+    /// Checks that no second cluster begins beside a member that can be reached, however late that
+    /// member answers; and that no stranger keeps a founder from starting.
+    fn judge_start(&mut self, id: NodeId, decision: &Decision, evidence: &Evidence) {
+        let mut machines = (1..=self.nodes.len() as u64).map(NodeId);
+        let informant =
+            machines.find(|peer| self.has_peer(*peer, id) && self.can_answer(*peer, id));
+        match (decision, informant) {
+            (Ok(Step::Create | Step::Force), Some(peer)) => self.report_violation((
+                "one history",
+                format!("{id:?} founds a second cluster while {peer:?} dials it"),
+            )),
+            (Err(Refusal::Expected(caller)), _) if evidence.callers[*caller].cluster != CLUSTER => {
+                self.report_violation((
+                    "no stop without a cause",
+                    format!("{id:?} does not start, because a stranger dials it"),
+                ));
+            }
+            _ => {}
+        }
+    }
+
+    /// Checks that a running member reports a stranger's calls, and that neither side stops.
+    pub(super) fn call_as_stranger(&mut self, id: NodeId) {
+        // An older release compares no histories.
+        if self.greeting(id, id).credentials.is_none() {
+            return;
+        }
+        for has_quorum in [false, true] {
+            let caller = stranger(id, has_quorum);
+            let mut is_only_reported = false;
+            self.with_member(id, |member, now| {
+                is_only_reported = member.greeted_by_other_cluster(now, &caller).is_ok()
+                    && member.has_reported_conflict(caller.greeting.from);
+            });
+            if !is_only_reported || self.stopped(id).is_some() {
+                self.report_violation((
+                    "no stop without a cause",
+                    format!("a stranger dials {id:?}, and one of the two stops"),
+                ));
+            }
+        }
+    }
+}

@@ -1,0 +1,33 @@
+//! Finds a process's place in a cluster that spells its address differently. For example, the
+//! operator has added the member by its host name, and starts it with its IP address.
+
+use std::net::IpAddr;
+
+use synod_core::NodeId;
+use synod_net::{Address, connect};
+
+use super::page::{ListedMember, Page};
+
+/// The member whose URLs resolve like the sorted `urls` of the process `name`, unless a member has
+/// exactly those URLs.
+pub(super) async fn find(page: &Page, name: &str, urls: &[Address]) -> Option<NodeId> {
+    if page.member_at(urls).is_some() {
+        return None;
+    }
+    // The host name of a dead member may still resolve to an address that has been reused. So two
+    // different host names are not enough to take the place of a member that has run.
+    let may_be_this_process = |member: &&ListedMember| {
+        let has_ip_address = urls.iter().chain(&member.urls).any(is_ip_address);
+        let is_same = if name.is_empty() { has_ip_address } else { member.name == name };
+        !member.started || is_same
+    };
+    let candidates: Vec<_> = page.members.iter().filter(may_be_this_process).collect();
+    let comparisons = candidates.iter().map(|member| connect::resolve_alike(&member.urls, urls));
+    let are_alike = futures_util::future::join_all(comparisons).await;
+    let position = are_alike.iter().position(|is_alike| *is_alike)?;
+    Some(candidates[position].id)
+}
+
+fn is_ip_address(url: &Address) -> bool {
+    url.host.parse::<IpAddr>().is_ok()
+}

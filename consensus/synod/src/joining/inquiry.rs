@@ -1,0 +1,393 @@
+//! The input and output of a [`Start`]: it asks the peers, listens for callers, applies to the
+//! leader, and logs the waits. It decides nothing.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use futures_util::FutureExt;
+use futures_util::future::LocalBoxFuture;
+use synod_net::{Address, PeerSecurity};
+use synod_node::start::{
+    Answer, ClusterView, Decision, Evidence, Listing, Obstacle, Peer, Refusal, Reply,
+    SILENT_PEER_MAX, Source, Start, Step,
+};
+use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
+use tokio::time::{Instant, sleep};
+
+use super::alias;
+use super::page::{ListedMember, Page};
+use super::question::{Outcome, REPORT, RETRY};
+use super::remote::{self, Occupant, RequestError};
+use super::survey::{Question, Survey, Surveyor, other_members};
+use crate::engine::ArrivalPort;
+
+/// The first log line about a wait comes after this time.
+const FIRST_REPORT: Duration = Duration::from_secs(1);
+
+/// The starting process, as its host describes it.
+pub struct Process<'a> {
+    /// Its name, which must be that of a member that it replaces; empty in the library.
+    pub name: &'a str,
+    /// Its peer URLs, sorted.
+    pub urls: Vec<Address>,
+    /// The token that the leader requires.
+    pub token: &'a str,
+    /// The peer URLs of each other member that its configuration or its directory lists.
+    pub listed: Vec<(Source, Vec<Address>)>,
+    /// How to connect to the members.
+    pub security: &'a Arc<PeerSecurity>,
+    /// Its peer port, if that is open. It must serve [`remote::waiting_page`].
+    pub port: Option<&'a ArrivalPort>,
+    /// Which page it asks for.
+    pub topic: Topic,
+    /// Compares a cluster with the configuration.
+    pub compare: &'a dyn Fn(&Page) -> Differences,
+}
+
+/// Which page a process asks its peers for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub enum Topic {
+    /// The description of the cluster.
+    Cluster,
+    /// Only whether its own ID has run: see [`remote::ask_started`].
+    OwnId,
+}
+
+/// How a cluster differs from a configuration: see the same fields of [`ClusterView`].
+#[derive(Clone, Copy, Default)]
+pub struct Differences {
+    /// Whether the configuration rules the cluster out.
+    pub is_incompatible: bool,
+    /// Whether the configuration has a token with which the cluster was not founded.
+    pub has_other_token: bool,
+}
+
+/// A start in progress.
+pub struct Inquiry<'a> {
+    start: Start,
+    process: Process<'a>,
+    surveyor: Surveyor,
+    /// Ends when the process has listened long enough; `None` from then on.
+    listening: Option<LocalBoxFuture<'a, ()>>,
+    evidence: Evidence,
+    /// The URLs and the outcome of each peer, in the order of the evidence.
+    peers: Vec<Vec<Address>>,
+    survey: Survey,
+    /// The URLs with which the process applies, in the cluster's spelling once that is known.
+    claimed_urls: Vec<Address>,
+    began: Instant,
+    report_at: Option<Instant>,
+    /// The step that silent peers have delayed at the last decision.
+    delayed_step: Option<&'static str>,
+}
+
+impl<'a> Inquiry<'a> {
+    /// Prepares the inquiry. Nothing is sent unless the decision needs an answer.
+    #[must_use]
+    pub fn new(start: Start, process: Process<'a>) -> Inquiry<'a> {
+        let duration = start.listens_for();
+        let listening = match process.port {
+            Some(port) if process.listed.is_empty() => {
+                Some(port.listen_alone(duration).boxed_local())
+            }
+            Some(port) if start.is_applicant() => {
+                Some(sleep(duration).then(|()| port.await_callers()).boxed_local())
+            }
+            _ => None,
+        };
+        Inquiry {
+            surveyor: Surveyor::asking(question(&start, &process)),
+            claimed_urls: process.urls.clone(),
+            start,
+            process,
+            listening,
+            evidence: Evidence::default(),
+            peers: Vec::new(),
+            survey: Survey::default(),
+            began: Instant::now(),
+            report_at: None,
+            delayed_step: None,
+        }
+    }
+
+    /// Runs until the host has something to do. That is never `Step::Apply`. A `Step::Wait` is
+    /// returned every few seconds, for the host to log in its own words.
+    ///
+    /// # Errors
+    /// Why the process must not start.
+    pub async fn next_step(&mut self) -> Decision {
+        loop {
+            self.gather();
+            let mut decision = self.start.decide(&self.evidence);
+            if let Ok(Step::Apply(leader)) = decision {
+                self.evidence.reply = Some(self.apply(leader).await);
+                decision = self.start.decide(&self.evidence);
+            }
+            let has_applied = self.evidence.reply.take().is_some();
+            self.log(&decision);
+            let Ok(Step::Wait(obstacle)) = decision else { return decision };
+            let is_for_host = !matches!(obstacle, Obstacle::Listening | Obstacle::SilentPeers(_));
+            if is_for_host && self.is_report_due() {
+                return Ok(Step::Wait(obstacle));
+            }
+            if has_applied {
+                self.pause().await;
+            } else {
+                self.await_news().await;
+            }
+        }
+    }
+
+    /// Completes `Step::CheckBackup`.
+    pub fn note_backup(&mut self, has_earlier_backup: bool) {
+        self.evidence.has_earlier_backup = Some(has_earlier_backup);
+    }
+
+    /// Waits before a step is tried again, and asks the peers meanwhile.
+    pub async fn pause(&mut self) {
+        self.ask_peers();
+        sleep(RETRY).await;
+    }
+
+    /// Whether it is time for another log line about the wait.
+    pub fn is_report_due(&mut self) -> bool {
+        let now = Instant::now();
+        let is_due = now >= *self.report_at.get_or_insert(now + FIRST_REPORT);
+        if is_due {
+            self.report_at = Some(now + REPORT);
+        }
+        is_due
+    }
+
+    /// The outcomes on which the last decision rests. A step or a refusal names one by its position.
+    #[must_use]
+    pub fn survey(&self) -> &Survey {
+        &self.survey
+    }
+
+    /// The description that the peer at this position has given.
+    ///
+    /// # Panics
+    /// If that peer is no member.
+    #[must_use]
+    pub fn page(&self, peer: usize) -> &Page {
+        match &self.survey.0[peer].1 {
+            Outcome::Answer(Occupant::Member(page)) => page,
+            other => panic!("a decision names a peer that is no member: {other:?}"),
+        }
+    }
+
+    fn ask_peers(&mut self) {
+        for (peer, urls) in self.evidence.peers.iter().zip(&self.peers) {
+            if self.start.asks(peer.source) {
+                self.surveyor.ask(urls);
+            }
+        }
+    }
+
+    async fn await_news(&mut self) {
+        self.ask_peers();
+        let Some(listening) = &mut self.listening else {
+            return self.surveyor.await_outcome().await;
+        };
+        tokio::select! {
+            () = listening => self.listening = None,
+            () = self.surveyor.await_outcome() => {}
+        }
+    }
+
+    /// Brings the evidence up to date.
+    fn gather(&mut self) {
+        self.surveyor.collect();
+        self.evidence.waited = self.began.elapsed();
+        self.evidence.has_listened = self.listening.is_none();
+        self.evidence.callers = self.process.port.map(ArrivalPort::callers).unwrap_or_default();
+        self.evidence.peers.clear();
+        self.peers.clear();
+        self.survey.0.clear();
+
+        for (source, urls) in self.process.listed.clone() {
+            self.add_peer(source, urls);
+        }
+        let listed = self.peers.len();
+        for caller in self.evidence.callers.clone() {
+            let is_stranger = caller.is_stranger(self.start.request().identity.cluster);
+            if self.start.asks(Source::Caller) && !is_stranger {
+                let urls = caller.greeting.addresses.iter().filter_map(|url| url.parse().ok());
+                self.add_peer(Source::Caller, urls.collect());
+            }
+        }
+        let mut pages = Vec::new();
+        for (position, peer) in self.evidence.peers.iter().enumerate() {
+            // A stranger that has dialled this process must not lead it to the rest of its cluster.
+            if let Answer::Member(view) = peer.answer
+                && (position < listed || !view.has_only_foreign_urls)
+            {
+                pages.push(self.page(position).clone());
+            }
+        }
+        for urls in other_members(pages.iter(), &self.peers) {
+            let is_own = |page| self.place_in(page).is_some_and(|member| member.urls == urls);
+            let source = if pages.iter().any(is_own) { Source::OwnAddress } else { Source::Named };
+            self.add_peer(source, urls);
+        }
+    }
+
+    fn add_peer(&mut self, source: Source, urls: Vec<Address>) {
+        if self.peers.contains(&urls) {
+            return;
+        }
+        let Some((address, outcome)) = self.surveyor.outcome_of(&urls) else { return };
+        let answer = match &outcome {
+            Outcome::Unknown(_) => Answer::Silent(self.surveyor.silence_of(&address)),
+            Outcome::Absent(_) => Answer::Absent,
+            Outcome::Answer(Occupant::Etcd(_)) => Answer::Etcd,
+            Outcome::Answer(Occupant::Member(page)) => Answer::Member(self.view_of(page)),
+            &Outcome::Answer(Occupant::Waiting { id, creates }) => Answer::Empty { id, creates },
+        };
+        self.evidence.peers.push(Peer { source, urls: texts(&urls), answer });
+        self.peers.push(urls);
+        self.survey.0.push((address, outcome));
+    }
+
+    /// The member that the page lists at this process's address.
+    fn place_in<'p>(&self, page: &'p Page) -> Option<&'p ListedMember> {
+        let own = &self.process.urls;
+        if self.start.may_join() {
+            let by_alias = || page.member_with(page.alias?);
+            return page.member_at(own).or(page.member_at(&self.claimed_urls)).or_else(by_alias);
+        }
+        // A founder takes no place, and one URL in common is enough for a conflict.
+        page.members.iter().find(|member| member.urls.iter().any(|url| own.contains(url)))
+    }
+
+    fn view_of(&self, page: &Page) -> ClusterView {
+        let listing = |member: &ListedMember| Listing {
+            id: member.id,
+            has_run: member.has_run(),
+            is_founder: page.founders.iter().any(|founder| founder.id == member.id),
+        };
+        let process = &self.process;
+        let is_known = |url: &Address| {
+            process.urls.contains(url) || process.listed.iter().any(|(_, urls)| urls.contains(url))
+        };
+        let mut urls = page.members.iter().chain(&page.founders).flat_map(|member| &member.urls);
+        let differences = (process.compare)(page);
+        ClusterView {
+            cluster: page.cluster,
+            at_address: self.place_in(page).map(listing),
+            with_id: page.member_with(self.start.request().identity.id).map(listing),
+            has_only_foreign_urls: !urls.any(is_known),
+            is_incompatible: differences.is_incompatible,
+            has_other_token: differences.has_other_token,
+            is_leader: page.leads == Some(true),
+            is_replaying: page.is_replaying,
+            is_restored: page.is_restored,
+            has_data: page.has_data(),
+        }
+    }
+
+    async fn apply(&mut self, leader: usize) -> Reply {
+        // The leader compares URLs as text. It removes the old member before it adds the new
+        // member, so the spelling is remembered.
+        if let Some(holder) = self.place_in(self.page(leader)) {
+            self.claimed_urls = holder.urls.clone();
+        }
+        let request = MemberRequest::Join(Applicant {
+            id: self.start.request().applicant,
+            name: self.process.name.to_owned(),
+            peer_urls: texts(&self.claimed_urls),
+            is_verified: false,
+        });
+        let (address, _) = &self.survey.0[leader];
+        match remote::post(address, self.process.token, &request, self.process.security).await {
+            Ok(MemberReply::Changed) => Reply::Admitted,
+            Ok(MemberReply::Declined(reason)) => Reply::Declined(reason),
+            Ok(_) => Reply::Declined(Decline::Busy),
+            Err(RequestError::WrongToken) => Reply::WrongToken,
+            Err(RequestError::Other(reason)) => Reply::Failed(reason),
+        }
+    }
+
+    /// Writes the log lines that are the same for every host.
+    fn log(&mut self, decision: &Decision) {
+        if let Ok(Step::Wait(Obstacle::SilentPeers(step))) = decision {
+            self.delayed_step = Some(step);
+            if self.is_report_due() {
+                let peers = self.silent_for(Duration::ZERO);
+                tracing::warn!(peers, "waiting for peers before {step}");
+            }
+        } else if let Some(step) = self.delayed_step.take() {
+            let peers = self.silent_for(SILENT_PEER_MAX);
+            if !peers.is_empty() {
+                tracing::warn!(
+                    peers,
+                    "peers have stayed silent for {SILENT_PEER_MAX:?}; no longer waiting for them \
+                     before {step}"
+                );
+            }
+        }
+        match decision {
+            Ok(Step::Enter { id, .. }) if *id == self.start.request().applicant => {
+                let waited_ms = self.began.elapsed().as_millis() as u64;
+                tracing::info!(member_id = %id, waited_ms, "admitted to the cluster under a new ID");
+            }
+            Ok(Step::Enter { peer, id }) => {
+                let cluster_id = format!("{:x}", self.page(*peer).cluster);
+                tracing::info!(member_id = %id, cluster_id, "joining a running cluster");
+            }
+            Err(Refusal::Expected(caller)) => {
+                let caller = &self.evidence.callers[*caller];
+                tracing::error!(
+                    peer = %caller.greeting.from,
+                    addresses = ?caller.greeting.addresses,
+                    cluster_id = format!("{:x}", caller.cluster),
+                    "a cluster with data expects a member at this address; not creating a new cluster"
+                );
+            }
+            _ => {}
+        }
+    }
+
+    /// The peers that have been asked in vain for at least this long, each with the failed step.
+    fn silent_for(&self, duration: Duration) -> String {
+        let mut silent = Vec::new();
+        for (peer, (address, outcome)) in self.evidence.peers.iter().zip(&self.survey.0) {
+            if let (Answer::Silent(silence), Outcome::Unknown(why)) = (peer.answer, outcome)
+                && silence >= duration
+                && self.start.asks(peer.source)
+            {
+                silent.push(format!("{address} ({why})"));
+            }
+        }
+        silent.join("; ")
+    }
+}
+
+/// The question that this process puts to each URL.
+fn question(start: &Start, process: &Process) -> Question {
+    let identity = start.request().identity;
+    let topic = process.topic;
+    // Only the application knows what the addresses of its own transport mean.
+    let needs_alias = start.may_join() && !process.security.is_supplied();
+    let shared =
+        Arc::new((process.security.clone(), process.name.to_owned(), process.urls.clone()));
+    Box::new(move |url| {
+        let shared = shared.clone();
+        Box::pin(async move {
+            let (security, name, own_urls) = &*shared;
+            if topic == Topic::OwnId {
+                return remote::ask_started(&url, identity.cluster, identity.id, security).await;
+            }
+            let mut outcome = remote::ask(&url, security).await;
+            if needs_alias && let Outcome::Answer(Occupant::Member(page)) = &mut outcome {
+                page.alias = alias::find(page, name, own_urls).await;
+            }
+            outcome
+        })
+    })
+}
+
+fn texts(urls: &[Address]) -> Vec<String> {
+    urls.iter().map(Address::to_string).collect()
+}

@@ -1,0 +1,226 @@
+//! The store's words for why a start waits, or is refused.
+
+use synod::joining::inquiry::Inquiry;
+use synod::joining::question::Outcome;
+use synod::joining::remote::{Occupant, RequestError};
+use synod::joining::survey::Survey;
+use synod_core::NodeId;
+use synod_net::Address;
+use synod_node::start::{Obstacle, Refusal, RestoredState, Start};
+
+use super::inputs::own_urls;
+use crate::config::Settings;
+use crate::error::MemberError;
+use crate::identity_file::Membership;
+use crate::layout::Paths;
+use crate::remedy;
+
+/// One sentence with the fault, and the remedy.
+pub(super) fn describe_refusal(
+    settings: &Settings,
+    start: &Start,
+    refusal: Refusal,
+    inquiry: &Inquiry,
+) -> MemberError {
+    let Settings { name, data_dir, .. } = settings;
+    let directory = data_dir.display();
+    let protocol = settings.protocol.row.name;
+    let survey = inquiry.survey();
+    let urls = own_urls_text(settings);
+    let text = match refusal {
+        Refusal::Removed => return MemberError::Removed,
+        Refusal::IdentityDamaged if let Err(damage) = Membership::read(&Paths::of(data_dir)) => {
+            return damage.into();
+        }
+        Refusal::DataLost(id) => data_lost(settings, id),
+        Refusal::Expected(_) => format!(
+            "{}. If it has been added again already, start it with \
+             --initial-cluster-state=existing and the --initial-cluster that `member add` has \
+             printed. To create a new cluster on purpose, stop the old members first, or use other \
+             peer URLs",
+            data_lost(settings, start.request().identity.id)
+        ),
+        Refusal::SecondCluster { peer, is_listed } => {
+            let advice = if is_listed {
+                "That cluster lists this member: start it with --initial-cluster-state=existing"
+            } else {
+                "That cluster was restored without this member: add it (etcdctl member add), and \
+                 start it with the flags that the command prints"
+            };
+            format!(
+                "{directory} is empty, and the member at {} already belongs to cluster {:x}, so \
+                 this member does not create a second cluster. {advice}. To create a new cluster on \
+                 purpose, stop the old members first",
+                survey.0[peer].0,
+                inquiry.page(peer).cluster
+            )
+        }
+        Refusal::ForceUnsupported => format!(
+            "--force-new-cluster: --protocol={protocol} does not let a member continue alone; save \
+             its data with `synod recover {directory} --save FILE`, then create a new cluster with \
+             `synod snapshot restore`"
+        ),
+        Refusal::ForceBesidePeer(peer) => format!(
+            "--force-new-cluster: another member of this cluster is running at {} and would \
+             continue without this one: stop the others permanently first, or start without this flag",
+            survey.0[peer].0
+        ),
+        Refusal::NobodyToAsk if settings.auto_replace => format!(
+            "--auto-replace: {directory} has no usable data, and --initial-cluster lists no other \
+             member to copy it from: list the running members, or restore a backup"
+        ),
+        Refusal::NobodyToAsk => "--initial-cluster-state=existing: --initial-cluster lists no \
+             other member; it must also list the running members"
+            .to_owned(),
+        Refusal::Etcd(peer) if let Some(text) = runs_etcd(&survey.0[peer]) => text,
+        Refusal::Incompatible(peer) => format!(
+            "--protocol={protocol}, but the cluster that answers at the addresses of \
+             --initial-cluster runs {}",
+            inquiry.page(peer).protocol
+        ),
+        Refusal::NotAdded if settings.auto_replace => format!(
+            "--auto-replace: the cluster has no member {name} at {urls} to replace: {}",
+            remedy::addition(settings, &urls)
+        ),
+        Refusal::NotAdded => format!(
+            "the cluster does not know a member at {urls}: {}",
+            remedy::addition(settings, &urls)
+        ),
+        Refusal::WrongToken => format!("--auto-replace: {}", RequestError::WrongToken),
+        Refusal::TimedOut(_) => format!(
+            "--initial-cluster-state=existing: no member of the cluster answers: {}",
+            survey.summary()
+        ),
+        // The other refusals need options or files that only the library has.
+        other => format!("the start is refused ({other:?}): {}", survey.summary()),
+    };
+    MemberError::Join(text)
+}
+
+/// Says why the process waits.
+pub(super) fn log_wait(settings: &Settings, start: &Start, obstacle: Obstacle, survey: &Survey) {
+    let members = survey.summary();
+    let reason = match &obstacle {
+        Obstacle::FirstFounderMissing => {
+            tracing::warn!(
+                founder = settings.founding.founder,
+                "waiting for the founder; if it no longer exists, start with \
+                 --initial-cluster-state=existing"
+            );
+            return;
+        }
+        Obstacle::NoMemberAnswers if !start.is_applicant() => {
+            tracing::warn!(troubles = members, "no member of the cluster answers yet");
+            return;
+        }
+        Obstacle::FoundersMissing if settings.restore.is_some() => {
+            let differs = |(_, outcome): &&(Address, Outcome<Occupant>)| match outcome {
+                Outcome::Answer(Occupant::Waiting { creates, .. }) => *creates != start.creates(),
+                _ => false,
+            };
+            let other_flags = survey.0.iter().find(differs).map(|(address, _)| address.to_string());
+            let reason = "all members of --initial-cluster must run, with the same list, token and \
+                          --restore flags";
+            tracing::warn!(reason, other_flags, members, "waiting to restore the backup");
+            return;
+        }
+        Obstacle::NotWanted => &format!(
+            "the cluster does not want a member {} at {}: list it in `synod scale`, and set \
+             --auto-scale on all members",
+            settings.name,
+            own_urls_text(settings)
+        ),
+        Obstacle::FoundersMissing => {
+            "with --auto-replace, a new cluster is created only when all members of \
+             --initial-cluster run with the same list and token and an empty data directory, \
+             because any other one may have the data: start the missing members"
+        }
+        Obstacle::Listening | Obstacle::SilentPeers(_) => "members have not answered yet",
+        Obstacle::NoMemberAnswers => {
+            "no member with data answers: start them, and check --initial-cluster and the peer \
+             certificates. If all have lost their data, restore a backup"
+        }
+        Obstacle::NoLeader => {
+            "no leader can admit it: start the members that have data. If a majority has lost its \
+             data, there is no quorum: use `synod recover` or --force-new-cluster on a remaining \
+             member, or restore a backup"
+        }
+        Obstacle::InProgress => "the leader is changing the members",
+        Obstacle::Declined(reason) => reason,
+    };
+    tracing::warn!(reason, members, "this member has no data, and is waiting");
+}
+
+/// Says why no peer has published the state to restore.
+pub(super) fn log_missing_choice(state: RestoredState, survey: &Survey) {
+    let reason = if state == RestoredState::EarlierChoice {
+        "other members have started without these --restore flags: move their data directories away"
+    } else {
+        "the member with the first name is reading the backup"
+    };
+    tracing::warn!(reason, members = survey.summary(), "waiting to restore the backup");
+}
+
+pub(super) fn log_skipped_restore(survey: &Survey) {
+    tracing::warn!(
+        members = survey.summary(),
+        "the cluster exists already; ignoring --restore-url. If it has no quorum, use `synod \
+         recover` on a member with data, or move the data of all members away to restore the backup"
+    );
+}
+
+pub(super) fn log_etcd_peers(survey: &Survey) {
+    for text in survey.0.iter().filter_map(runs_etcd) {
+        tracing::warn!("{text}");
+    }
+}
+
+pub(super) fn log_differing_flags(settings: &Settings, membership: &Membership) {
+    let differs = membership.differences(settings);
+    if membership.was_known && !differs.is_empty() {
+        tracing::warn!(
+            differs = differs.join("; "),
+            "using the cluster configuration in the data directory; ignoring flags that differ"
+        );
+    }
+}
+
+pub(super) fn log_ignored_force(settings: &Settings, membership: &Membership) {
+    if membership.was_known {
+        tracing::warn!(
+            "--force-new-cluster is ignored, because the last start had it too; remove the flag. \
+             For a second recovery, stop this member, delete {}, and start it with the flag again",
+            membership.paths.state.join("forced").display()
+        );
+    } else {
+        tracing::warn!(
+            data_dir = %settings.data_dir.display(),
+            "--force-new-cluster: the directory has no member, so the cluster starts empty; if its \
+             volume is not mounted, stop this member and mount it"
+        );
+    }
+}
+
+fn data_lost(settings: &Settings, id: NodeId) -> String {
+    format!(
+        "{} is empty, but member {id} has run before, and its promises and votes were lost with \
+         its data: it must not vote again under its old ID. If its volume is not mounted, mount \
+         it. {}",
+        settings.data_dir.display(),
+        remedy::replacement(settings, &id.to_string())
+    )
+}
+
+fn runs_etcd((address, outcome): &(Address, Outcome<Occupant>)) -> Option<String> {
+    let Outcome::Answer(Occupant::Etcd(version)) = outcome else { return None };
+    Some(format!(
+        "the member at {address} runs etcd {version}: etcd and Synod cannot be mixed in one \
+         cluster, because their peer protocols differ. If this member was added to the etcd \
+         cluster, remove it there (etcdctl member remove); then move the data to a new cluster \
+         with `synod migrate`"
+    ))
+}
+
+fn own_urls_text(settings: &Settings) -> String {
+    Vec::from_iter(own_urls(settings).iter().map(Address::to_string)).join(",")
+}
