@@ -164,6 +164,7 @@ mod tests {
             expected_name,
             has_quorum: true,
             exchanges: None,
+            is_out_of_touch: false,
         };
         let greeting = Greeting {
             from: NodeId(2),

@@ -29,6 +29,9 @@ pub struct Credentials {
     pub has_quorum: bool,
     /// The sender's exchanges with the receiver; `None` if its release does not count them.
     pub exchanges: Option<ExchangeCounts>,
+    /// Whether the sender has had no quorum lately, so that it may have missed a forced recovery.
+    /// It is false from older releases.
+    pub is_out_of_touch: bool,
 }
 
 /// Identifies a member across restores and replacements, which change its ID. Zero without a name.
@@ -127,7 +130,8 @@ wire_struct!(Credentials {
     expected_directory,
     expected_name,
     has_quorum,
-    exchanges
+    exchanges,
+    is_out_of_touch
 });
 wire_struct!(Claim {
     run,

@@ -45,6 +45,8 @@ synod_core::thread_mutants! {
     /// A restarted majority serves before it has heard from a member that was forced to continue
     /// alone.
     ServesBeforeRollCall,
+    /// A member skips that wait if a peer has started earlier, while the forced member was down.
+    EarlyStarterVouches,
     /// A member on a full disk does not record that a peer has stopped it.
     ExclusionNeedsFreeSpace,
     /// A request to force a new cluster that was left in the configuration forces again.

@@ -102,6 +102,11 @@ fn describe_mistake(
             "{own} is the address of founder {}, which must first start with `Config::new` and that ID",
             id.0
         ),
+        Refusal::MaybeStranger(peer) => format!(
+            "a node has run at the IP address of {own}, but its cluster, which answers at {}, has \
+             none of the configured addresses. If it is the right cluster, write them as it does",
+            survey.0[peer].0.authority()
+        ),
         Refusal::WrongToken => "the leader has another `cluster_name`".to_owned(),
         // The caller words the other refusals that a node can get.
         other => format!("the start is refused ({other:?}): {}", survey.summary()),

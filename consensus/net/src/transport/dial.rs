@@ -259,7 +259,7 @@ impl Dialler {
                 .take(ADDRESSES_MAX as usize - 4)
                 .map(|address| Bytes::from(address.to_string()))
                 .chain([hello::announcement(), hello::dialled(&self.urls)])
-                .chain(credentials.map(hello::presented))
+                .chain(credentials.map(hello::invert_token).map(hello::presented))
                 .chain(notices)
                 .collect(),
         })

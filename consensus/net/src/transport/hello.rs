@@ -188,6 +188,18 @@ pub(super) fn presented(credentials: Credentials) -> Bytes {
     [CREDENTIALS_PREFIX, &credentials.to_bytes()].concat().into()
 }
 
+/// Inverts the token's half of the expected name, as in every `Hello` that has the dialled URLs.
+///
+/// Release 0.4 ignores those URLs, and would take an unrelated cluster with the same name and token
+/// for its own earlier cluster. It would then stop, or stop the caller.
+pub(super) fn invert_token(mut credentials: Credentials) -> Credentials {
+    const TOKEN_BITS: u64 = 0xffff_ffff << 32;
+    if credentials.expected_name != 0 {
+        credentials.expected_name ^= TOKEN_BITS;
+    }
+    credentials
+}
+
 /// Encodes the receiver's peer URLs as an entry of a `Hello`'s addresses.
 pub(super) fn dialled(urls: &[Address]) -> Bytes {
     let urls = Vec::from_iter(urls.iter().map(Address::to_string)).join(",");
@@ -208,11 +220,14 @@ impl Hello {
         self.addresses.iter().any(|entry| entry == READS_NOTICES)
     }
 
+    fn dialled_urls(&self) -> Option<&[u8]> {
+        self.addresses.iter().find_map(|entry| entry.strip_prefix(DIALLED_PREFIX))
+    }
+
     /// The sender, as a process of any cluster with the peer URLs `own` sees it.
     pub(super) fn caller(&self, own: &[Address]) -> Caller {
         let is_own = |url: &str| url.parse().is_ok_and(|url| own.contains(&url));
-        let stated = self.addresses.iter().find_map(|entry| entry.strip_prefix(DIALLED_PREFIX));
-        let dialled = match stated {
+        let dialled = match self.dialled_urls() {
             Some(urls) if String::from_utf8_lossy(urls).split(',').any(is_own) => DialledUrl::Own,
             Some(_) if !own.is_empty() => DialledUrl::Foreign,
             _ => DialledUrl::Unstated,
@@ -230,7 +245,8 @@ impl Hello {
                 // Earlier releases send fewer fields, which read as zero; a later one may append
                 // more.
                 let encoded = [text.strip_prefix(CREDENTIALS_PREFIX)?, &[0; 16]].concat();
-                Credentials::decode(&mut Reader::new(encoded.into())).ok()
+                let sent = Credentials::decode(&mut Reader::new(encoded.into())).ok()?;
+                Some(if self.dialled_urls().is_some() { invert_token(sent) } else { sent })
             }),
             addresses: addresses.map(|address| address.to_string()).collect(),
             level: texts().map(|text| announced(text.as_bytes())).max().unwrap_or_default(),

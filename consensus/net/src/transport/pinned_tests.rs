@@ -59,6 +59,7 @@ fn a_hello_of_release_0_3_is_understood() {
         expected_name: 0x15,
         has_quorum: true,
         exchanges: None,
+        is_out_of_touch: false,
     };
     let expected = Greeting {
         from: CALLER,

@@ -51,6 +51,7 @@ impl HistoryGuard {
                 .map_or(0, |peer| name_digest(&view.settings.token, &peer.name)),
             has_quorum: self.has_quorum(view),
             exchanges: Some(self.exchanges.for_peer(to)),
+            is_out_of_touch: self.roll_call.is_out_of_touch(view.now),
         }
     }
 

@@ -273,6 +273,7 @@ impl HistoryGuard {
         self.promise.update(view, self.phase);
 
         let is_settled = self.exchange_claims(view, out);
+        self.note_quorum(view);
         self.yield_to_majority(view, out);
         self.propose_mark(view, out);
         self.records.save(out);

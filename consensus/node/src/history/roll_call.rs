@@ -5,14 +5,15 @@
 //! other than to the survivor, they could elect a leader first, and acknowledge writes that are
 //! then lost. So a member accepts no peer until each of its first connections has an outcome.
 //!
-//! This delays only the start of a whole majority. A peer that accepts this member has finished its
-//! own roll call, and has been dialling the others since. Local reads do not wait either.
+//! The restart of a single member is not delayed: a peer that has had a quorum lately *vouches* for
+//! the cluster. A forced start is refused while that peer answers, and waits while it is silent.
+//! Local reads do not wait either.
 
 use std::collections::BTreeSet;
 
 use synod_core::{NodeId, Order, Time, mutant};
 
-use super::{HistoryGuard, Phase};
+use super::{Contact, HistoryGuard, Phase};
 use crate::claim::ClaimVerdict;
 use crate::mutants::Mutant;
 use crate::start::SILENT_PEER_MAX;
@@ -29,11 +30,18 @@ pub(super) struct RollCall {
     heard: BTreeSet<NodeId>,
     is_over: bool,
     has_logged_wait: bool,
+    /// When this member last had a quorum.
+    quorum_at: Option<Time>,
 }
 
 impl RollCall {
     pub(super) fn is_over(&self) -> bool {
         self.is_over
+    }
+
+    /// Whether a forced start could have given up on this member since it last had a quorum.
+    pub(super) fn is_out_of_touch(&self, now: Time) -> bool {
+        self.quorum_at.is_none_or(|at| now.since(at) >= SILENT_PEER_MAX)
     }
 }
 
@@ -42,6 +50,12 @@ impl HistoryGuard {
     pub(super) fn note_heard(&mut self, peer: NodeId) {
         if !self.roll_call.is_over && self.roll_call.heard.insert(peer) {
             self.check_at = Time::ZERO;
+        }
+    }
+
+    pub(super) fn note_quorum(&mut self, view: &View) {
+        if self.has_quorum(view) {
+            self.roll_call.quorum_at = Some(view.now);
         }
     }
 
@@ -57,8 +71,7 @@ impl HistoryGuard {
         if waited >= view.settings.election_timeout * LEARNER_ELECTIONS {
             silent.retain(|id| view.roster.latest().is_voter(*id));
         }
-        let is_vouched_for =
-            self.contacts.values().any(|contact| contact.their_verdict == ClaimVerdict::Accepted);
+        let is_vouched_for = self.contacts.values().any(vouches);
         let must_wait = !silent.is_empty() && !is_vouched_for;
         mutant!(ServesBeforeRollCall => let must_wait = false);
         let peers = || Vec::from_iter(silent.iter().flat_map(|id| view.roster.addresses(*id)));
@@ -111,4 +124,12 @@ impl HistoryGuard {
         }
         survivors
     }
+}
+
+fn vouches(peer: &Contact) -> bool {
+    // A peer that has merely started earlier may have found the survivor down, and may not have
+    // reached it since.
+    let is_in_touch = !peer.credentials.is_out_of_touch;
+    mutant!(EarlyStarterVouches => let is_in_touch = true);
+    is_in_touch && peer.their_verdict == ClaimVerdict::Accepted
 }

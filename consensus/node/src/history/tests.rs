@@ -299,9 +299,11 @@ fn probation_waits_for_a_slow_peer() {
 fn a_restarted_majority_waits_for_the_third_member() {
     for progress in [DialProgress::Slow, DialProgress::HostDown, DialProgress::Absent] {
         let [mut a, mut b] = pair().map(|member| member.start_again(10));
-        a.node.drive(|view, out| a.guard.on_link(view, B, LinkEvent::Up(Level::CURRENT), out));
+        a.guard.note_heard(B);
+        b.guard.note_heard(A);
+        b.guard.on_dial(C, DialProgress::Absent);
         meet(&mut a, &mut b);
-        assert!(!a.listens_to(B) && !b.listens_to(A));
+        assert!(!a.listens_to(B) && !b.listens_to(A), "what B has heard may be outdated");
 
         a.guard.on_dial(C, progress);
         meet(&mut a, &mut b);

@@ -63,6 +63,7 @@ impl HistoryGuard {
         self.advance_roll_call(view);
         self.judge_claim(view, from, out);
         self.count_exchange(view, from, &claim, out);
+        self.note_quorum(view);
         if self.contacts[&from].own_verdict != verdict_before {
             self.send_claim(view, from, out);
         }

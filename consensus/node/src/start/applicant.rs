@@ -111,6 +111,9 @@ impl Start {
             }
             let Some(holder) = view.at_address else { continue };
             if holder.has_run && holder.id != self.request.applicant {
+                if view.has_only_foreign_urls {
+                    return Err(Refusal::MaybeStranger(peer));
+                }
                 if !self.request.replaces_itself {
                     return Err(Refusal::DataLost(holder.id));
                 }

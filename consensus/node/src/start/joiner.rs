@@ -34,6 +34,9 @@ pub(super) fn join(evidence: &Evidence) -> Decision {
             && theirs.at_address.is_some_and(|member| member.id == id && member.has_run)
     };
     if members.find(knows_run).is_some() {
+        if view.has_only_foreign_urls {
+            return Err(Refusal::MaybeStranger(peer));
+        }
         return Err(Refusal::DataLost(id));
     }
     if members.awaits_answer() {

@@ -109,6 +109,9 @@ pub enum Refusal {
     Etcd(usize),
     /// The configuration rules this peer's cluster out.
     Incompatible(usize),
+    /// A member has run at a URL that resolves like this process's URL, but this peer's cluster has
+    /// no configured URL. It may be an unrelated cluster, whose member has had this IP address.
+    MaybeStranger(usize),
     /// The cluster has no member at this address, and admits none there.
     NotAdded,
     /// The address belongs to the founder with this ID, for which not all founders have vouched.

@@ -113,6 +113,7 @@ fn answer(name: &str, position: usize) -> Answer {
         "restored" => ClusterView { is_restored: true, has_other_token: true, ..other },
         "grown" => ClusterView { cluster: 8, ..listing(ADDED, true) },
         "old-token" => ClusterView { cluster: 8, has_other_token: true, ..listing(ADDED, true) },
+        "alias" => ClusterView { has_only_foreign_urls: true, ..listing(ADDED, true) },
         "paxos" => ClusterView { is_incompatible: true, ..listing(ADDED, false) },
         "stranger" => ClusterView { has_only_foreign_urls: true, is_leader: true, ..other },
         other => panic!("no answer is called {other}"),
@@ -192,6 +193,8 @@ const TABLE: &str = "
     empty      | replace            | empty replaying   | Ok(Wait(NoLeader
     empty      | replace            | awaits stranger   | Ok(Wait(NoLeader
     empty      | replace            | stranger leader   | Ok(Apply(1
+    empty      | replace            | alias absent      | Err(MaybeStranger
+    empty      | join               | alias absent      | Err(MaybeStranger
     empty      | join replace       | added absent      | Ok(Enter
     empty      | join replace       | awaits awaits     | Ok(Enter
     empty      | join replace       | empty empty       | Ok(Wait(NoMemberAnswers

@@ -52,6 +52,13 @@ impl<S: Subject> World<S> {
             return;
         }
 
+        // One old member may come first, and find the survivor down.
+        if self.rng.chance(0.5) {
+            self.take_down(survivor);
+            self.bring_up(old[0]);
+            self.run_for(self.plan.election);
+            self.bring_up(survivor);
+        }
         // A handshake has three steps, and must end within the wait for a silent peer.
         let farthest = (self.plan.election * 3).min(SILENT_PEER_MAX / 6);
         self.node(survivor).distance = self.rng.span(farthest / 8, farthest);

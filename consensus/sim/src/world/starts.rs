@@ -43,6 +43,7 @@ pub(super) fn stranger(to: NodeId, has_quorum: bool) -> Caller {
         expected_name: 0,
         has_quorum,
         exchanges: None,
+        is_out_of_touch: false,
     };
     let greeting = Greeting {
         from: NodeId(u64::MAX),

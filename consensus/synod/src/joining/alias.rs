@@ -5,21 +5,20 @@ use std::net::IpAddr;
 
 use synod_core::NodeId;
 use synod_net::{Address, connect};
+use synod_node::start::Start;
 
 use super::page::{ListedMember, Page};
 
-/// The member whose URLs resolve like the sorted `urls` of the process `name`, unless a member has
-/// exactly those URLs.
-pub(super) async fn find(page: &Page, name: &str, urls: &[Address]) -> Option<NodeId> {
+/// The member whose URLs resolve like the sorted `urls` of the starting process, unless a member
+/// has exactly those URLs.
+pub(super) async fn find(page: &Page, start: &Start, urls: &[Address]) -> Option<NodeId> {
     if page.member_at(urls).is_some() {
         return None;
     }
-    // The host name of a dead member may still resolve to an address that has been reused. So two
-    // different host names are not enough to take the place of a member that has run.
+    // The host name of a dead member may still resolve to an address that has been reused. An
+    // applicant acts without an operator, so it takes two host names for two members.
     let may_be_this_process = |member: &&ListedMember| {
-        let has_ip_address = urls.iter().chain(&member.urls).any(is_ip_address);
-        let is_same = if name.is_empty() { has_ip_address } else { member.name == name };
-        !member.started || is_same
+        !start.is_applicant() || urls.iter().chain(&member.urls).any(is_ip_address)
     };
     let candidates: Vec<_> = page.members.iter().filter(may_be_this_process).collect();
     let comparisons = candidates.iter().map(|member| connect::resolve_alike(&member.urls, urls));

@@ -370,18 +370,17 @@ fn question(start: &Start, process: &Process) -> Question {
     let topic = process.topic;
     // Only the application knows what the addresses of its own transport mean.
     let needs_alias = start.may_join() && !process.security.is_supplied();
-    let shared =
-        Arc::new((process.security.clone(), process.name.to_owned(), process.urls.clone()));
+    let shared = Arc::new((process.security.clone(), start.clone(), process.urls.clone()));
     Box::new(move |url| {
         let shared = shared.clone();
         Box::pin(async move {
-            let (security, name, own_urls) = &*shared;
+            let (security, start, own_urls) = &*shared;
             if topic == Topic::OwnId {
                 return remote::ask_started(&url, identity.cluster, identity.id, security).await;
             }
             let mut outcome = remote::ask(&url, security).await;
             if needs_alias && let Outcome::Answer(Occupant::Member(page)) = &mut outcome {
-                page.alias = alias::find(page, name, own_urls).await;
+                page.alias = alias::find(page, start, own_urls).await;
             }
             outcome
         })

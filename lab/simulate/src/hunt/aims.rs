@@ -213,7 +213,7 @@ const AIMS: &[Aim] = &[
         conditions: &[NO_DETECTOR],
         mutants: &[
             ("node", "silence-means-absence serves-before-roll-call"),
-            ("node", "exclusion-needs-free-space forces-again"),
+            ("node", "exclusion-needs-free-space forces-again early-starter-vouches"),
         ],
     },
     Aim {

@@ -59,9 +59,9 @@ impl ListedPeers {
             }
         }
         let remedy = format!(
-            "keep one of the clusters, and add the other members to it with empty data \
-             directories; or {}. If the clusters are separate on purpose, remove the peer from \
-             --initial-cluster",
+            "save a snapshot of each cluster. Then keep one of them, and add the other members to \
+             it with empty data directories; or {}. If the clusters are separate on purpose, \
+             remove the peer from --initial-cluster",
             restore_everywhere(settings)
         );
         ListedPeers { peers, security: security.clone(), remedy }

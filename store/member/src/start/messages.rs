@@ -78,6 +78,12 @@ pub(super) fn describe_refusal(
              --initial-cluster runs {}",
             inquiry.page(peer).protocol
         ),
+        Refusal::MaybeStranger(peer) => format!(
+            "a member has run before at this member's IP address, but its cluster, which answers at \
+             {}, has none of the URLs of --initial-cluster. If it is an unrelated cluster, correct \
+             the DNS records. Otherwise write --initial-cluster with the URLs of `member list`",
+            survey.0[peer].0
+        ),
         Refusal::NotAdded if settings.auto_replace => format!(
             "--auto-replace: the cluster has no member {name} at {urls} to replace: {}",
             remedy::addition(settings, &urls)
@@ -141,9 +147,9 @@ pub(super) fn log_wait(settings: &Settings, start: &Start, obstacle: Obstacle, s
              certificates. If all have lost their data, restore a backup"
         }
         Obstacle::NoLeader => {
-            "no leader can admit it: start the members that have data. If a majority has lost its \
-             data, there is no quorum: use `synod recover` or --force-new-cluster on a remaining \
-             member, or restore a backup"
+            "no leader can admit it: start the members that have data, and check that their URLs \
+             lead to them. If a majority has lost its data, there is no quorum: use `synod recover` \
+             or --force-new-cluster on a remaining member, or restore a backup"
         }
         Obstacle::InProgress => "the leader is changing the members",
         Obstacle::Declined(reason) => reason,
