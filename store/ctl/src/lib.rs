@@ -58,6 +58,7 @@ mod source;
 mod split;
 pub mod srv;
 mod status;
+mod stopped_source;
 mod style;
 pub mod target;
 mod top;

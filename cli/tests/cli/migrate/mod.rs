@@ -2,11 +2,12 @@
 //!
 //! `following` has what can happen to a source meanwhile, `operator` the flags, files and commands
 //! around a migration, and `founding` the other ways in which a new member meets etcd: joining it,
-//! and its discovery service.
+//! and its discovery service. `stopped` has the data directories of a cluster that has crashed.
 
 mod following;
 mod founding;
 mod operator;
+mod stopped;
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
