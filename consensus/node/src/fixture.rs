@@ -11,6 +11,7 @@ use synod_protocols::raft::Raft;
 
 use crate::disk_watch::DiskWatch;
 use crate::effects::Effects;
+use crate::machine_watch::MachineWatch;
 use crate::roster::{Context, Roster};
 use crate::view::{ReplicaView, View};
 use crate::witness::registration::{Registration, WITNESS_KEY};
@@ -39,6 +40,7 @@ pub(crate) struct Fixture {
     pub(crate) roster: Roster,
     pub(crate) status: NodeStatus,
     pub(crate) followers: Vec<Peer>,
+    pub(crate) machines: MachineWatch,
     pub(crate) last_index: u64,
     pub(crate) lineage: Lineage,
     pub(crate) is_repairing: bool,
@@ -70,6 +72,7 @@ impl Fixture {
             roster,
             status: NodeStatus::default(),
             followers: Vec::new(),
+            machines: MachineWatch::default(),
             last_index: 0,
             lineage: Lineage::default(),
             is_repairing: false,
@@ -115,6 +118,7 @@ impl Fixture {
             followers: &self.followers,
             last_index: self.last_index,
             disk: &DiskWatch::default(),
+            machines: &self.machines,
             replica: self,
             is_reorganizing: false,
             is_leaving: false,

@@ -2,13 +2,15 @@
 
 use std::collections::BTreeSet;
 
+use bytes::Bytes;
 use synod_core::{
-    Command, CommandId, Index, Lsn, Machine, Managed, Members, NodeId, Refusal, SnapshotRef,
+    Command, CommandId, Index, Lsn, Machine, Managed, MemberAttributes, Members, NodeCommand,
+    NodeId, Refusal, SnapshotRef,
 };
 use synod_replica::{Io, TransferId};
 
 use crate::run_files::RunWrite;
-use crate::{Envelope, Failure, KnownPeers, MemberReply, WitnessRequest};
+use crate::{Envelope, Failure, KnownPeers, MachineProgress, MemberReply, WitnessRequest};
 
 /// The environment of a node. No call blocks or fails.
 pub trait Host<M: Machine>: Io<M> + Callers<Reply = M::Reply> {
@@ -73,6 +75,17 @@ pub trait Application: Machine {
 
     /// Runs `work` with the state, to read it or to change what is not replicated.
     fn with_state<R>(&mut self, work: impl FnOnce(&mut Self::State) -> R) -> R;
+
+    /// The progress of a state machine that works in the background, and has been given the log up
+    /// to `_delivered`. `None` if its work is done when `apply` or `restore` returns.
+    fn progress(&self, _delivered: Index) -> Option<MachineProgress> {
+        None
+    }
+
+    /// Encodes the command with which this member publishes its own attributes.
+    fn publication(&self, me: NodeId, attributes: MemberAttributes) -> Bytes {
+        Self::State::encode(NodeCommand::Publish(me, attributes))
+    }
 }
 
 /// An event for metrics, traces and oracles.

@@ -29,6 +29,7 @@
 //! | `host`, `settings`, `status`, `failure` | what a node needs, and what it reports |
 //! | `quorum` | whether a set of members is a quorum |
 //! | `roster`, `vacancy`, `checks` | members, addresses and feature levels; which changes are allowed |
+//! | `machine_watch` | how far the members' state machines have come |
 //! | `waiters`, `numbered`, `command_numbers` | waiting clients |
 //! | `message`, `beat`, `claim`, `exchanges`, `rejection` | what members send each other |
 //! | `arrival`, `start`, `runs`, `run_files` | how a process begins, before it has a node |
@@ -52,6 +53,7 @@ mod history;
 mod host;
 mod leases;
 mod liveness;
+mod machine_watch;
 mod message;
 pub mod mutants;
 mod node;
@@ -82,6 +84,7 @@ pub use claim::{Claim, Credentials, name_digest};
 pub use exchanges::ExchangeCounts;
 pub use failure::{Cause, Exclusion, Failure, Stop};
 pub use host::{Application, Callers, DiskEvent, Host, Report};
+pub use machine_watch::MachineProgress;
 pub use message::{
     Applicant, Decline, Edit, Envelope, Guard, MemberChange, MemberReply, MemberRequest,
 };

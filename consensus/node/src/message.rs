@@ -15,7 +15,7 @@ use synod_replica::Packet;
 
 use crate::claim::Claim;
 use crate::leases::notice::LeaseMessage;
-use crate::{Beat, WitnessNote};
+use crate::{Beat, MachineProgress, WitnessNote};
 
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
@@ -250,6 +250,9 @@ pub enum Envelope {
     /// The sender's view of the witness; only for peers of
     /// [`Level::WITNESS`](synod_core::Level::WITNESS).
     Witness(Box<WitnessNote>),
+    /// The progress of the sender's state machine; only for peers that have published
+    /// [`MachineProgress::ANNOUNCEMENT`].
+    Progress(MachineProgress),
 }
 
 impl Wire for MemberRequest {
@@ -458,6 +461,10 @@ impl Envelope {
                 out.extend_from_slice(&[7]);
                 note.encode(out);
             }
+            Envelope::Progress(progress) => {
+                out.extend_from_slice(&[8]);
+                progress.encode(out);
+            }
             Envelope::Claim(claim) => {
                 out.extend_from_slice(&[5]);
                 claim.encode(out);
@@ -479,8 +486,9 @@ impl Envelope {
             5 => Wire::decode(from).map(Envelope::Claim),
             6 => Wire::decode(from).map(Envelope::Lease),
             7 => Wire::decode(from).map(Envelope::Witness),
+            8 => Wire::decode(from).map(Envelope::Progress),
             other => {
-                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 7" })
+                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 8" })
             }
         }
     }
@@ -506,7 +514,8 @@ mod tests {
             peer_urls: peer_urls.clone(),
             is_verified: false,
         };
-        let said: [Envelope; 17] = [
+        let said: [Envelope; 18] = [
+            Envelope::Progress(MachineProgress { applied: 300, is_installing: true }),
             Envelope::Request(1, MemberRequest::Join(applicant)),
             Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),

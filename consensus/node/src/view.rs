@@ -9,6 +9,7 @@ use std::time::Duration;
 use synod_core::{Index, LineageHead, Lsn, NodeId, PairStatus, Peer, Properties, Time};
 
 use crate::disk_watch::DiskWatch;
+use crate::machine_watch::MachineWatch;
 use crate::roster::Roster;
 use crate::witness::registration::Registration;
 use crate::{NodeStatus, PromisedPosition, Quorum, Settings};
@@ -28,6 +29,7 @@ pub(crate) struct View<'a> {
     /// The last index of the log, as old as `status`.
     pub(crate) last_index: u64,
     pub(crate) disk: &'a DiskWatch,
+    pub(crate) machines: &'a MachineWatch,
     /// The replica as it is at this moment.
     pub(crate) replica: &'a dyn ReplicaView,
     /// Whether a membership change is queued, or a leadership transfer is in progress.

@@ -11,11 +11,11 @@ use std::io;
 use std::sync::Arc;
 
 use synod_core::{
-    Audience, Command, CommandId, Frozen, Index, Machine, Merging, NodeId, SnapshotRef,
-    SnapshotSource, Stamp, Status, Time, Tuning, Vector,
+    Audience, Command, CommandId, Frozen, Index, Machine, MemberAttributes, Merging, NodeId,
+    SnapshotRef, SnapshotSource, Stamp, Status, Time, Tuning, Vector,
 };
-use synod_node::Application;
 use synod_node::workers::{FileGuard, Intake};
+use synod_node::{Application, MachineProgress};
 
 use crate::own_files::OwnFiles;
 
@@ -59,6 +59,16 @@ pub trait Auditable: Application<Reply: Clone + Debug> + 'static {
     /// Called before a flush, with the simulator's time. A state machine that simulates its own
     /// slowness must be fast again from `_faults_end` on.
     fn pass_time(&mut self, _now: Time, _faults_end: Time) {}
+
+    /// Whether the state machine has simulated a failure, which ends its process.
+    fn has_failed(&self) -> bool {
+        false
+    }
+
+    /// Whether the member has never had a state, and is still installing its first snapshot.
+    fn lacks_state(&self) -> bool {
+        false
+    }
 
     /// Whether the member's host holds its clients' commands back now. `_status` returns the status
     /// of the member's protocol.
@@ -296,6 +306,14 @@ impl<M: Auditable> Application for Audited<M> {
 
     fn with_state<R>(&mut self, work: impl FnOnce(&mut M::State) -> R) -> R {
         self.inner.with_state(work)
+    }
+
+    fn progress(&self, delivered: Index) -> Option<MachineProgress> {
+        self.inner.progress(delivered)
+    }
+
+    fn publication(&self, me: NodeId, attributes: MemberAttributes) -> bytes::Bytes {
+        self.inner.publication(me, attributes)
     }
 }
 

@@ -43,6 +43,7 @@ pub fn show_envelope(envelope: &Envelope) -> String {
         Envelope::Request(_, request) => format!("Request {{ {request:?} }}"),
         Envelope::Reply(_, reply) => format!("Response {{ {reply:?} }}"),
         Envelope::Lease(message) => format!("{message:?}"),
+        Envelope::Progress(progress) => format!("{progress:?}"),
         Envelope::Witness(note) => format!("{note:?}"),
         Envelope::Claim(claim) => claim.to_string(),
         Envelope::Service(_) => "Service".to_owned(),

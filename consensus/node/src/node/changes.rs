@@ -19,6 +19,7 @@ use synod_core::{
 use super::Node;
 use crate::checks::{CheckOutcome, check, keeps_quorum};
 use crate::effects::Origin;
+use crate::machine_watch::MachineGoal;
 use crate::mutants::Mutant;
 use crate::waiters::Writer;
 use crate::{
@@ -59,6 +60,8 @@ struct QueuedChange {
 struct Attempt {
     term: u64,
     began_at: Time,
+    /// What the state machines must reach on which the changed cluster relies.
+    machine_goal: MachineGoal,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -279,7 +282,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         match first.stage {
             // Without a total order, an empty command would show nothing about earlier commands.
             Stage::New if self.protocol.order == Order::Total => {
-                first.attempt = Some(Attempt { term, began_at: now });
+                first.attempt =
+                    Some(Attempt { term, began_at: now, machine_goal: self.machines.goal(now) });
                 self.commit_step(now, first, NodeCommand::Noop);
                 Ok(Progress::Waiting)
             }
@@ -310,7 +314,10 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             if first.origin == Origin::Leader && !self.is_still_due(now, &first.change) {
                 return Err(Decline::Busy);
             }
-            if !self.has_learner_caught_up(now, first)? || !self.leaves_live_quorum(now, first)? {
+            if !self.has_learner_caught_up(now, first)?
+                || !self.leaves_live_quorum(now, first)?
+                || !self.are_machines_ready(now, first)?
+            {
                 return Ok(Progress::Waiting);
             }
         }
@@ -414,6 +421,30 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             .attempt
             .is_some_and(|attempt| now.since(attempt.began_at) < self.settings.heartbeat);
         if is_fresh { Ok(false) } else { Err(Decline::NotReady) }
+    }
+
+    /// Refuses a change that relies on a state machine which has not caught up: the state machine of
+    /// a promoted learner, or of a member that the remaining quorum needs. Returns false while it
+    /// is too early to tell.
+    fn are_machines_ready(&self, now: Time, first: &QueuedChange) -> Result<bool, Decline> {
+        let MemberChange { edit, guard, .. } = &first.change;
+        let Some(change) = edit.quorum_change() else { return Ok(true) };
+        let Some(attempt) = first.attempt else { return Ok(true) };
+        let lags = |id| {
+            if id == self.id() {
+                return self.machines.is_installing();
+            }
+            !self.machines.has_reached(&self.roster, id, attempt.machine_goal)
+        };
+        let refusal = if matches!(edit, Edit::Promote(id) if lags(*id)) {
+            Decline::NotReady
+        } else if *guard == Guard::Quorum && !keeps_quorum(&self.roster, now, change, lags) {
+            Decline::Unhealthy
+        } else {
+            return Ok(true);
+        };
+        let may_yet_report = now.since(attempt.began_at) < self.settings.election_timeout;
+        if may_yet_report { Ok(false) } else { Err(refusal) }
     }
 
     /// Refuses a guarded change after which the live members would be no quorum. Returns false

@@ -49,6 +49,7 @@ use crate::command_numbers::CommandNumbers;
 use crate::disk_watch::DiskWatch;
 use crate::effects::Effects;
 use crate::history::HistoryGuard;
+use crate::machine_watch::MachineWatch;
 use crate::mutants::{Mutant, shorten_timeout};
 use crate::roster::Roster;
 use crate::waiters::{BarrierPurpose, Completion, Reader, Waiters, Writer};
@@ -65,6 +66,7 @@ pub struct Node<M: Application, H: Host<M>> {
     roster: Roster,
     observation: Observation,
     disk: DiskWatch,
+    machines: MachineWatch,
 
     parts: Parts,
     /// The buffer for a part's effects. It is empty between calls, and kept for its capacity.
@@ -135,6 +137,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             ),
             observation: Observation::default(),
             disk: DiskWatch::default(),
+            machines: MachineWatch::default(),
             parts: Parts { history, ..Parts::default() },
             effects: Effects::new(),
             changes: ChangeQueue::default(),
@@ -152,6 +155,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             settings,
         };
         node.observe(clock());
+        // This schedules the next report. A deadline of zero would ask for flushes without a tick.
+        node.report_progress(clock());
         Ok(node)
     }
 
@@ -191,13 +196,17 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         if !self.accepts(from, &envelope) {
             return;
         }
-        // A member in repair still sends repair messages and claims, but cannot lead or vote. So
-        // these two kinds are no sign of life.
-        if !matches!(envelope, Envelope::Packet(Packet::Repair(_)) | Envelope::Claim(_)) {
+        // A member in repair still sends these three kinds, but cannot lead or vote. So they are no
+        // sign of life.
+        if !matches!(
+            envelope,
+            Envelope::Packet(Packet::Repair(_)) | Envelope::Claim(_) | Envelope::Progress(_)
+        ) {
             self.drive(now, |parts, view, out| parts.liveness.on_heard(view, from, out));
         }
         match envelope {
             Envelope::Service(_) => {}
+            Envelope::Progress(progress) => self.machines.on_report(now, from, progress),
             Envelope::Claim(claim) => {
                 self.drive_history(now, |guard, view, out| guard.on_claim(view, from, *claim, out));
             }
@@ -270,6 +279,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         self.note_time(now);
         self.expire_leases(now);
         self.replica.tick(now);
+        self.report_progress(now);
     }
 
     /// Passes all effects of the inputs so far to the host.
@@ -293,6 +303,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         let budget = self.settings.background_budget;
         self.has_background_work = self.with_state(|state| state.background_work(now, budget));
         self.watch_space(now);
+        self.observe_machine();
         self.observe_if_due(now);
         for completion in self.outside.waiters.take_completions() {
             self.on_completion(now, completion);
@@ -384,6 +395,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.replica.deadline(),
             self.parts_deadline(),
             self.space.deadline(),
+            self.machines.deadline(),
             self.observation_deadline(),
             self.retry_deadline(),
             self.changes.deadline(&self.settings),

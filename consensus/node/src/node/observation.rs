@@ -12,7 +12,7 @@ use synod_replica::Opening;
 use super::Node;
 use crate::history::HistoryGuard;
 use crate::liveness::detects_failures;
-use crate::{Application, Cause, Host, NodeStatus, Quorum};
+use crate::{Application, Cause, Envelope, Host, MachineProgress, NodeStatus, Quorum};
 
 /// The last status, and what earlier ones have shown.
 #[derive(Default)]
@@ -76,6 +76,26 @@ impl<M: Application, H: Host<M>> Node<M, H> {
 
     pub(super) fn leads(&self) -> bool {
         self.observation.status.is_led_by(self.id())
+    }
+
+    /// The progress of a peer's state machine, unless the peer's log says all about it.
+    pub fn progress_of(&self, peer: NodeId) -> Option<MachineProgress> {
+        self.machines.progress_of(&self.roster, peer)
+    }
+
+    /// Reads the progress of this member's state machine.
+    pub(super) fn observe_machine(&mut self) {
+        self.machines.set_own(self.replica.machine().progress(self.replica.applied()));
+    }
+
+    /// Sends the progress of this member's state machine to the voters, if that is due.
+    pub(super) fn report_progress(&mut self, now: Time) {
+        self.observe_machine();
+        let me = self.id();
+        for (to, progress) in self.machines.take_due_reports(now, me, &self.roster, &self.settings)
+        {
+            self.outside.host.post(to, Envelope::Progress(progress));
+        }
     }
 
     /// Reads the status if the last one is old, or if something is about to depend on it.

@@ -51,6 +51,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             followers: self.observation.followers(),
             last_index: self.observation.last_index(),
             disk: &self.disk,
+            machines: &self.machines,
             replica: &ReplicaReader(RefCell::new(&mut self.replica)),
             is_reorganizing: !self.changes.is_empty() || self.handover.is_some(),
             is_leaving: self.leave_at.is_some(),

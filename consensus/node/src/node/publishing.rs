@@ -71,6 +71,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.on_published(now, outcome);
             return;
         }
+        // A leader of an older release reads no reports of progress. But it promotes only a learner
+        // that has published, so a new member waits for its state machine here.
+        if self.machines.is_installing() && !self.roster.has_started(me) {
+            self.publication.stage = Stage::Due(now + self.settings.heartbeat);
+            return;
+        }
         let Some(mut attributes) = self.settings.attributes.clone() else { return };
         let stored = self.with_state(|state| state.member_table().get(&me.0).cloned());
         if let Some(moved_to) = self.settings.moved.get(&me) {
@@ -92,7 +98,7 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             return;
         }
         self.publication.has_proposed = true;
-        let payload = M::State::encode(NodeCommand::Publish(me, attributes));
+        let payload = self.replica.machine().publication(me, attributes);
         self.submit_own(now, payload, Some(Writer::Publish));
     }
 

@@ -24,6 +24,7 @@ use synod_core::{Coordinator, NodeCommand, NodeId, Peer, Properties, Time};
 
 use crate::effects::{Effect, Effects};
 use crate::liveness::Liveness;
+use crate::machine_watch::MachineGoal;
 use crate::vacancy::{Vacancy, overlap};
 use crate::view::View;
 use crate::{Applicant, Decline, Edit, Guard, MEMBERS_MAX, MemberChange};
@@ -55,11 +56,13 @@ struct InheritedLog {
     last_index: u64,
 }
 
-/// A test of the learners: they must reach the index `goal` within an election timeout.
+/// A test of the learners: within an election timeout their logs must reach the index `goal`, and
+/// their state machines `machine_goal`.
 #[derive(Clone, Copy)]
 struct CatchUpRound {
     began_at: Time,
     goal: u64,
+    machine_goal: MachineGoal,
 }
 
 /// One step of a replacement or a promotion.
@@ -222,13 +225,18 @@ impl Succession {
             let has_kept_up = |peer: &&Peer| {
                 view.roster.future_voters().any(|id| id == peer.id)
                     && peer.matched.0 >= round.goal
+                    && view.machines.has_reached(view.roster, peer.id, round.machine_goal)
                     && peer.silent.is_some_and(|silent| silent < timeout)
                     && view.roster.has_started(peer.id)
                     && view.is_connected(peer.id)
             };
             self.kept_up = view.followers.iter().filter(has_kept_up).map(|peer| peer.id).collect();
         }
-        self.round = Some(CatchUpRound { began_at: view.now, goal: view.last_index });
+        self.round = Some(CatchUpRound {
+            began_at: view.now,
+            goal: view.last_index,
+            machine_goal: view.machines.goal(view.now),
+        });
     }
 
     /// All steps that could be taken now, with replacements before other promotions.

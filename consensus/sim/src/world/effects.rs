@@ -59,6 +59,12 @@ impl<S: Subject> World<S> {
                 crate::machine::Auditable::tend_volume(&mut running.member.machine_mut().inner);
                 running.member.machine_mut().inner.pass_time(now, Time::ZERO + self.plan.safety);
             }
+            if running.replica().machine().inner.has_failed() {
+                let text = || TraceKind::Fault("its state machine fails".to_owned());
+                self.recorder.note(now, Some(id), text);
+                self.crash(id, None, self.plan.election);
+                return;
+            }
             let outcome = running.member.flush(own);
             for write in running.member.host_mut().run_writes.drain(..) {
                 write.apply_or_log(&node.disk);

@@ -14,7 +14,7 @@ use super::nemesis::{MACHINES_MAX, VOTERS_MAX};
 use super::node::JoinMethod;
 use super::{Event, World};
 use crate::faults::{Cue, FaultKind};
-use crate::machine::mix;
+use crate::machine::{Auditable as _, mix};
 use crate::oracle::ledger::Judging;
 use crate::subject::Subject;
 use crate::swarm::Changes;
@@ -27,6 +27,8 @@ pub(super) struct Membership {
     at: Index,
     /// The members of the latest decided configuration.
     present: BTreeSet<NodeId>,
+    /// The learners among `present`.
+    learners: BTreeSet<NodeId>,
     /// The members of earlier configurations that are not `present`.
     removed: BTreeSet<NodeId>,
     /// The members whose removal was requested directly from the protocol. They must not be reused
@@ -186,11 +188,31 @@ impl<S: Subject> World<S> {
             let what = format!("two of {present:?} have one address at {at:?}");
             self.report_violation(("every member has an address of its own", what));
         }
+        self.judge_promotions(at, members);
         let Membership { present: before, mut removed, dismissed, .. } =
             std::mem::take(&mut self.membership);
         removed.extend(before);
         removed.retain(|id| !present.contains(id));
-        self.membership = Membership { at, present, removed, dismissed };
+        self.membership =
+            Membership { at, present, learners: members.learners.clone(), removed, dismissed };
+    }
+
+    /// Checks that a newly decided configuration promotes no learner that has never had a state.
+    fn judge_promotions(&mut self, at: Index, members: &Members) {
+        // The node enforces this rule, so changes that go directly to the protocol are exempt.
+        if self.plan.changes == Changes::Direct {
+            return;
+        }
+        let lacks_state = |id: &NodeId| {
+            let running = self.nodes[id.0 as usize - 1].running.as_ref();
+            running.is_some_and(|running| running.replica().machine().inner.lacks_state())
+        };
+        let mut promoted = self.membership.learners.intersection(&members.voters).copied();
+        if let Some(id) = promoted.find(lacks_state) {
+            let what =
+                format!("{id:?} is promoted at {at:?}, and still installs its first snapshot");
+            self.report_violation(("a new voter can serve", what));
+        }
     }
 
     /// Checks that the state of a leader that is up to date has the address of every member that

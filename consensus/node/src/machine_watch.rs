@@ -1,0 +1,194 @@
+//! How far the members' state machines have come, where they run behind the log.
+//!
+//! The library applies commands and installs snapshots on another thread. So a member can confirm
+//! the whole log while its state machine has nothing yet, and may still fail. A quorum that needs
+//! such a member is lost with it. Each member therefore reports its progress to the voters, once in
+//! a heartbeat interval, and membership changes wait for these reports.
+//!
+//! The store's state machine keeps step with the log, so its members send no reports.
+
+use std::collections::BTreeMap;
+
+use bytes::BytesMut;
+use synod_core::wire::{Reader, put_u64};
+use synod_core::{NodeId, Time, Wire, WireError};
+
+use crate::Settings;
+use crate::roster::Roster;
+
+/// The progress of a state machine that runs behind the log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct MachineProgress {
+    /// The index up to which the state machine has applied the log.
+    pub applied: u64,
+    /// Whether the state machine has yet to finish installing a snapshot.
+    pub is_installing: bool,
+}
+
+impl MachineProgress {
+    /// The word in a member's published name which says that the member sends and reads reports.
+    /// Other releases compare it, so it must never change.
+    pub const ANNOUNCEMENT: &str = "reports=progress";
+}
+
+impl Wire for MachineProgress {
+    fn encode(&self, out: &mut BytesMut) {
+        put_u64(out, self.applied);
+        out.extend_from_slice(&[u8::from(self.is_installing)]);
+    }
+
+    fn decode(from: &mut Reader) -> Result<Self, WireError> {
+        let applied = from.u64("applied index")?;
+        Ok(MachineProgress { applied, is_installing: from.flag("installing")? })
+    }
+}
+
+/// What a state machine must show to count as caught up: the index `applied`, in a report that has
+/// arrived at `since` or later. An earlier report may be from a process that has stopped.
+#[derive(Clone, Copy)]
+pub(crate) struct MachineGoal {
+    since: Time,
+    applied: u64,
+}
+
+/// The last known progress of each member's state machine.
+#[derive(Default)]
+pub(crate) struct MachineWatch {
+    /// This member's progress; `None` if its state machine keeps step with the log.
+    own: Option<MachineProgress>,
+    /// Each peer's last report, with the time of its arrival.
+    reports: BTreeMap<NodeId, (Time, MachineProgress)>,
+    /// When this member's next report is due.
+    report_at: Time,
+}
+
+fn announces_reports(roster: &Roster, id: NodeId) -> bool {
+    let Some(member) = roster.attributes(id) else { return false };
+    member.name.split(' ').any(|word| word == MachineProgress::ANNOUNCEMENT)
+}
+
+impl MachineWatch {
+    pub(crate) fn set_own(&mut self, progress: Option<MachineProgress>) {
+        self.own = progress;
+    }
+
+    /// Whether this member's state machine is installing a snapshot.
+    pub(crate) fn is_installing(&self) -> bool {
+        self.own.is_some_and(|own| own.is_installing)
+    }
+
+    pub(crate) fn on_report(&mut self, now: Time, from: NodeId, progress: MachineProgress) {
+        self.reports.insert(from, (now, progress));
+    }
+
+    /// When this member's next report is due.
+    pub(crate) fn deadline(&self) -> Option<Time> {
+        self.own.map(|_| self.report_at)
+    }
+
+    /// Returns the reports that the member `me` must send now, each with its receiver.
+    pub(crate) fn take_due_reports(
+        &mut self,
+        now: Time,
+        me: NodeId,
+        roster: &Roster,
+        settings: &Settings,
+    ) -> Vec<(NodeId, MachineProgress)> {
+        if now < self.report_at {
+            return Vec::new();
+        }
+        self.report_at = now + settings.heartbeat;
+        self.reports.retain(|id, _| roster.is_member(*id));
+        let Some(own) = self.own else { return Vec::new() };
+        // An older release would log each report as a message that it cannot decode.
+        let is_receiver =
+            |id| id != me && roster.is_connected(now, id) && announces_reports(roster, id);
+        let voters = roster.latest().voters.iter();
+        voters.filter(|id| is_receiver(**id)).map(|id| (*id, own)).collect()
+    }
+
+    /// Whether reports are expected from a peer. A peer that has not published its name may be
+    /// installing its first snapshot.
+    fn expects_reports(&self, roster: &Roster, peer: NodeId) -> bool {
+        self.own.is_some() && (!roster.has_started(peer) || announces_reports(roster, peer))
+    }
+
+    /// A peer's progress, which is zero before its first report; `None` if it sends no reports.
+    pub(crate) fn progress_of(&self, roster: &Roster, peer: NodeId) -> Option<MachineProgress> {
+        if !self.expects_reports(roster, peer) {
+            return None;
+        }
+        Some(self.reports.get(&peer).map(|(_, progress)| *progress).unwrap_or_default())
+    }
+
+    /// The goal of a test that begins now. It is the position of this member's state machine and
+    /// not the commit index, which no state machine may reach in time if commands are slow.
+    pub(crate) fn goal(&self, now: Time) -> MachineGoal {
+        MachineGoal { since: now, applied: self.own.map_or(0, |own| own.applied) }
+    }
+
+    /// Whether a peer's state machine has reached the goal. True for a peer that sends no reports,
+    /// which is judged by its log alone.
+    pub(crate) fn has_reached(&self, roster: &Roster, peer: NodeId, goal: MachineGoal) -> bool {
+        if !self.expects_reports(roster, peer) {
+            return true;
+        }
+        let Some((arrived_at, progress)) = self.reports.get(&peer) else { return false };
+        roster.has_started(peer)
+            && *arrived_at >= goal.since
+            && !progress.is_installing
+            && progress.applied >= goal.applied
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::{MemberAttributes, NodeCommand};
+
+    use super::*;
+    use crate::Envelope;
+    use crate::fixture::{A, B, C, Fixture, HEARTBEAT, attributes};
+
+    const OWN: MachineProgress = MachineProgress { applied: 10, is_installing: false };
+
+    /// The leader A, with a peer B that reports and a peer C of an older release.
+    fn leader() -> Fixture {
+        let mut a = Fixture::member(A);
+        let name = "level=0 reports=progress".to_owned();
+        a.apply(NodeCommand::Publish(B, MemberAttributes { name, ..attributes(B) }));
+        a.apply(NodeCommand::Publish(C, attributes(C)));
+        a.machines.set_own(Some(OWN));
+        a
+    }
+
+    /// Only a new report of a state machine that has caught up meets the goal.
+    #[test]
+    fn a_goal_needs_a_new_report() {
+        let mut a = leader();
+        let goal = a.machines.goal(a.now);
+        assert!(!a.machines.has_reached(&a.roster, B, goal));
+        for (arrived_at, progress, expected) in [
+            (a.now - HEARTBEAT, OWN, false),
+            (a.now, MachineProgress { applied: 9, ..OWN }, false),
+            (a.now, MachineProgress { is_installing: true, ..OWN }, false),
+            (a.now, OWN, true),
+        ] {
+            a.machines.on_report(arrived_at, B, progress);
+            assert_eq!(a.machines.has_reached(&a.roster, B, goal), expected, "{progress:?}");
+        }
+    }
+
+    /// An older release neither gets reports nor has to send them.
+    #[test]
+    fn an_older_release_is_judged_by_its_log() {
+        let mut a = leader();
+        assert_eq!(a.machines.take_due_reports(a.now, A, &a.roster, &a.settings), [(B, OWN)]);
+        assert!(a.machines.has_reached(&a.roster, C, a.machines.goal(a.now)));
+    }
+
+    /// Other releases read these bytes.
+    #[test]
+    fn the_encoding_never_changes() {
+        assert_eq!(Envelope::Progress(OWN).to_bytes()[..], [8, 10, 0]);
+    }
+}
