@@ -186,6 +186,9 @@ impl Config {
 
     /// How long a request may wait; by default 5 s plus two election timeouts. More than a year,
     /// such as `Duration::MAX`, counts as a year.
+    ///
+    /// It includes the wait for a busy state machine, which is checked once in a heartbeat interval.
+    /// It does not limit a start, a shutdown, or the work of a snapshot, a backup or a comparison.
     pub fn request_timeout(self, timeout: Duration) -> Config {
         Config { request_timeout: Some(timeout.min(REQUEST_TIMEOUT_MAX)), ..self }
     }

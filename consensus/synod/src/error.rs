@@ -11,6 +11,9 @@ pub(crate) use crate::error_sources::with_source;
 /// Any error of an application.
 pub type BoxError = Box<dyn std::error::Error + Send + Sync>;
 
+/// The reason in [`Error::Stopped`] after a shutdown. Programs may compare it, so it has no label.
+pub(crate) const SHUT_DOWN: &str = "it was shut down";
+
 /// Why a node did not start, or a request did not succeed.
 ///
 /// The variant says what has happened, and [`kind`](Error::kind) what to do about it. If the state
@@ -140,6 +143,7 @@ impl Error {
     pub fn kind(&self) -> ErrorKind {
         match self {
             Error::Unavailable | Error::Busy | Error::Timeout => ErrorKind::Retry,
+            Error::Stopped(why) if why == SHUT_DOWN => ErrorKind::Retry,
             Error::ReplyLost(_) => ErrorKind::Application,
             Error::Start(why)
             | Error::Refused(why)
@@ -195,7 +199,9 @@ impl Error {
             Failure::NotLeader => "this node is not the leader",
             Failure::BadTransferee => "that node cannot become the leader",
             Failure::NotEnoughStarted => "too few running voters would remain",
-            Failure::Unhealthy => "no quorum would remain that has been connected for five seconds",
+            Failure::Unhealthy => {
+                "no quorum would remain that has been connected for five seconds and has caught up"
+            }
             Failure::LearnerNotReady => "the learner has not caught up yet",
             Failure::NoLearner => "that node is not a learner",
             Failure::NoMember => "there is no such member, or it was removed; IDs cannot be reused",

@@ -8,7 +8,9 @@ use parking_lot::{Mutex, RwLock};
 use send_wrapper::SendWrapper;
 use synod_core::{Members, NodeId, Peer, Time};
 use synod_net::{Address, Inbound, PageFuture, PeerNumbers, Transport};
-use synod_node::{Caller, Credentials, DialProgress, Greeting, LinkEvent, Node, Rejection};
+use synod_node::{
+    Caller, Credentials, DialProgress, Greeting, LinkEvent, MachineProgress, Node, Rejection,
+};
 use tokio::sync::{oneshot, watch};
 
 use super::clock::Clock;
@@ -181,6 +183,11 @@ impl<W: Send + 'static> Engine<W> {
 
     /// The replication progress of each peer; empty unless this node is the leader.
     pub async fn peers(&self) -> Vec<Peer> {
+        self.peers_with_progress().await.into_iter().map(|(peer, _)| peer).collect()
+    }
+
+    /// As [`Engine::peers`], with the progress of each state machine that runs behind its log.
+    pub(crate) async fn peers_with_progress(&self) -> Vec<(Peer, Option<MachineProgress>)> {
         self.ask(Event::Peers).await.unwrap_or_default()
     }
 

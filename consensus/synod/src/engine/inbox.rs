@@ -8,8 +8,8 @@ use bytes::Bytes;
 use parking_lot::{Mutex, MutexGuard};
 use synod_core::{Lsn, NodeId, Peer};
 use synod_node::{
-    Caller, Credentials, DialProgress, DiskEvent, Failure, Greeting, LinkEvent, MemberReply,
-    MemberRequest, Place, Rejection, WitnessAnswer,
+    Caller, Credentials, DialProgress, DiskEvent, Failure, Greeting, LinkEvent, MachineProgress,
+    MemberReply, MemberRequest, Place, Rejection, WitnessAnswer,
 };
 use tokio::sync::{Notify, oneshot};
 
@@ -52,7 +52,7 @@ pub(crate) enum Event<W> {
     /// The member is about to stop, and transfers leadership first.
     HandOver(Answer<()>),
     /// A request for the leader's view of its peers.
-    Peers(Answer<Vec<Peer>>),
+    Peers(Answer<Vec<(Peer, Option<MachineProgress>)>>),
     /// A function to run in the event loop, between two batches of commands.
     Run(Box<dyn FnOnce() + Send>),
     /// A look at the protocol's state.

@@ -257,7 +257,14 @@ impl<S: Service> EventLoop<S> {
                 Event::Witness(number, answer) => node.witness_answer(now, number, *answer),
                 Event::MoveLeader(to, answer) => node.move_leader(now, to, answer),
                 Event::HandOver(answer) => node.hand_over(now, answer),
-                Event::Peers(answer) => _ = answer.send(Ok(node.replica().status().peers)),
+                Event::Peers(answer) => {
+                    let mut peers = Vec::new();
+                    for peer in node.replica().status().peers {
+                        let progress = node.progress_of(peer.id);
+                        peers.push((peer, progress));
+                    }
+                    _ = answer.send(Ok(peers));
+                }
                 Event::Run(work) => work(),
                 Event::Inspect(look) => look(node.replica().protocol().as_any()),
                 Event::Send(to, message) => {

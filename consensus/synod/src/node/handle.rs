@@ -3,7 +3,7 @@
 use std::cell::Cell;
 use std::future::poll_fn;
 use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::time::{Duration, Instant};
 
 use parking_lot::RwLock;
 use synod_core::{Described, ProtocolType};
@@ -14,11 +14,10 @@ use crate::protocol::Raft;
 use crate::running::shared::Shared;
 use crate::state::machine_lock::MachineLock;
 use crate::state::replies::Ticket;
-use crate::{Config, DiskStateMachine, Error, RequestId};
+use crate::{Config, DiskStateMachine, Error, ErrorKind, RequestId};
 
-/// How often a read waits asynchronously for the applier's current job, before it blocks its thread
-/// on the state machine's lock.
-const READ_ATTEMPTS: usize = 3;
+/// The pause between two attempts of [`Node::ready`]. Without a quorum, each fails at once.
+const READY_PAUSE: Duration = Duration::from_millis(20);
 
 /// A larger buffer for encoding is not kept for the next command.
 const KEPT_BUFFER_BYTES: usize = 64 << 10;
@@ -42,12 +41,14 @@ struct NodeInner<S> {
 }
 
 impl<S: DiskStateMachine> Node<S> {
-    /// Starts a node that uses Raft. `machine` is the initial state, which must be the same on all
-    /// nodes.
+    /// Starts a node that uses Raft. A `machine` in memory is only a proposal for the initial
+    /// state: a new cluster takes the value of one founder, which then replaces every other value.
+    /// Founders with more than 1 MiB must have equal values.
     ///
     /// It returns once the state machine has what this node knows to be committed,
     /// and does not wait for the other nodes. Only a start without data waits for them, with
     /// [`Config::join`] or [`Config::auto_replace`]. Dropping the future stops the node.
+    /// [`Node::ready`] waits until the node can serve.
     ///
     /// # Errors
     /// [`Error::Start`] if the configuration, the data directory or the address cannot be used, or
@@ -90,12 +91,50 @@ impl<S: DiskStateMachine> Node<S> {
         &self.0.threads.shared
     }
 
+    /// Waits until this node can serve: it is a member, reaches a quorum, and its state machine has
+    /// every command that was acknowledged before this call. A learner can be ready, too.
+    ///
+    /// # Errors
+    /// [`Error::Timeout`] after the request timeout, for example while a large snapshot is
+    /// installed; call it again then. [`Error::Stopped`] if the node stops.
+    ///
+    /// # Example
+    /// ```no_run
+    #[doc = example_setup!()]
+    /// while node.ready().await == Err(Error::Timeout) {
+    ///     println!("still catching up");
+    /// }
+    /// # Ok(()) }
+    /// ```
+    pub async fn ready(&self) -> Result<(), Error> {
+        let shared = self.shared();
+        let deadline = shared.deadline();
+        let has_joined = || shared.engine.signals().borrow().is_published;
+        let attempts = async {
+            shared.while_running(|| has_joined().then_some(())).await?;
+            loop {
+                match shared.barrier().await {
+                    Err(error @ Error::Stopped(_)) => return Err(error),
+                    Err(error) if error.kind() == ErrorKind::Retry => {}
+                    outcome => return outcome,
+                }
+                let retry_at = Instant::now() + READY_PAUSE;
+                shared.while_running(|| (Instant::now() >= retry_at).then_some(())).await?;
+            }
+        };
+        tokio::select! {
+            biased;
+            outcome = attempts => outcome,
+            timed_out = shared.before(deadline, || None) => timed_out,
+        }
+    }
+
     /// Replicates a command, applies it, and returns its reply.
     ///
     /// The command is submitted by this call, not by the first poll; keep many in flight for
     /// throughput. It is retried through changes of the leader, and never applied twice. After a
-    /// reply it is durable on a majority. The request timeout ends when it is committed: a slow
-    /// state machine only delays the reply.
+    /// reply it is durable on a majority. The request timeout includes the wait for this node's
+    /// state machine.
     ///
     /// # Cancellation
     /// Dropping the future does not withdraw the command, but the node may stop retrying it. So the
@@ -187,8 +226,11 @@ impl<S: DiskStateMachine> Node<S> {
     /// call. It writes nothing to the log. Queries run beside each other if `S` is `Sync`. This
     /// node applies no command meanwhile, but keeps replicating.
     ///
+    /// The wait for the state machine never blocks the caller's thread, but `query` runs on it.
+    ///
     /// # Errors
-    /// [`Error::Unavailable`] or [`Error::Timeout`] without a quorum.
+    /// [`Error::Unavailable`] or [`Error::Timeout`] without a quorum, and [`Error::Timeout`] if the
+    /// state machine stays busy for the request timeout.
     ///
     /// # Example
     /// ```no_run
@@ -198,19 +240,33 @@ impl<S: DiskStateMachine> Node<S> {
     /// ```
     pub async fn read<R>(&self, query: impl FnOnce(&S) -> R) -> Result<R, Error> {
         let shared = self.shared();
+        let deadline = shared.deadline();
         shared.barrier().await?;
-        // Waiting for the lock would block a thread of the caller's runtime, so first wait
-        // asynchronously for the applier's current job.
-        for _ in 0..READ_ATTEMPTS {
-            let next = shared.state.jobs.progress().done + 1;
-            let has_writer =
-                self.0.machine.read_recursive().as_deref().is_some_and(MachineLock::has_writer);
-            if has_writer {
-                shared.has_waiting_reader.store(true, Relaxed);
-                shared.jobs_done(next).await?;
+        let mut query = Some(query);
+        let mut try_query = || {
+            // A state machine that has failed may have applied a part of a batch.
+            if shared.is_stopping() {
+                return None;
             }
+            let machine = self.0.machine.try_read_recursive()?;
+            machine.as_ref()?.try_read(|state| query.take().expect("it runs once")(state))
+        };
+        if let Some(result) = try_query() {
+            self.wake_waiting_reads();
+            return Ok(result);
         }
-        self.try_read_stale(query)
+        let waiting = shared.waiting_reads.add();
+        let outcome = shared.before(deadline, try_query).await;
+        drop(waiting);
+        self.wake_waiting_reads();
+        outcome
+    }
+
+    /// Called after each query, because the queries of a machine that is not `Sync` take turns.
+    fn wake_waiting_reads(&self) {
+        if !self.shared().waiting_reads.is_empty() {
+            self.shared().notify();
+        }
     }
 
     /// Reads this node's state, also without a quorum. It may be arbitrarily old. It blocks while a
@@ -243,13 +299,18 @@ impl<S: DiskStateMachine> Node<S> {
     /// ```
     pub fn try_read_stale<R>(&self, query: impl FnOnce(&S) -> R) -> Result<R, Error> {
         match &*self.0.machine.read_recursive() {
-            Some(machine) => Ok(machine.read(query)),
+            Some(machine) => {
+                let result = machine.read(query);
+                self.wake_waiting_reads();
+                Ok(result)
+            }
             None => Err(Error::Stopped(self.shared().stop_reason().expect("the node has stopped"))),
         }
     }
 
     /// Hands over leadership if this node has it, stops the node, and waits until its data
-    /// directory is closed.
+    /// directory is closed. Calls in flight and later calls fail with [`Error::Stopped`] of the kind
+    /// [`ErrorKind::Retry`], because another node can serve them.
     ///
     /// It then drops a state machine with files, even if the node has failed or has other handles,
     /// so you can open the database again. A state in memory stays readable.

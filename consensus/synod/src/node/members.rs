@@ -42,7 +42,7 @@ impl<S: DiskStateMachine> Node<S> {
     /// Gives a learner a vote.
     ///
     /// # Errors
-    /// [`Error::Refused`] until it has caught up.
+    /// [`Error::Refused`] until its log and its state machine have caught up.
     ///
     /// # Example
     /// ```no_run
@@ -63,8 +63,7 @@ impl<S: DiskStateMachine> Node<S> {
     /// hands over its leadership. Demoting a learner does nothing.
     ///
     /// # Errors
-    /// [`Error::Refused`] if no quorum of connected voters would remain, or the leader runs Synod
-    /// 0.3.
+    /// [`Error::Refused`] as for [`Node::remove`], or if the leader runs Synod 0.3.
     ///
     /// # Example
     /// ```no_run
@@ -81,7 +80,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// Removes a member permanently; it stops when it learns of that.
     ///
     /// # Errors
-    /// [`Error::Refused`] if no quorum of connected members would remain.
+    /// [`Error::Refused`] if no quorum would remain of connected voters whose state machines have
+    /// caught up.
     ///
     /// # Example
     /// ```no_run

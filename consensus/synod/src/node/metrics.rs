@@ -15,11 +15,12 @@ use crate::DiskStateMachine;
 pub struct Follower {
     /// Its ID.
     pub id: u64,
-    /// The committed entries that it has not confirmed. An entry may have many commands.
+    /// The committed entries that its log or its state machine lacks, as of its last heartbeat. An
+    /// entry may have many commands.
     pub lag: u64,
     /// The time since its last message to this leader.
     pub silent_for: Option<Duration>,
-    /// Whether it is being sent a snapshot.
+    /// Whether it is being sent a snapshot, or its state machine is installing one.
     pub receives_snapshot: bool,
     /// Why the last attempt has failed, while it waits for a snapshot. The leader keeps trying.
     pub snapshot_error: Option<String>,
@@ -46,14 +47,20 @@ impl<S: DiskStateMachine> Node<S> {
             }
             self.shared().state.send_failures.lock().get(&peer.id.0)?.last_error.clone()
         };
-        let follower = |peer: synod_core::Peer| Follower {
-            id: peer.id.0,
-            lag: committed.saturating_sub(peer.matched.0),
-            silent_for: peer.silent,
-            receives_snapshot: peer.snapshotting,
-            snapshot_error: snapshot_error(&peer),
-        };
-        engine.peers().await.into_iter().map(follower).collect()
+        let mut followers = Vec::new();
+        for (peer, machine) in engine.peers_with_progress().await {
+            let reached =
+                machine.map_or(peer.matched.0, |machine| machine.applied.min(peer.matched.0));
+            let is_installing = machine.is_some_and(|machine| machine.is_installing);
+            followers.push(Follower {
+                id: peer.id.0,
+                lag: committed.saturating_sub(reached),
+                silent_for: peer.silent,
+                receives_snapshot: peer.snapshotting || is_installing,
+                snapshot_error: snapshot_error(&peer),
+            });
+        }
+        followers
     }
 
     /// The node's metrics in the Prometheus text format. All names begin with `synod_`.

@@ -3,15 +3,14 @@
 
 use std::any::Any;
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::Arc;
-use std::sync::atomic::Ordering::Relaxed;
+use std::sync::{Arc, mpsc};
 use std::thread;
 use std::time::{Duration, Instant};
 
 use parking_lot::Mutex;
 use synod_core::ProtocolType;
 
-use crate::error::panic_message;
+use crate::error::{SHUT_DOWN, panic_message};
 use crate::failures::describe_stop;
 use crate::running::application::Application;
 use crate::running::host::RealHost;
@@ -25,11 +24,9 @@ use crate::{BoxError, Config, DiskStateMachine, Error, ErrorKind, Transport, ide
 /// then returns, and the batch continues in the background.
 const DROP_WAIT_MAX: Duration = Duration::from_secs(10);
 
-/// After a batch that took this long, the applier pauses so that a waiting read can take the state
-/// machine's lock.
-const SLOW_BATCH: Duration = Duration::from_millis(10);
-/// The applier's pause after a slow batch, and the interval at which `drop` checks whether the node
-/// has stopped.
+/// How long the calls of a stopping node wait for its applier, so that they get the final reason.
+const APPLIER_GRACE: Duration = Duration::from_millis(500);
+/// The interval at which `drop` checks whether the node has stopped.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The owner of a node's threads. Dropping it stops the node.
@@ -86,11 +83,12 @@ fn run<S: DiskStateMachine>(
 ) -> Result<(), BoxError> {
     let applier = Applier::new(machine).map_err(|error| ErrorKind::Application.label(error))?;
     let position = applier.position();
+    let initial = applier.initial_state();
     // While the node opens, this thread uses the applier to restore the snapshot.
     let starting = Arc::new(Mutex::new(Some(applier)));
     let host = RealHost { shared: shared.clone(), starting: starting.clone() };
     let replicated =
-        Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage);
+        Replicated::new(shared.state.clone(), Arc::new(host), shared.application.storage, initial);
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
     shared.runtime.get_or_init(|| runtime.handle().clone());
     let event_loop = runtime
@@ -102,9 +100,11 @@ fn run<S: DiskStateMachine>(
 
     let applier = starting.lock().take().expect("it is taken once");
     let theirs = shared.clone();
+    let (report_end, applier_end) = mpsc::sync_channel(1);
     let applying =
         thread::Builder::new().name(format!("apply-{}", shared.config.id)).spawn(move || {
             let outcome = guarded(|| apply(applier, &theirs));
+            let _ = report_end.send(());
             // The node cannot continue without its applier.
             theirs.state.jobs.close();
             theirs.engine.stop();
@@ -112,11 +112,18 @@ fn run<S: DiskStateMachine>(
         })?;
     // As a task, so that it takes turns with the connections.
     let ended = runtime.block_on(runtime.spawn(event_loop));
+    let ended = match ended {
+        Ok(outcome) => outcome.map_err(describe_stop),
+        Err(panic) => Err(panic.to_string()),
+    };
     shared.close();
+    if applier_end.recv_timeout(APPLIER_GRACE).is_err() {
+        shared.fail_calls(ended.as_ref().err().map_or(SHUT_DOWN, String::as_str));
+    }
     drop(runtime);
     // A failed applier stops the event loop, so its error is the cause, and comes first.
     applying.join().map_err(panic_text)??;
-    Ok(ended?.map_err(describe_stop)?)
+    Ok(ended?)
 }
 
 /// The body of the applier's thread. It does jobs until the queue is closed.
@@ -125,11 +132,8 @@ fn apply<S: DiskStateMachine>(mut applier: Applier<S>, shared: &Shared) -> Resul
     while jobs.wait() {
         let began = Instant::now();
         applier.step(jobs)?;
-        let has_waiting_reader = shared.has_waiting_reader.swap(false, Relaxed);
         shared.notify();
-        if has_waiting_reader && began.elapsed() > SLOW_BATCH {
-            thread::sleep(PAUSE);
-        }
+        shared.waiting_reads.let_pass(began.elapsed());
     }
     Ok(())
 }

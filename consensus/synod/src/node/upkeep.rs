@@ -106,7 +106,8 @@ impl<S: DiskStateMachine> Node<S> {
     /// As [`Node::backup`], with what this node has applied. It needs no quorum.
     ///
     /// # Errors
-    /// [`Error::Snapshot`] if it cannot be written, or this node is being repaired.
+    /// [`Error::Snapshot`] if it cannot be written, or this node is being repaired;
+    /// [`Error::Timeout`] if the state machine stays busy.
     ///
     /// # Example
     /// ```no_run
@@ -123,6 +124,7 @@ impl<S: DiskStateMachine> Node<S> {
         if shared.engine.status().is_repairing {
             return Err(failed(ErrorKind::Retry, "this node's files are damaged"));
         }
+        shared.queued_jobs_done(shared.deadline()).await?;
         let (sender, captured) = oneshot::channel();
         let state = shared.state.clone();
         let job = Job::Capture(Purpose::Copy, Box::new(|capture| drop(sender.send(capture))));

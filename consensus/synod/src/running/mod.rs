@@ -13,3 +13,4 @@ pub(crate) mod service;
 pub(crate) mod shared;
 pub(crate) mod state_files;
 pub(crate) mod volume;
+mod waiting_reads;

@@ -24,7 +24,7 @@ pub(crate) struct Proposal {
     pub(super) count: usize,
     /// The estimated memory of the payload's commands, in bytes.
     pub(super) load: usize,
-    /// When the proposal fails, if it is still held back. `new` leaves it at zero, so set it before
+    /// When the proposal fails, if it still has no replies. `new` leaves it at zero, so set it before
     /// holding a proposal back.
     pub(super) deadline: Time,
 }

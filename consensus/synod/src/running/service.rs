@@ -25,7 +25,7 @@ use crate::state::congestion::Congestion;
 use crate::state::jobs::Job;
 use crate::state::payload::{Commands, GroupBuilder, Header};
 use crate::state::replicated::{Receipt, Replicated};
-use crate::state::replies::Replies;
+use crate::state::replies::{Replies, ReplyDeadlines};
 
 /// The memory of a library node's commands between proposal and commit; further ones wait.
 const UNCOMMITTED_BYTES_MAX: usize = 8 << 20;
@@ -49,6 +49,7 @@ pub(crate) struct Library {
     /// No held proposal is released before this time.
     hold_until: Time,
     previews: Previews,
+    deadlines: ReplyDeadlines,
     /// The memory of the proposals that are in a preview or in the engine, in bytes.
     uncommitted_load: usize,
     congestion: Congestion,
@@ -69,6 +70,7 @@ impl Library {
             expected: 0,
             hold_until: Time::ZERO,
             previews: Previews::default(),
+            deadlines: ReplyDeadlines::default(),
             uncommitted_load: 0,
             has_caught_up: false,
             switch_at: Some(Time::ZERO),
@@ -145,6 +147,7 @@ impl Library {
     /// Holds a proposal back. The queue is sorted by deadline, which is the order of arrival, so a
     /// proposal that is held again goes before the later ones.
     fn hold(&mut self, proposal: Proposal) {
+        self.deadlines.add(proposal.deadline, &proposal.replies);
         self.held_load += proposal.load;
         let place = self.held.partition_point(|held| held.deadline <= proposal.deadline);
         self.held.insert(place, proposal);
@@ -211,6 +214,7 @@ impl Library {
                 ))),
             });
         for single in singles {
+            self.deadlines.add(single.deadline, &single.replies);
             self.propose(single);
         }
     }
@@ -316,7 +320,9 @@ impl Service for Library {
             self.switch_at = Some(now + SWITCH_INTERVAL);
             self.propose(Proposal::new(GroupBuilder::default().payload(), Replies::new()));
         }
+        // This follows `dispatch`, which fails a held proposal with an error that is more precise.
+        let next_deadline = self.deadlines.expire(now);
         let is_idle = self.held.is_empty() && self.previews.is_empty() && self.congestion.is_idle();
-        if is_idle { None } else { Some(now + POLL) }
+        if is_idle { next_deadline } else { Some(now + POLL) }
     }
 }

@@ -1,7 +1,7 @@
 //! What a node's threads and handles share, and how the handles wait for a change of it.
 
 use std::collections::BTreeMap;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
+use std::sync::atomic::{AtomicU64, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::{Arc, OnceLock};
 use std::time::{Duration, Instant};
 
@@ -14,7 +14,9 @@ use tokio::sync::{Notify, mpsc};
 use super::application::Application;
 use super::outbox::{Outbox, Proposal};
 use super::volume::Volume;
+use super::waiting_reads::WaitingReads;
 use crate::engine::{Engine, Failure, entropy};
+use crate::error::SHUT_DOWN;
 use crate::state::payload::GroupBuilder;
 use crate::state::replicated::SharedState;
 use crate::state::replies::{Replies, Ticket};
@@ -42,9 +44,7 @@ pub(crate) struct Shared {
     /// The number of the applier's jobs that replay this node's own log at startup. It is set once
     /// all of them are queued.
     pub(super) replay: OnceLock<u64>,
-    /// Set by a read that waits for the state machine's lock, so that the applier pauses after a
-    /// slow batch.
-    pub(crate) has_waiting_reader: AtomicBool,
+    pub(crate) waiting_reads: WaitingReads,
     /// The number of commands of this node's callers that were committed.
     pub(crate) committed: AtomicU64,
     /// The number of commands of this node's callers that have failed.
@@ -60,6 +60,8 @@ pub(crate) struct Shared {
     comparisons: Mutex<BTreeMap<u64, mpsc::UnboundedSender<Digest>>>,
     /// Set once all threads have ended; an error is the reason of a failure.
     ended: OnceLock<Result<(), String>>,
+    /// Why the node stops, if its state machine is still busy. Calls do not wait for `ended` then.
+    early_reason: OnceLock<String>,
     changed: Notify,
 }
 
@@ -73,7 +75,7 @@ impl Shared {
             runtime: OnceLock::new(),
             state: Arc::default(),
             replay: OnceLock::new(),
-            has_waiting_reader: AtomicBool::new(false),
+            waiting_reads: WaitingReads::default(),
             committed: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             files_checked_at: AtomicU64::new(0),
@@ -82,6 +84,7 @@ impl Shared {
             gathered: Condvar::new(),
             comparisons: Mutex::default(),
             ended: OnceLock::new(),
+            early_reason: OnceLock::new(),
             changed: Notify::new(),
         })
     }
@@ -211,31 +214,53 @@ impl Shared {
     ) -> Result<T, Error> {
         self.until(|| match look() {
             Some(found) => Some(Ok(found)),
-            None => self.stop_reason().map(|why| Err(Error::Stopped(why))),
+            None => self.reason_for_calls().map(|why| Err(Error::Stopped(why))),
         })
         .await
     }
 
-    /// Waits until the applier has done `count` jobs since the start.
-    pub(crate) async fn jobs_done(&self, count: u64) -> Result<(), Error> {
-        self.while_running(|| (self.state.jobs.progress().done >= count).then_some(())).await
+    /// The time at which a call that begins now times out.
+    pub(crate) fn deadline(&self) -> Instant {
+        Instant::now() + self.request_timeout
+    }
+
+    /// As [`Shared::while_running`], and times out at `deadline`. The caller's runtime may have no
+    /// timers, so this relies on the event loop, which turns at least once in a heartbeat interval.
+    pub(crate) async fn before<T>(
+        &self,
+        deadline: Instant,
+        mut look: impl FnMut() -> Option<T>,
+    ) -> Result<T, Error> {
+        self.while_running(|| match look() {
+            Some(found) => Some(Ok(found)),
+            None => (Instant::now() >= deadline).then_some(Err(Error::Timeout)),
+        })
+        .await?
+    }
+
+    /// Waits until the applier has done the jobs that are queued now.
+    pub(crate) async fn queued_jobs_done(&self, deadline: Instant) -> Result<(), Error> {
+        let jobs = &self.state.jobs;
+        let pushed = jobs.progress().pushed;
+        self.before(deadline, || (jobs.progress().done >= pushed).then_some(())).await
     }
 
     /// Waits until the state machine has applied the committed part of this node's own log.
     pub(crate) async fn replayed(&self) -> Result<(), Error> {
         let replay_jobs = self.while_running(|| self.replay.get().copied()).await?;
-        self.jobs_done(replay_jobs).await
+        self.while_running(|| (self.state.jobs.progress().done >= replay_jobs).then_some(())).await
     }
 
     /// Waits until the state machine has every command that any node has acknowledged before.
     pub(crate) async fn barrier(&self) -> Result<(), Error> {
+        let deadline = self.deadline();
         match self.engine.barrier().await {
             Err(Failure::Stopped) => return Err(self.stopped_or_unavailable().await),
             outcome => self.checked(outcome).await?,
         }
-        self.files_check_queued().await?;
+        self.before(deadline, || self.is_state_check_queued().then_some(())).await?;
         // The engine's barrier only shows that those commands are queued for the applier.
-        self.jobs_done(self.state.jobs.progress().pushed).await
+        self.queued_jobs_done(deadline).await
     }
 
     /// The error for a read that was refused as stopped. Basic Paxos also refuses like that on a
@@ -247,19 +272,12 @@ impl Shared {
         outcome.err().unwrap_or(Error::Unavailable)
     }
 
-    /// Waits for `files_checked_at`, so that no read returns data of files that are then refused.
-    async fn files_check_queued(&self) -> Result<(), Error> {
-        if self.files_checked_at.load(SeqCst) == 0 {
-            return Ok(());
-        }
-        let began = Instant::now();
-        let outcome = || {
-            if self.engine.status().applied >= self.files_checked_at.load(SeqCst) {
-                return Some(Ok(()));
-            }
-            (began.elapsed() >= self.request_timeout).then_some(Err(Error::Timeout))
-        };
-        self.while_running(outcome).await?
+    /// Whether the queued jobs settle if the state that this node was started with is the cluster's.
+    /// Until then a read could return data that is later refused or replaced.
+    fn is_state_check_queued(&self) -> bool {
+        let checked_at = self.files_checked_at.load(SeqCst);
+        let are_files_checked = checked_at == 0 || self.engine.status().applied >= checked_at;
+        are_files_checked && !self.state.awaits_founding.load(SeqCst)
     }
 
     /// Converts the engine's failure to the library's error. If the node stops, this waits for the
@@ -280,9 +298,9 @@ impl Shared {
         }
     }
 
-    /// Waits until all threads have ended, and returns the reason as an error.
+    /// Waits until the node has stopped, and returns the reason as an error.
     pub(crate) async fn stop_error(&self) -> Error {
-        Error::Stopped(self.until(|| self.stop_reason()).await)
+        Error::Stopped(self.until(|| self.reason_for_calls()).await)
     }
 
     /// Whether the node has begun to stop. Its threads may still run.
@@ -292,7 +310,18 @@ impl Shared {
 
     /// Why the node has stopped; `None` until all its threads have exited.
     pub(crate) fn stop_reason(&self) -> Option<String> {
-        self.ended.get().map(|ended| ended.clone().err().unwrap_or("it was shut down".to_owned()))
+        self.ended.get().map(|ended| ended.clone().err().unwrap_or(SHUT_DOWN.to_owned()))
+    }
+
+    /// The reason with which calls fail, once the node has stopped.
+    fn reason_for_calls(&self) -> Option<String> {
+        self.stop_reason().or_else(|| self.early_reason.get().cloned())
+    }
+
+    /// Fails all calls of a node whose event loop has ended, while its applier is still busy.
+    pub(crate) fn fail_calls(&self, why: &str) {
+        self.early_reason.get_or_init(|| why.to_owned());
+        self.notify();
     }
 
     pub(crate) async fn ended(&self) -> Result<(), String> {

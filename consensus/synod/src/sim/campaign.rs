@@ -71,6 +71,8 @@ pub(super) fn run(
         summary.backups += setup.counts.backups.get();
         summary.imports += setup.counts.imports.get();
         summary.holds += setup.counts.holds.get();
+        summary.slow_installs += setup.counts.slow_installs.get();
+        summary.failed_installs += setup.counts.failed_installs.get();
     }
     Ok(summary)
 }

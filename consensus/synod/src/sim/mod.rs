@@ -33,6 +33,7 @@ mod files;
 mod libc_hooks;
 mod panics;
 mod probe;
+mod process;
 mod program;
 mod protocols;
 mod reference;

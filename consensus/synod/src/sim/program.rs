@@ -18,6 +18,7 @@ use super::probe::Probe;
 use crate::disk_machine::Storage;
 use crate::encoding::Format;
 use crate::state::applier::Applier;
+use crate::state::initial::InitialState;
 use crate::state::jobs::{Capture, Jobs, Purpose, Restore};
 use crate::state::machine_lock::MachineLock;
 use crate::state::origin::{Origin, StartKind};
@@ -120,6 +121,7 @@ pub(super) trait Instance: Send {
     fn run(&mut self, jobs: &Jobs) -> Result<(), BoxError>;
     fn restore(&mut self, restore: Restore) -> io::Result<()>;
     fn position(&self) -> Position;
+    fn initial_state(&self) -> Option<InitialState>;
     fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError>;
     /// Takes a view, as for a backup.
     fn capture(&mut self) -> Result<Capture, BoxError>;
@@ -160,6 +162,10 @@ impl<S: DiskStateMachine<Command: Debug>> Instance for TypedInstance<S> {
 
     fn position(&self) -> Position {
         self.applier.position()
+    }
+
+    fn initial_state(&self) -> Option<InitialState> {
+        self.applier.initial_state()
     }
 
     fn examine_files(&mut self, start: StartKind) -> Result<Option<Origin>, BoxError> {

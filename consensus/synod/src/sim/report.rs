@@ -26,6 +26,10 @@ pub struct Summary {
     pub imports: u64,
     /// How often back pressure has held a command back.
     pub holds: u64,
+    /// The number of peers' snapshots whose installation was delayed.
+    pub slow_installs: u64,
+    /// The number of delayed installations that were made to fail.
+    pub failed_installs: u64,
 }
 
 impl fmt::Display for Summary {

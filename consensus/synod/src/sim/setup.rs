@@ -44,6 +44,8 @@ pub(super) struct RunCounts {
     pub(super) backups: Cell<u64>,
     pub(super) imports: Cell<u64>,
     pub(super) holds: Cell<u64>,
+    pub(super) slow_installs: Cell<u64>,
+    pub(super) failed_installs: Cell<u64>,
 }
 
 impl Setup {
@@ -60,7 +62,10 @@ impl Setup {
         };
         // A node's files and its version belong to its ID, and not to its simulated disk. A fault
         // that wipes or replaces the disk would not affect them, so such faults are left out.
-        let keeps_disks = setup.older.is_some() || self.present.storage == Storage::Files;
+        // They could also found a second history, with another initial state than the model has.
+        let keeps_disks = setup.older.is_some()
+            || self.present.storage == Storage::Files
+            || setup.varies_initial_state();
         let is_left_out = |kind: &FaultKind| match kind {
             Byzantine | OlderRelease => true,
             // The simulator copies a process by repeating its run, which a user's state machine may
@@ -85,6 +90,11 @@ impl Setup {
     /// Whether the run's first node starts on existing data, if it is the only founder.
     pub(super) fn can_import(&self) -> bool {
         self.present.storage == Storage::Files && self.older.is_none()
+    }
+
+    /// Whether the processes of this run may start with different states in memory.
+    pub(super) fn varies_initial_state(&self) -> bool {
+        self.seed % 5 == 2 && self.present.storage == Storage::Memory && self.older.is_none()
     }
 
     /// A new state machine of the present version that has restored a snapshot of `original`.

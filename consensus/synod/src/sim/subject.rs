@@ -1,6 +1,6 @@
 //! An application as the simulator's subject: its clients, which also repeat requests.
 
-use std::cell::RefCell;
+use std::cell::{Cell, RefCell};
 use std::fmt;
 use std::rc::Rc;
 
@@ -14,11 +14,13 @@ use synod_sim::subject::{RecordOf, Route, Start, Subject};
 use synod_sim::swarm::{Changes, WORKLOADS};
 use synod_sim::world::Plan;
 
+use super::process::SharedRunState;
 use super::program::{Generator, Program};
 use super::reference::{Reference, describe};
-use super::replica::{CheckedMachine, Response, SharedRunState};
+use super::replica::{CheckedMachine, Response};
 use super::report::FailureKind;
 use super::setup::Setup;
+use super::slowness::InstallFaults;
 use crate::RequestId;
 use crate::state::payload::GroupBuilder;
 
@@ -116,7 +118,11 @@ impl Subject for MachineSubject {
         // Changes that go directly to the protocol bypass the node, which prepares the copy.
         let uses_node = plan.changes == Changes::Requested || !plan.changes_members();
         let mut imported = Vec::new();
-        if setup.can_import() && plan.nodes == 1 && uses_node {
+        // A protocol without membership may lack the read barrier that precedes a publication.
+        let varies_initial_state =
+            setup.varies_initial_state() && plan.properties().changes_members;
+        let imports_files = setup.can_import() && plan.nodes == 1 && uses_node;
+        if imports_files || varies_initial_state {
             let mut rng = Rng::new(setup.seed);
             imported.resize_with(IMPORTED_COMMANDS, || commands(&mut rng).0);
         }
@@ -128,6 +134,9 @@ impl Subject for MachineSubject {
                 published: RefCell::new(0),
                 imported: RefCell::new(imported),
                 notices: RefCell::default(),
+                varies_initial_state,
+                is_founded: Cell::new(false),
+                install_faults: InstallFaults::of(plan),
             }),
             founders: if setup.present.level > 0 { plan.nodes as usize } else { 0 },
             commands,

@@ -12,6 +12,7 @@ use std::sync::Arc;
 use synod_core::mutant;
 
 use super::batch;
+use super::initial::InitialState;
 use super::install::install_checked;
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::machine_lock::MachineLock;
@@ -62,6 +63,20 @@ impl<S: DiskStateMachine> Applier<S> {
 
     pub(crate) fn position(&self) -> Position {
         self.applied.position
+    }
+
+    /// The value that a state machine in memory was started with. Call it before the first job.
+    pub(crate) fn initial_state(&self) -> Option<InitialState> {
+        if !S::IS_IN_MEMORY {
+            return None;
+        }
+        let initial = self.machine.write(InitialState::of);
+        initial.inspect_err(|error| tracing::warn!(%error, "cannot copy the initial state")).ok()
+    }
+
+    fn initialize(&self, initial: &InitialState) -> Result<(), BoxError> {
+        mutant!(KeepsOwnInitialState => return Ok(()));
+        self.machine.write(|machine| initial.impose_on(machine))
     }
 
     /// Whether the state machine has files that belong to no cluster yet.
@@ -144,6 +159,7 @@ impl<S: DiskStateMachine> Applier<S> {
             Some(Job::Apply(committed)) => self.skip(committed)?,
             Some(Job::Restore(restore)) => self.restore(*restore)?,
             Some(Job::CheckOrigin(origin)) => self.check_origin(origin)?,
+            Some(Job::Initialize(initial)) => self.initialize(&initial)?,
             Some(Job::Capture(purpose, then)) => then(self.capture(purpose)?),
             // Every command in the files was committed before this start, so the log must have
             // reached the last of them by now.

@@ -9,6 +9,7 @@ use std::sync::atomic::{AtomicUsize, Ordering::Relaxed};
 
 use parking_lot::{Condvar, Mutex};
 
+use super::initial::InitialState;
 use super::origin::Origin;
 use super::payload::Commands;
 use super::replies::Replies;
@@ -66,6 +67,8 @@ pub(crate) enum Job {
     Restore(Box<Restore>),
     /// A member has published this origin. Files that belong to no cluster yet must match it.
     CheckOrigin(Origin),
+    /// A state machine in memory must begin with this state.
+    Initialize(InitialState),
     /// Captures the state, and passes it to the function on the applier's thread.
     Capture(Purpose, Box<dyn FnOnce(Result<Capture, String>) + Send>),
     /// The jobs so far have all commands that were committed before this node started.

@@ -34,9 +34,14 @@ impl<S: 'static> MachineLock<S> {
         change(&mut self.machine.write())
     }
 
-    /// Whether the applier holds the lock, or waits for it.
-    pub(crate) fn has_writer(&self) -> bool {
-        self.machine.is_locked_exclusive()
+    /// As [`MachineLock::read`], but returns `None` instead of blocking.
+    pub(crate) fn try_read<R>(&self, query: impl FnOnce(&S) -> R) -> Option<R> {
+        let machine = self.machine.try_read()?;
+        let _turn = match &self.readers {
+            Some(readers) => Some(readers.try_lock()?),
+            None => None,
+        };
+        Some(query(&machine))
     }
 }
 

@@ -17,6 +17,10 @@ synod_core::mutants! {
     SkipsInitialState,
     /// A peer's notice of congestion holds commands back permanently.
     CongestionNeverEnds,
+    /// A node counts as caught up while its state machine still installs a snapshot.
+    ReportsLogAsProgress,
+    /// A state in memory keeps the value that its process was started with.
+    KeepsOwnInitialState,
 }
 
 thread_local! {

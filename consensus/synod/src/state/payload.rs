@@ -25,7 +25,8 @@ pub(crate) enum Header {
     /// As `Apply`, for a command with a request ID.
     ApplyOnce(RequestId),
     Noop,
-    /// Sets the attributes of the member with this ID.
+    /// Sets the attributes of the member with this ID. An [initial state](super::initial) may
+    /// follow.
     Publish(u64, Attributes),
     /// Deletes the attributes of the member with this ID.
     Forget(u64),

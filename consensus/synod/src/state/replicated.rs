@@ -4,7 +4,7 @@
 use std::collections::BTreeMap;
 use std::io;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering::Relaxed};
+use std::sync::atomic::{AtomicBool, Ordering::Relaxed, Ordering::SeqCst};
 use std::sync::mpsc::{Receiver, sync_channel};
 use std::time::Duration;
 
@@ -15,8 +15,9 @@ use synod_core::{
     Audience, Command, Frozen, Index, Level, Lineage, Machine, Managed, MemberAttributes,
     NodeCommand, NodeId, ReadJob, SnapshotRef, Time, Tuning, Wire, mutant,
 };
-use synod_node::Application;
+use synod_node::{Application, MachineProgress};
 
+use super::initial::{INITIAL_STATE_BYTES_MAX, InitialState};
 use super::jobs::{Capture, CommittedProposal, Job, Jobs, Purpose, Restore};
 use super::mutants::Mutant;
 use super::origin::{Origin, StartKind};
@@ -59,6 +60,8 @@ pub(crate) struct SharedState {
     /// Whether the cluster has switched from postcard, the format of Synod 0.2, to the *named*
     /// format, which stores the names of fields.
     pub(crate) is_named: AtomicBool,
+    /// Whether the state is in memory, and the log has yet to [found](super::initial) it.
+    pub(crate) awaits_founding: AtomicBool,
 }
 
 /// What is known about failed attempts to take a snapshot.
@@ -110,15 +113,17 @@ pub(crate) struct Replicated {
     named_from: Index,
     /// Whether the log has shown a member that is not a founder.
     has_added_member: bool,
-    /// Whether a snapshot exists or was requested, which records that the state machine has files.
-    has_recorded_files: bool,
+    /// Whether a snapshot exists or was requested.
+    has_first_snapshot: bool,
+    /// The value with which this node would [found](super::initial) a state in memory.
+    initial: Option<InitialState>,
     /// The application's feature level in use.
     level: u64,
     /// The position of the last proposal.
     last: Position,
     storage: Storage,
     /// Whether an early snapshot is wanted: to replace one that duplicates the state machine's
-    /// files, to record that it has files, or to replace data in the postcard format.
+    /// files, to have a first snapshot, or to replace data in the postcard format.
     wants_snapshot: bool,
     /// The number of jobs that are done once the applier has restored the last snapshot.
     restoring: u64,
@@ -131,7 +136,9 @@ impl Replicated {
         shared: Arc<SharedState>,
         host: Arc<dyn StateHost>,
         storage: Storage,
+        initial: Option<InitialState>,
     ) -> Replicated {
+        shared.awaits_founding.store(storage == Storage::Memory, SeqCst);
         Replicated {
             shared,
             host,
@@ -140,7 +147,8 @@ impl Replicated {
             has_postcard: false,
             named_from: Index::ZERO,
             has_added_member: false,
-            has_recorded_files: false,
+            has_first_snapshot: false,
+            initial,
             level: 0,
             last: Position::default(),
             storage,
@@ -161,17 +169,51 @@ impl Replicated {
         self.host.examine_files(start)
     }
 
-    /// Stores a member's attributes, and follows the rules for [origins](super::origin).
-    fn publish(&mut self, id: u64, member: MemberAttributes) {
-        // The address of a new member is committed before the configuration that adds it.
-        self.has_added_member |= !member.has_started();
+    /// Stores a member's attributes, and follows the rules for [origins](super::origin) and
+    /// [initial states](super::initial).
+    fn publish(&mut self, id: u64, member: MemberAttributes, initial: Option<InitialState>) {
+        if !member.has_started() {
+            // The address of a new member is committed before the configuration that adds it.
+            self.has_added_member = true;
+            if self.storage == Storage::Memory {
+                self.want_first_snapshot();
+            }
+        } else if self.shared.awaits_founding.load(SeqCst) {
+            self.found(initial);
+        }
         if let Some(origin) = Origin::published_by(&member) {
             self.shared.jobs.push(Job::CheckOrigin(origin));
             // Without a snapshot, a restart could not tell new files from the right files.
-            self.wants_snapshot |= !self.has_recorded_files;
-            self.has_recorded_files = true;
+            self.want_first_snapshot();
         }
         self.change_members(|all| _ = all.insert(id, member));
+    }
+
+    fn want_first_snapshot(&mut self) {
+        self.wants_snapshot |= !self.has_first_snapshot;
+        self.has_first_snapshot = true;
+    }
+
+    /// Founds a state in memory with the body of the first publication.
+    fn found(&mut self, initial: Option<InitialState>) {
+        if !matches!(initial, Some(InitialState::Copy(_))) {
+            self.want_first_snapshot();
+        }
+        if let Some(initial) = initial {
+            self.shared.jobs.push(Job::Initialize(initial));
+        }
+        self.end_founding();
+    }
+
+    /// From now on no publication changes the state.
+    fn end_founding(&mut self) {
+        self.initial = None;
+        self.shared.awaits_founding.store(false, SeqCst);
+    }
+
+    /// Whether the applier has yet to finish the last restore.
+    fn is_restoring(&self) -> bool {
+        self.shared.jobs.progress().done < self.restoring
     }
 
     fn is_named(&self) -> bool {
@@ -183,6 +225,8 @@ impl Replicated {
     /// The postcard format has no field names, so a program with changed types would misread it. A
     /// snapshot therefore replaces such data as soon as all nodes know the named format.
     fn use_format(&mut self, format: Format) {
+        // Release 0.2 may commit a command before any publication, which must not undo it.
+        self.end_founding();
         if format == Format::Postcard {
             self.has_postcard = true;
             return;
@@ -272,7 +316,13 @@ impl Machine for Replicated {
             _ => self.lineage.add_command(at, logged),
         }
         match header {
-            Header::Publish(id, member) => self.publish(id, member.into()),
+            Header::Publish(id, member) => {
+                let initial = postcard::from_bytes(&body).ok();
+                if initial.is_none() && !body.is_empty() {
+                    return Receipt::Unknown;
+                }
+                self.publish(id, member.into(), initial);
+            }
             Header::Forget(id) => self.change_members(|all| _ = all.remove(&id)),
             Header::Compare(number) => {
                 self.use_format(Format::Named);
@@ -318,13 +368,20 @@ impl Machine for Replicated {
         let level = applied.level;
         let members: BTreeMap<u64, MemberAttributes> =
             cluster.members.into_iter().map(|(id, member)| (id, member.into())).collect();
-        self.has_recorded_files = applied.position != Position::default();
+        self.has_first_snapshot = applied.position != Position::default();
+        let is_founded = cluster.is_named || members.values().any(MemberAttributes::has_started);
+        if !is_founded && self.initial.is_some() {
+            self.initial = state.peek_rest(INITIAL_STATE_BYTES_MAX)?.map(InitialState::Copy);
+        }
         self.host.restore(Restore {
             index: source.at.0,
             applied,
             state: has_state.then_some(state),
             origins: members.values().filter_map(Origin::published_by).collect(),
         })?;
+        if is_founded {
+            self.end_founding();
+        }
         self.lineage = lineage.into();
         self.level = level;
         self.shared.is_named.store(cluster.is_named, Relaxed);
@@ -371,8 +428,8 @@ impl Tuning for Replicated {
     }
 
     fn obsolete_log(&self) -> Index {
-        // The founders' files may have held data, which a new member can get only from a copy.
-        let needs_copy = self.storage == Storage::Files && self.has_added_member;
+        // The founders' state may have held data, which a new member can get only from a copy.
+        let needs_copy = self.has_added_member;
         mutant!(NewMemberReplaysLog => let needs_copy = false);
         if needs_copy { self.named_from.max(Index(1)) } else { self.named_from }
     }
@@ -390,8 +447,7 @@ impl Tuning for Replicated {
     /// Postpones snapshots while they are paused, and during a restore. The snapshot thread would
     /// wait until the restore ends, and could not do its other work.
     fn log_need(&self) -> LogNeed {
-        let is_restoring = self.shared.jobs.progress().done < self.restoring;
-        if is_restoring || self.shared.snapshots.lock().is_paused {
+        if self.is_restoring() || self.shared.snapshots.lock().is_paused {
             LogNeed::LastCopy
         } else {
             LogNeed::None
@@ -404,6 +460,21 @@ impl Application for Replicated {
 
     fn with_state<R>(&mut self, work: impl FnOnce(&mut Self) -> R) -> R {
         work(self)
+    }
+
+    fn progress(&self, delivered: Index) -> Option<MachineProgress> {
+        let jobs = self.shared.jobs.progress();
+        let is_idle = jobs.done == jobs.pushed;
+        mutant!(ReportsLogAsProgress => let is_idle = true);
+        if is_idle {
+            return Some(MachineProgress { applied: delivered.0, is_installing: false });
+        }
+        Some(MachineProgress { applied: jobs.applied, is_installing: self.is_restoring() })
+    }
+
+    fn publication(&self, me: NodeId, attributes: MemberAttributes) -> Bytes {
+        let body = self.initial.as_ref().map(InitialState::to_bytes).unwrap_or_default();
+        Header::Publish(me.0, attributes.into()).with(&body)
     }
 }
 

@@ -1,10 +1,12 @@
 //! The replies to a group of commands, on their way to the futures that wait for them.
 
 use std::any::Any;
-use std::sync::Arc;
+use std::collections::VecDeque;
+use std::sync::{Arc, Weak};
 use std::task::{Context, Poll, Waker};
 
 use parking_lot::Mutex;
+use synod_core::Time;
 
 use crate::Error;
 
@@ -71,6 +73,41 @@ impl Replies {
 impl Drop for Replies {
     fn drop(&mut self) {
         self.end(Outcome::Stopped);
+    }
+}
+
+/// The deadlines of groups whose callers may still wait, in ascending order. Dropping this means that
+/// the node has stopped, also for a group that a busy applier holds.
+#[derive(Default)]
+pub(crate) struct ReplyDeadlines(VecDeque<(Time, Weak<Mutex<Outcome>>)>);
+
+impl ReplyDeadlines {
+    pub(crate) fn add(&mut self, deadline: Time, replies: &Replies) {
+        let place = self.0.partition_point(|(other, _)| *other <= deadline);
+        self.0.insert(place, (deadline, Arc::downgrade(&replies.0)));
+    }
+
+    /// Fails the groups whose time is over, and returns the next deadline.
+    pub(crate) fn expire(&mut self, now: Time) -> Option<Time> {
+        while let Some((deadline, outcome)) = self.0.front() {
+            if let Some(outcome) = outcome.upgrade() {
+                if *deadline <= now {
+                    Replies(outcome).fail(Error::Timeout);
+                } else if matches!(*outcome.lock(), Outcome::Waiting(_)) {
+                    return Some(*deadline);
+                }
+            }
+            self.0.pop_front();
+        }
+        None
+    }
+}
+
+impl Drop for ReplyDeadlines {
+    fn drop(&mut self) {
+        for outcome in self.0.iter().filter_map(|(_, outcome)| outcome.upgrade()) {
+            Replies(outcome).end(Outcome::Stopped);
+        }
     }
 }
 

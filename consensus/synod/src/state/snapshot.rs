@@ -125,6 +125,16 @@ pub(crate) struct SnapshotReader {
     pub(crate) error: Option<io::Error>,
 }
 
+impl SnapshotReader {
+    /// Returns the unread bytes without consuming them, unless they are more than `bytes_max`.
+    pub(super) fn peek_rest(&self, bytes_max: usize) -> io::Result<Option<Vec<u8>>> {
+        if self.snapshot.bytes - self.offset > bytes_max as u64 {
+            return Ok(None);
+        }
+        Ok(Some(self.snapshot.read(self.offset, bytes_max)?.into()))
+    }
+}
+
 impl Read for SnapshotReader {
     fn read(&mut self, buffer: &mut [u8]) -> io::Result<usize> {
         let length = (self.snapshot.bytes - self.offset).min(buffer.len() as u64) as usize;

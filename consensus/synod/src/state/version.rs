@@ -1,6 +1,7 @@
 //! The version of the application that a member runs, which it publishes in place of a name.
 
 use synod_core::MemberAttributes;
+use synod_node::MachineProgress;
 
 /// The version of a member's program. Both numbers are zero for a node of Synod 0.2, whose name is
 /// its ID.
@@ -17,7 +18,7 @@ impl Version {
     /// The name that this member publishes. Nodes of other releases parse it, so its words must
     /// never change.
     pub(crate) fn name(self) -> String {
-        format!("level={} build={}", self.level, self.build)
+        format!("level={} build={} {}", self.level, self.build, MachineProgress::ANNOUNCEMENT)
     }
 
     /// Parses a member's name. Returns `None` for a member that has not started, or was removed.
@@ -37,12 +38,12 @@ impl Version {
 mod tests {
     use super::*;
 
-    /// A version is published with the name that release 0.3 writes and reads.
+    /// A version is published with the words that release 0.3 writes and reads.
     #[test]
     fn the_published_name_never_changes() {
         let version = Version { level: 12, build: 34 };
         let name = "level=12 build=34";
-        assert_eq!(version.name(), name);
+        assert_eq!(version.name(), format!("{name} reports=progress"));
 
         let urls = vec!["http://a:7001".to_owned()];
         let member =

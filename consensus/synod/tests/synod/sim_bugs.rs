@@ -86,6 +86,7 @@ fn correct_files_pass_under_every_protocol() {
         upgrade(0).seeds(1..=seeds).check(),
     ];
     assert!(summaries.iter().all(|it| it.commands > 1000 && it.faults > 10), "{summaries:?}");
+    assert!(summaries.iter().any(|it| it.slow_installs > 0), "{summaries:?}");
 }
 
 #[test]
@@ -95,17 +96,27 @@ fn files_that_do_not_survive_a_crash() {
     finds(ledger(Bug::WritesInPlace).run(), FailureKind::NotCrashSafe, "do not open");
 }
 
+/// A node whose installation has failed restarts, and gets the right state.
+#[test]
+fn a_failed_install_harms_nothing() {
+    let has_failure = |seed| ledger(Bug::None).seed(seed).check().failed_installs > 0;
+    assert!((10..=400).any(has_failure));
+}
+
 #[test]
 fn a_dependence_on_the_batches() {
     finds(ledger(Bug::CountsBatches).run(), FailureKind::Divergence, "differ");
 }
 
+fn sum() -> Simulation<Old> {
+    Simulation::new(Old::default, |rng| OldCommand::Add { amount: rng.below(9) as i64 })
+}
+
 fn upgrade(fee: i64) -> Simulation<New> {
-    let old = Simulation::new(Old::default, |rng| OldCommand::Add { amount: rng.below(9) as i64 });
     let new = Simulation::new(New::default, move |rng| {
         if rng.chance(0.2) { NewCommand::Negate } else { NewCommand::Add { amount: 3, fee } }
     });
-    new.upgrade_from(old)
+    new.upgrade_from(sum())
 }
 
 #[test]
@@ -119,8 +130,10 @@ fn every_mutant_of_the_applier() {
         Mutant::activate(Some(*mutant));
         let outcome = match mutant {
             Mutant::IgnoresFeatureLevels => upgrade(0).run(),
-            // Few seeds find this one, so the search begins at the first that is known to.
+            // Few seeds find these, so each search begins at the first that is known to.
             Mutant::NewMemberReplaysLog => ledger(Bug::None).seeds(37..=200).run(),
+            Mutant::ReportsLogAsProgress => ledger(Bug::None).seeds(25..=400).run(),
+            Mutant::KeepsOwnInitialState => sum().seeds(22..=200).run(),
             _ => ledger(Bug::None).seeds(1..=200).run(),
         };
         let failure = outcome.expect_err(mutant.name());

@@ -1,0 +1,180 @@
+//! A node whose state machine is busy: it gets no vote, and its calls neither block nor hang.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering::SeqCst};
+use std::time::Duration;
+
+use synod::{BoxError, Config, Error, ErrorKind, Node, StateMachine};
+
+use crate::site::{Site, fails_with, until};
+
+const TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Holds a thread for as long as a test wants.
+#[derive(Default)]
+struct Gate {
+    is_closed: AtomicBool,
+    has_held: AtomicBool,
+}
+
+impl Gate {
+    fn pass(&self) {
+        while self.is_closed.load(SeqCst) {
+            self.has_held.store(true, SeqCst);
+            std::thread::sleep(Duration::from_millis(5));
+        }
+    }
+
+    fn close(&self) {
+        self.is_closed.store(true, SeqCst);
+    }
+
+    fn open(&self) {
+        self.is_closed.store(false, SeqCst);
+    }
+
+    async fn holds(&self) {
+        until(async || self.has_held.load(SeqCst)).await;
+    }
+}
+
+/// Counts commands behind a gate. The cell makes it not `Sync`, so its readers take turns.
+struct Counter(std::cell::Cell<u64>, Arc<Gate>);
+
+impl StateMachine for Counter {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, (): ()) {
+        self.1.pass();
+        self.0.update(|count| count + 1);
+    }
+
+    fn snapshot(&self) -> Vec<u8> {
+        synod::encode(&self.0)
+    }
+
+    fn restore(&mut self, snapshot: &[u8]) -> Result<(), BoxError> {
+        self.1.pass();
+        self.0 = synod::decode(snapshot)?;
+        Ok(())
+    }
+}
+
+async fn start(config: Config, gate: &Arc<Gate>) -> Node<Counter> {
+    Node::start(config, Counter(0.into(), gate.clone())).await.unwrap()
+}
+
+async fn start_ready(config: Config, gate: &Arc<Gate>) -> Node<Counter> {
+    let node = start(config, gate).await;
+    until(async || node.ready().await.is_ok()).await;
+    node
+}
+
+fn voters(node: &Node<Counter>) -> usize {
+    node.status().members.iter().filter(|member| !member.is_learner).count()
+}
+
+/// A node that joins stays a learner, and is not ready, until it has installed its copy.
+#[tokio::test]
+async fn a_learner_gets_its_vote_after_its_install() {
+    let site = Site::with_founders(1);
+    let first = start(site.config(1).accept_joins(), &Arc::default()).await;
+    first.propose(()).await.unwrap();
+    let gate = Arc::<Gate>::default();
+    gate.close();
+    let config = Config::join(site.1.path().join("new"), &site.0[1], [&site.0[0]])
+        .cluster_name(site.1.path().to_string_lossy())
+        .request_timeout(TIMEOUT);
+    let second = start(config, &gate).await;
+    gate.holds().await;
+
+    // These timeouts also give an automatic promotion its time.
+    assert_eq!(second.ready().await, Err(Error::Timeout));
+    assert_eq!(second.read(|_| ()).await.unwrap_err().kind(), ErrorKind::Retry);
+    assert_eq!(second.backup_stale(site.1.path().join("backup")).await, Err(Error::Timeout));
+    fails_with(first.promote(second.status().id).await, &["not caught up"]);
+    until(async || first.followers().await[0].receives_snapshot).await;
+    assert!(first.followers().await[0].lag > 0);
+    assert_eq!(voters(&first), 1);
+
+    gate.open();
+    until(async || second.ready().await.is_ok() && voters(&first) == 2).await;
+    assert_eq!(second.read_stale(|counter| counter.0.get()), 1);
+}
+
+/// A member with the whole log, whose state machine lags, is neither promoted nor left alone.
+#[tokio::test]
+async fn changes_wait_for_a_state_machine_that_lags() {
+    let site = Site::with_founders(1);
+    let first = start_ready(site.config(1).leader_priority(1), &Arc::default()).await;
+    first.add_learner(2, &site.0[1]).await.unwrap();
+    let gate = Arc::<Gate>::default();
+    let _second = start_ready(site.second(), &gate).await;
+    // A member must have been connected for five seconds before a removal relies on it.
+    let connected = tokio::time::sleep(Duration::from_secs(5));
+
+    gate.close();
+    first.propose(()).await.unwrap();
+    fails_with(first.promote(2).await, &["not caught up"]);
+    gate.open();
+    until(async || first.promote(2).await.is_ok()).await;
+
+    connected.await;
+    until(async || first.status().leader == Some(1)).await;
+    gate.close();
+    first.propose(()).await.unwrap();
+    fails_with(first.remove(1).await, &["no quorum would remain"]);
+    gate.open();
+    until(async || first.demote(1).await.is_ok()).await;
+}
+
+/// A command and a read time out behind an `apply` that hangs.
+#[tokio::test]
+async fn calls_time_out_behind_a_busy_state_machine() {
+    let site = Site::with_founders(1);
+    let gate = Arc::<Gate>::default();
+    let node = start_ready(site.config(1).request_timeout(TIMEOUT), &gate).await;
+    gate.close();
+    assert_eq!(node.propose(()).await, Err(Error::Timeout));
+    gate.holds().await;
+    assert_eq!(node.read(|_| ()).await, Err(Error::Timeout));
+    gate.open();
+    until(async || node.read(|counter| counter.0.get()).await == Ok(1)).await;
+}
+
+/// A read that finds the state machine locked leaves its thread to other futures.
+#[tokio::test]
+async fn a_read_does_not_block_its_runtime() {
+    let site = Site::with_founders(1);
+    let gate = Arc::<Gate>::default();
+    let node = start_ready(site.config(1), &gate).await;
+    gate.close();
+    let reader = node.clone();
+    let query = std::thread::spawn(move || reader.read_stale(|counter| counter.1.pass()));
+    gate.holds().await;
+    let mut read = std::pin::pin!(node.read(|counter| counter.0.get()));
+    assert!(tokio::time::timeout(TIMEOUT / 2, &mut read).await.is_err());
+    gate.open();
+    assert_eq!(read.await, Ok(0));
+    query.join().unwrap();
+}
+
+/// A shutdown sends a command's caller to another node, even before `apply` has returned.
+#[tokio::test]
+async fn a_command_in_flight_at_a_shutdown_may_be_retried() {
+    let site = Site::with_founders(1);
+    let gate = Arc::<Gate>::default();
+    let node = start_ready(site.config(1), &gate).await;
+    gate.close();
+    let command = node.propose(());
+    gate.holds().await;
+    let caller = async {
+        let outcome = command.await;
+        gate.open();
+        outcome.unwrap_err()
+    };
+    let (stopped, error) = tokio::join!(node.shutdown(), caller);
+    assert_eq!(stopped, Ok(()));
+    assert!(matches!(error, Error::Stopped(_)) && error.kind() == ErrorKind::Retry, "{error}");
+}
