@@ -8,7 +8,7 @@ use synod::{Node, StateMachine};
 
 use crate::site::{Site, fails_with, until, usual_snapshot};
 
-/// Keeps its commands. Each `BUILD` counts as another program.
+/// Keeps its commands. Each `BUILD` counts as another program. Build 3 has a bug, and keeps none.
 #[derive(Serialize, Deserialize)]
 struct Journal<C, const BUILD: u8 = 0>(Vec<C>);
 
@@ -19,7 +19,9 @@ impl<C: Serialize + DeserializeOwned + Send + 'static, const BUILD: u8> StateMac
     type Reply = ();
 
     fn apply(&mut self, command: C) {
-        self.0.push(command);
+        if BUILD != 3 {
+            self.0.push(command);
+        }
     }
 
     usual_snapshot!();
@@ -71,18 +73,23 @@ struct Settings {
     values: HashMap<String, u32>,
 }
 
+/// Runs build 1 beside another build, and returns whether their states compare as different.
+async fn differs_from_build<const BUILD: u8>() -> bool {
+    let settings = || Settings { values: (0..20).map(|key| (key.to_string(), key)).collect() };
+    let site = Site::with_founders(2);
+    let old = Node::start(site.config(1), Journal::<Settings, 1>(Vec::new())).await.unwrap();
+    let new = Node::start(site.config(2), Journal::<Settings, BUILD>(Vec::new())).await.unwrap();
+    until(async || old.read(|_| ()).await.is_ok()).await;
+    new.propose(settings()).await.unwrap();
+    old.propose(settings()).await.unwrap();
+
+    let comparison = new.compare_states().await.unwrap();
+    assert_eq!(comparison.digests.len(), 2);
+    comparison.differs()
+}
+
 #[tokio::test]
 async fn flattened_hash_maps_are_equal_in_a_deployment_and_in_a_comparison() {
-    let settings = || Settings { values: (0..20).map(|key| (key.to_string(), key)).collect() };
-    for (initial, differs) in [(vec![], false), (vec![settings()], true)] {
-        let site = Site::with_founders(2);
-        let old = Node::start(site.config(1), Journal::<Settings, 1>(Vec::new())).await.unwrap();
-        let new = Node::start(site.config(2), Journal::<Settings, 2>(initial)).await.unwrap();
-        until(async || old.read(|_| ()).await.is_ok()).await;
-        new.propose(settings()).await.unwrap();
-        old.propose(settings()).await.unwrap();
-
-        let comparison = new.compare_states().await.unwrap();
-        assert_eq!((comparison.digests.len(), comparison.differs()), (2, differs));
-    }
+    assert!(!differs_from_build::<2>().await);
+    assert!(differs_from_build::<3>().await);
 }

@@ -84,6 +84,19 @@ async fn an_unreadable_snapshot_or_reply_loses_nothing() {
     );
 }
 
+/// It reads the snapshots of `Old`, but not its commands.
+#[derive(Serialize, Deserialize)]
+struct OtherCommands(i64);
+
+impl StateMachine for OtherCommands {
+    type Command = ();
+    type Reply = ();
+
+    fn apply(&mut self, (): ()) {}
+
+    usual_snapshot!();
+}
+
 #[tokio::test]
 async fn the_start_reports_what_the_program_cannot_read() {
     let site = Site::with_founders(3);
@@ -93,6 +106,10 @@ async fn the_start_reports_what_the_program_cannot_read() {
     drop(nodes);
     fails_with(
         Node::start(site.config(1), WriteOnly(0)).await,
+        &["WriteOnly", "initial state", "not written yet"],
+    );
+    fails_with(
+        Node::start(site.config(1), OtherCommands(0)).await,
         &["cannot decode a `()`", "serde(default)"],
     );
     fails_with(
