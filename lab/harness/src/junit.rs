@@ -7,26 +7,30 @@ use std::time::Duration;
 use anyhow::Context;
 
 /// One run.
-pub(crate) struct Case {
-    pub(crate) name: String,
-    pub(crate) duration: Duration,
+pub struct Case {
+    /// The name of the test case.
+    pub name: String,
+    /// How long the run took.
+    pub duration: Duration,
     /// `None` for a valid run.
-    pub(crate) problem: Option<Problem>,
+    pub problem: Option<Problem>,
     /// The report of the run.
-    pub(crate) output: String,
+    pub output: String,
 }
 
 /// Why a run has not passed.
-pub(crate) struct Problem {
+pub struct Problem {
     /// An invalid run is a failure. Other runs are errors: a CI system would show a skipped test as
     /// a success.
-    pub(crate) is_failure: bool,
-    pub(crate) class: &'static str,
-    pub(crate) message: String,
+    pub is_failure: bool,
+    /// The kind of problem, for the attribute `type`.
+    pub class: &'static str,
+    /// The problem in one sentence.
+    pub message: String,
 }
 
 /// Writes the report of a suite.
-pub(crate) fn write(path: &Path, suite: &str, cases: &[Case]) -> anyhow::Result<()> {
+pub fn write(path: &Path, suite: &str, cases: &[Case]) -> anyhow::Result<()> {
     let directory = path.parent().unwrap_or(path);
     std::fs::create_dir_all(directory)
         .and_then(|()| std::fs::write(path, document(suite, cases)))

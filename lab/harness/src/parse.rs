@@ -27,7 +27,8 @@ pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     }
 }
 
-pub(crate) fn positive_seconds(text: &str) -> Result<Duration, String> {
+/// Parses a number of seconds that is not zero.
+pub fn positive_seconds(text: &str) -> Result<Duration, String> {
     Some(seconds(text)?)
         .filter(|time| !time.is_zero())
         .ok_or_else(|| "expected at least 0.001 seconds".to_owned())

@@ -7,14 +7,16 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use anyhow::Context;
 
-pub(crate) struct Store {
+/// The results of one subject.
+pub struct Store {
     root: PathBuf,
     subject: String,
     next: AtomicU64,
 }
 
 impl Store {
-    pub(crate) fn open(root: &Path, subject: &str) -> anyhow::Result<Store> {
+    /// Opens or creates the directory `root/subject`.
+    pub fn open(root: &Path, subject: &str) -> anyhow::Result<Store> {
         let directory = root.join(subject);
         let entries = fs::create_dir_all(&directory).and_then(|()| fs::read_dir(&directory));
         let entries = entries.with_context(|| cannot_create(&directory))?;
@@ -27,7 +29,7 @@ impl Store {
     }
 
     /// Creates the directory of a run. Other processes may use the same store.
-    pub(crate) fn create_run(&self) -> anyhow::Result<PathBuf> {
+    pub fn create_run(&self) -> anyhow::Result<PathBuf> {
         loop {
             let number = self.next.fetch_add(1, Ordering::Relaxed);
             let directory = self.root.join(&self.subject).join(format!("{number:04}"));
@@ -42,7 +44,7 @@ impl Store {
 
     /// Points `latest` at a run. The link is a convenience, so a file system without links is no
     /// error.
-    pub(crate) fn link_latest(&self, run: &Path) {
+    pub fn link_latest(&self, run: &Path) {
         let link = self.root.join("latest");
         if link.is_symlink() {
             _ = fs::remove_file(&link);
