@@ -10,6 +10,7 @@ use clap::error::{ContextKind, ContextValue, ErrorKind};
 const LAB_COMMANDS: &[&str] = &[
     "simulate",
     "test",
+    "test-client",
     "check",
     "bench",
     "generals",

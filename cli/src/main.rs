@@ -58,6 +58,8 @@ enum Command {
     #[cfg(feature = "lab")]
     Test(Box<synod_harness::Args>),
     #[cfg(feature = "lab")]
+    TestClient(synod_test_client::Args),
+    #[cfg(feature = "lab")]
     Play(synod_play::Options),
     #[cfg(feature = "lab")]
     Tour(synod_claims::tour::Options),
@@ -225,6 +227,8 @@ fn main() -> ExitCode {
         Command::Simulate(options) => synod_simulate::run(&options),
         #[cfg(feature = "lab")]
         Command::Test(args) => synod_harness::run(&args),
+        #[cfg(feature = "lab")]
+        Command::TestClient(args) => synod_test_client::run(&args),
         #[cfg(feature = "lab")]
         Command::Play(options) => synod_play::run(&options),
         #[cfg(feature = "lab")]

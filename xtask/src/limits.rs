@@ -36,6 +36,7 @@ const TOOLS: &[(&str, &[&str])] = &[
     ("lab/harness", &["src"]),
     ("lab/load", &["src/plan.rs", "src/watch.rs"]),
     ("lab/simulate", &["src/generals/rules.rs"]),
+    ("lab/test-client", &["src"]),
     ("store/api", &[]),
 ];
 
@@ -100,6 +101,7 @@ const TABLES: &[(&str, &[&str])] = &[
     ("Checker", &["check/"]),
     ("The demo", &["server/src/demo"]),
     ("`synod test`", &["harness/"]),
+    ("`synod test-client`", &["test-client/"]),
     ("Load generator", &["load/"]),
     ("Other commands", &["ctl/", "store/client/", "simulate/"]),
 ];

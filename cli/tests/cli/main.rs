@@ -59,6 +59,8 @@ mod simulate;
 mod simulate_words;
 mod survivors;
 mod tenants;
+#[cfg(all(feature = "lab", target_os = "linux"))]
+mod test_client;
 #[cfg(feature = "lab")]
 mod test_cluster;
 #[cfg(all(feature = "lab", target_os = "linux"))]

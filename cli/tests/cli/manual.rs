@@ -22,11 +22,13 @@ fn root() -> PathBuf {
     Path::new(env!("CARGO_MANIFEST_DIR")).join("..")
 }
 
-/// Terminals in a new directory, where the paths of the example histories work as in a clone.
+/// Terminals in a new directory, where the paths of the examples work as in a clone.
 fn new_shell() -> Shell {
     let shell = Shell::new();
-    let link = shell.directory.path().join("lab");
-    std::os::unix::fs::symlink(root().join("lab"), link).expect("a link");
+    for name in ["examples", "lab"] {
+        let link = shell.directory.path().join(name);
+        std::os::unix::fs::symlink(root().join(name), link).expect("a link");
+    }
     shell
 }
 

@@ -1,0 +1,286 @@
+//! The result of each scenario and of the whole test: as text, JSON, JUnit and an exit status.
+
+use std::fmt::Write as _;
+use std::io::Write as _;
+use std::path::{Path, PathBuf};
+use std::process::ExitStatus;
+use std::time::Duration;
+
+use anyhow::{Context, Result};
+use serde_json::{Value, json};
+use synod_harness::junit::{self, Case, Problem};
+
+use crate::args::Args;
+use crate::event::Record;
+use crate::program;
+use crate::rules::{Activity, Finding};
+use crate::scenario::Scenario;
+
+/// The findings that `synod test-client` prints for one scenario. Its JSON has all of them.
+const PRINTED_FINDINGS_MAX: usize = 3;
+
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    Failed,
+    Warning,
+    Passed,
+    Exited,
+    NotExercised,
+}
+
+impl Verdict {
+    const ALL: [Verdict; 5] = [
+        Verdict::Failed,
+        Verdict::Warning,
+        Verdict::Passed,
+        Verdict::Exited,
+        Verdict::NotExercised,
+    ];
+
+    fn name(self) -> &'static str {
+        match self {
+            Verdict::Failed => "failed",
+            Verdict::Warning => "warning",
+            Verdict::Passed => "passed",
+            Verdict::Exited => "exited",
+            Verdict::NotExercised => "not exercised",
+        }
+    }
+}
+
+/// What happened in one scenario.
+pub(crate) struct Outcome {
+    pub(crate) scenario: Scenario,
+    pub(crate) activity: Activity,
+    pub(crate) faults: Vec<Record>,
+    pub(crate) findings: Vec<Finding>,
+    /// The program's status, if it has exited by itself.
+    pub(crate) exit: Option<ExitStatus>,
+    pub(crate) duration: Duration,
+    /// The directory of the logs. It is `None` if the program was not run.
+    pub(crate) directory: Option<PathBuf>,
+}
+
+impl Outcome {
+    /// The outcome of a scenario whose trigger was missing in the run without a fault.
+    pub(crate) fn without_run(scenario: Scenario) -> Outcome {
+        Outcome {
+            scenario,
+            activity: Activity::default(),
+            faults: Vec::new(),
+            findings: Vec::new(),
+            exit: None,
+            duration: Duration::ZERO,
+            directory: None,
+        }
+    }
+
+    fn failure(&self) -> Option<&Finding> {
+        self.findings.iter().find(|finding| finding.rule.is_failure())
+    }
+
+    fn verdict(&self) -> Verdict {
+        let is_exercised = match self.scenario {
+            Scenario::NoFault => self.activity.has_called,
+            _ => !self.faults.is_empty(),
+        };
+        if self.failure().is_some() {
+            Verdict::Failed
+        } else if !is_exercised {
+            Verdict::NotExercised
+        } else if !self.findings.is_empty() {
+            Verdict::Warning
+        } else if self.exit.is_some() {
+            Verdict::Exited
+        } else {
+            Verdict::Passed
+        }
+    }
+
+    /// Why the scenario was not exercised, or how the program has exited.
+    fn reason(&self) -> Option<String> {
+        let trigger = self.scenario.trigger();
+        match (self.verdict(), self.exit) {
+            (Verdict::NotExercised, Some(status)) => {
+                Some(format!("the program exited too early ({status})"))
+            }
+            (Verdict::NotExercised, None) => Some(format!("no {trigger} was seen")),
+            (_, Some(status)) => Some(format!("the program stopped by itself ({status})")),
+            (_, None) => None,
+        }
+    }
+
+    fn text(&self) -> String {
+        let mut out = format!("{:15}{}", self.scenario.name(), self.verdict().name());
+        if let Some(reason) = self.reason() {
+            _ = write!(out, ": {reason}");
+        }
+        out.push('\n');
+        for finding in self.findings.iter().take(PRINTED_FINDINGS_MAX) {
+            _ = writeln!(out, "  {}: {}", finding.rule.name(), finding.summary);
+            for message in &finding.messages {
+                _ = writeln!(out, "  {message}");
+            }
+            _ = writeln!(out, "  Fix: {}", finding.rule.fix());
+        }
+        if self.findings.len() > PRINTED_FINDINGS_MAX {
+            _ = writeln!(out, "  results.json has all {} findings.", self.findings.len());
+        }
+        let has_crashed = self.exit.is_some_and(|status| !status.success());
+        if let Some(directory) = &self.directory
+            && (has_crashed || !self.activity.has_called)
+        {
+            let output = synod_rig::log_tail(&directory.join(program::LOG), program::QUOTED_LINES);
+            for line in output.lines() {
+                _ = writeln!(out, "  | {}", line.replace(char::is_control, " "));
+            }
+        }
+        out
+    }
+
+    fn json(&self) -> Value {
+        let verdict = self.verdict();
+        let faults = self.faults.iter().map(|fault| fault.to_string().trim_start().to_owned());
+        json!({
+            "scenario": self.scenario.name(),
+            "verdict": verdict.name(),
+            "valid": (verdict != Verdict::NotExercised).then_some(verdict != Verdict::Failed),
+            "failure": self.failure().map(|finding| finding.rule.name()),
+            "reason": self.reason(),
+            "findings": self.findings.iter().map(finding_json).collect::<Vec<_>>(),
+            "faults": faults.collect::<Vec<_>>(),
+            "seconds": self.duration.as_secs_f64(),
+            "directory": self.directory.as_deref().map(Path::to_string_lossy),
+        })
+    }
+
+    fn junit_case(&self) -> Case {
+        let problem = match self.failure() {
+            Some(Finding { rule, summary, .. }) => {
+                Some(Problem { is_failure: true, class: rule.name(), message: summary.clone() })
+            }
+            None if self.verdict() == Verdict::NotExercised => {
+                let message = self.reason().unwrap_or_default();
+                Some(Problem { is_failure: false, class: "not-exercised", message })
+            }
+            None => None,
+        };
+        let name = self.scenario.name().to_owned();
+        Case { name, duration: self.duration, problem, output: self.text() }
+    }
+}
+
+fn finding_json(finding: &Finding) -> Value {
+    json!({
+        "rule": finding.rule.name(),
+        "severity": if finding.rule.is_failure() { "failure" } else { "warning" },
+        "key": finding.key.as_deref().map(String::from_utf8_lossy),
+        "revisions": finding.revisions,
+        "summary": finding.summary,
+        "messages": finding.messages.iter().map(|line| line.trim_start()).collect::<Vec<_>>(),
+        "fix": finding.rule.fix(),
+    })
+}
+
+/// The outcomes so far.
+pub(crate) struct Report<'a> {
+    args: &'a Args,
+    outcomes: Vec<Outcome>,
+}
+
+impl<'a> Report<'a> {
+    pub(crate) fn new(args: &'a Args) -> Report<'a> {
+        Report { args, outcomes: Vec::new() }
+    }
+
+    /// Prints an outcome, and keeps it for the summary.
+    pub(crate) fn add(&mut self, outcome: Outcome) {
+        self.print(&outcome.text());
+        if self.args.json {
+            _ = writeln!(std::io::stdout(), "{}", outcome.json());
+        }
+        self.outcomes.push(outcome);
+    }
+
+    /// Prints text for people. A closed pipe is ignored, so that the exit status stays the verdict.
+    fn print(&self, text: &str) {
+        if self.args.json {
+            _ = std::io::stderr().write_all(text.as_bytes());
+        } else {
+            _ = std::io::stdout().write_all(text.as_bytes());
+        }
+    }
+
+    fn count(&self, verdict: Verdict) -> usize {
+        self.outcomes.iter().filter(|outcome| outcome.verdict() == verdict).count()
+    }
+
+    /// Whether the test has shown too little: no fault at all, or not all that the user has named.
+    fn is_inconclusive(&self) -> bool {
+        if self.args.only.is_empty() {
+            self.outcomes.iter().all(|outcome| outcome.faults.is_empty())
+        } else {
+            self.count(Verdict::NotExercised) > 0
+        }
+    }
+
+    pub(crate) fn exit_status(&self) -> u8 {
+        if self.count(Verdict::Failed) > 0 {
+            1
+        } else if self.is_inconclusive() {
+            3
+        } else {
+            0
+        }
+    }
+
+    /// Prints the summary, and writes `results.json`.
+    pub(crate) fn finish(&self, directory: &Path) -> Result<()> {
+        let headline = match self.exit_status() {
+            0 => "Valid",
+            1 => "Invalid",
+            _ => "Unknown",
+        };
+        let verdicts = Verdict::ALL.into_iter().filter(|verdict| self.count(*verdict) > 0);
+        let counts: Vec<String> =
+            verdicts.map(|verdict| format!("{} {}", self.count(verdict), verdict.name())).collect();
+        self.print(&format!(
+            "\n{headline}: {}. Logs: {}\n",
+            counts.join(", "),
+            directory.display()
+        ));
+        if !self.outcomes.iter().any(|outcome| outcome.activity.has_called) {
+            self.print(
+                "The program did not call etcd's v3 API. Give it the store's address with {endpoint} \
+                 or ETCD_ENDPOINTS. If it starts slowly, raise --observe.\n",
+            );
+        } else if self.is_inconclusive() {
+            self.print(
+                "The program must keep running. If its requests come late, raise --observe.\n",
+            );
+        }
+        let results: Value = self.outcomes.iter().map(Outcome::json).collect();
+        let path = directory.join("results.json");
+        std::fs::write(&path, format!("{results:#}\n"))
+            .with_context(|| format!("cannot write {}", path.display()))
+    }
+
+    /// Writes the report of `--junit`. `error` says why the test could not run to its end.
+    pub(crate) fn write_junit(&self, error: Option<&anyhow::Error>) -> Result<()> {
+        let Some(path) = &self.args.junit else { return Ok(()) };
+        // A scenario without its trigger must not look like a success. But it is an error only if
+        // the exit status says so: a program need not use every feature of etcd.
+        let is_listed = |outcome: &&Outcome| {
+            outcome.verdict() != Verdict::NotExercised || self.is_inconclusive()
+        };
+        let mut cases: Vec<Case> =
+            self.outcomes.iter().filter(is_listed).map(Outcome::junit_case).collect();
+        if let Some(error) = error {
+            let output = format!("{error:#}");
+            let problem =
+                Some(Problem { is_failure: false, class: "error", message: output.clone() });
+            cases.push(Case { name: "run".to_owned(), duration: Duration::ZERO, problem, output });
+        }
+        junit::write(path, "synod test-client", &cases)
+    }
+}

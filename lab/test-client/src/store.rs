@@ -1,0 +1,118 @@
+//! The members of one run, and the test's own calls to them, which bypass the relay.
+
+use std::net::SocketAddr;
+use std::path::Path;
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail, ensure};
+use prost::Message;
+use synod_api::{Method, etcdserverpb as pb};
+use synod_client::{CallError, Client};
+use synod_rig::{Cluster, Latency, Program, WAIT_MAX};
+
+use crate::event::LeaseId;
+
+/// The only key that the test writes. It lies outside the usual prefixes, because the program could
+/// not parse its value.
+const OWN_KEY: &str = "~synod-test-client";
+
+/// The writes that advance the revision. A compaction at the last one must remove a revision that
+/// the program has not seen, which takes at least two.
+const OWN_WRITES: usize = 3;
+
+const RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+pub(crate) struct Store {
+    pub(crate) cluster: Cluster,
+    /// The member that the program reaches first. If there are several, it is a follower.
+    pub(crate) program_member: usize,
+    /// The member that the test calls, and never cuts off.
+    pub(crate) healthy_member: usize,
+}
+
+impl Store {
+    /// Starts the members, and blocks until they serve.
+    pub(crate) fn start(size: usize, endpoint: SocketAddr, logs: &Path) -> Result<Store> {
+        let executable = std::env::current_exe().context("cannot find the synod executable")?;
+        // A client that discovers the members must not find a way around the relay.
+        let advertise = format!("--advertise-client-urls=http://{endpoint}");
+        let program = Program::synod(executable).with_flags([advertise]);
+        let mut builder = Cluster::builder(&program, size).logs(logs);
+        if size > 1 {
+            builder = builder.relayed(Latency::default());
+        }
+        let cluster = builder.start()?;
+        let leader = cluster.await_leader()?;
+        Ok(Store { cluster, program_member: (leader + 1) % size, healthy_member: leader })
+    }
+
+    /// Fails if a member has exited: the program must not be blamed for that.
+    pub(crate) fn check_members(&self) -> Result<()> {
+        for member in self.cluster.members() {
+            if let Some(status) = member.take_exit() {
+                bail!("the store has exited ({status}); see {}", member.log_file.display());
+            }
+        }
+        Ok(())
+    }
+
+    /// Writes the test's own key a few times, and returns the last revision.
+    pub(crate) async fn advance_revision(&self) -> Result<i64> {
+        let request = pb::PutRequest { key: OWN_KEY.into(), ..Default::default() };
+        let mut response = pb::PutResponse::default();
+        for _ in 0..OWN_WRITES {
+            response = self.call(self.healthy_member, Method::Put, &request).await?;
+        }
+        Ok(response.header.unwrap_or_default().revision)
+    }
+
+    pub(crate) async fn compact(&self, revision: i64) -> Result<()> {
+        let request = pb::CompactionRequest { revision, physical: true };
+        self.call(self.healthy_member, Method::Compact, &request).await
+    }
+
+    /// The TTLs and keys of a lease. Its `granted_ttl` is 0 once the lease has ended.
+    pub(crate) async fn lease(&self, lease: LeaseId) -> Result<pb::LeaseTimeToLiveResponse> {
+        let request = pb::LeaseTimeToLiveRequest { id: lease.0, keys: true };
+        self.call(self.healthy_member, Method::LeaseTimeToLive, &request).await
+    }
+
+    /// Revokes a lease, unless it has just ended.
+    pub(crate) async fn revoke(&self, lease: LeaseId) -> Result<()> {
+        let request = pb::LeaseRevokeRequest { id: lease.0 };
+        let result = self.call(self.healthy_member, Method::LeaseRevoke, &request).await;
+        if self.lease(lease).await?.granted_ttl == 0 { Ok(()) } else { result }
+    }
+
+    pub(crate) async fn has_leader(&self, member: usize) -> Result<bool> {
+        let request = pb::StatusRequest {};
+        let status: pb::StatusResponse = self.call(member, Method::Status, &request).await?;
+        Ok(status.leader != 0)
+    }
+
+    /// Calls a member, and retries while it is unavailable, as during an election.
+    async fn call<Response: Message + Default>(
+        &self,
+        member: usize,
+        method: Method,
+        request: &impl Message,
+    ) -> Result<Response> {
+        let attempts = async {
+            let address = self.cluster.member(member).client;
+            let mut client = Client::connect(&[address], Vec::new()).await?;
+            loop {
+                match client.call(method, request).await {
+                    Err(CallError::Refused(text)) if text.ends_with("(gRPC code 14)") => {}
+                    Err(CallError::Refused(text)) if synod_client::is_token_refusal(&text) => {
+                        bail!("authentication is enabled; the test needs a store without it");
+                    }
+                    result => return Ok(result?),
+                }
+                ensure!(!synod_rig::interrupted(), "interrupted");
+                tokio::time::sleep(RETRY_PAUSE).await;
+            }
+        };
+        let result = tokio::time::timeout(WAIT_MAX, attempts).await.context("timed out").flatten();
+        result.with_context(|| format!("the test's own {} request failed", method.name()))
+    }
+}
