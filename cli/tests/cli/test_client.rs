@@ -77,6 +77,18 @@ fn a_correct_watcher() {
     assert!(finished.file("junit.xml").contains(r#"tests="4" failures="0" errors="0""#));
 }
 
+/// A program that takes its endpoint from the member list is still observed, and its member is cut off.
+#[test]
+fn a_discovered_member() {
+    let script = r#"url=$("$SYNOD" member list | grep m2 | grep -o 'http://[0-9.:]*' | tail -n 1)
+        ETCD_ENDPOINTS=${url#http://}
+        ETCD_ENDPOINTS=${ETCD_ENDPOINTS:-$1} python3 "$0"/watcher.py --bug=silent-watch"#;
+    let flags = [&IMPATIENT[..], &["--only=partition"]].concat();
+    let finished = test(&flags, &["sh", "-c", script, EXAMPLES, "{endpoint}"]);
+    finished.assert(0, &[("partition", "warning")]);
+    assert!(finished.output.contains("m2 is cut off"), "{}", finished.output);
+}
+
 /// A service that registers again passes, although it repeats a put.
 #[test]
 fn a_correct_service() {

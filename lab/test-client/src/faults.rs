@@ -143,10 +143,13 @@ async fn break_and_compact(run: &mut Run<'_>) -> Result<(), Stop> {
 async fn await_renewal(run: &mut Run<'_>) -> Result<(), Stop> {
     await_trigger(run, |recorder| recorder.judge.activity.longest_ttl.is_some()).await?;
     let granted_at = run.now();
-    // A lease that is not renewed within its TTL is meant to expire.
+    let args = run.args;
     await_trigger(run, |recorder| {
-        let expires_at = granted_at + recorder.judge.activity.longest_ttl.unwrap_or_default();
-        !recorder.judge.leases.renewed().is_empty() || recorder.now() > expires_at
+        // A lease that is not renewed within its TTL is meant to expire. Most clients renew at once,
+        // or after a third of the TTL, which for a very long lease is too late for this test.
+        let ttl = recorder.judge.activity.longest_ttl.unwrap_or_default();
+        let limit = if ttl / 3 < args.timeout + args.observe { ttl } else { args.observe };
+        !recorder.judge.leases.renewed().is_empty() || recorder.now() > granted_at + limit
     })
     .await?;
     run.pause(REACTION_TIME).await
@@ -205,8 +208,8 @@ async fn time_out_write(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop>
 
 async fn cut_off(run: &mut Run<'_>) -> Result<(), Stop> {
     await_watches(run).await?;
-    let member = run.store.program_member;
-    run.store.cluster.isolate(member);
+    let member = run.relay.recorder().judge.watches.member().ok_or(Stop::NoTrigger)?;
+    run.store.cut_off(member);
     run.relay.record_fault(Fault::CutOff { member });
     run.relay.switch(|switches| switches.member = run.store.healthy_member);
     advance_revision(run).await?;

@@ -110,6 +110,7 @@ fn run_once(
             Err(Stop::Exited(status)) => Some(status),
             Err(Stop::Error(error)) => return Err(error),
         };
+        run.relay.stop();
         let mut recorder = run.relay.recorder();
         recorder.flush()?;
         Ok(Outcome {

@@ -13,7 +13,7 @@ use tokio::net::TcpListener;
 use crate::args::Args;
 use crate::program;
 use crate::recorder::Recorder;
-use crate::relay::{self, Relay};
+use crate::relay::{self, Relay, Route};
 use crate::rules::Policy;
 use crate::scenario::Scenario;
 use crate::store::Store;
@@ -53,15 +53,26 @@ impl<'a> Run<'a> {
         let listener = TcpListener::bind(endpoint).await.with_context(|| {
             format!("cannot listen on {endpoint} (choose another port with --port)")
         })?;
-        let size = if scenario == Scenario::Partition { 3 } else { 1 };
+        let mut listeners = vec![(listener, Route::Balanced)];
+        let mut advertised = Vec::new();
+        if scenario == Scenario::Partition {
+            for member in 0..3 {
+                let listener = TcpListener::bind((endpoint.ip(), 0)).await?;
+                advertised.push(listener.local_addr()?);
+                listeners.push((listener, Route::Member(member)));
+            }
+        } else {
+            advertised.push(endpoint);
+        }
         let logs = directory.to_owned();
-        let store =
-            tokio::task::spawn_blocking(move || Store::start(size, endpoint, &logs)).await??;
+        let store = tokio::task::spawn_blocking(move || Store::start(&advertised, &logs)).await??;
 
         let policy = Policy { timeout: args.timeout, allows_gaps: args.allow_gaps };
         let recorder = Recorder::create(directory, policy)?;
         let relay = Arc::new(Relay::new(store.cluster.endpoints(), store.program_member, recorder));
-        tokio::spawn(relay::serve(relay.clone(), listener));
+        for (listener, route) in listeners {
+            tokio::spawn(relay::serve(relay.clone(), listener, route));
+        }
         if let Some(script) = &args.setup {
             program::set_up(script, endpoint, directory).await?;
             // The setup's messages are not the program's, so the recording starts again.

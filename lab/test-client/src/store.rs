@@ -26,24 +26,37 @@ pub(crate) struct Store {
     pub(crate) cluster: Cluster,
     /// The member that the program reaches first. If there are several, it is a follower.
     pub(crate) program_member: usize,
-    /// The member that the test calls, and never cuts off.
+    /// The member that the test calls.
     pub(crate) healthy_member: usize,
 }
 
 impl Store {
-    /// Starts the members, and blocks until they serve.
-    pub(crate) fn start(size: usize, endpoint: SocketAddr, logs: &Path) -> Result<Store> {
+    /// Starts a member for each address, and blocks until all serve. The addresses are the relay's,
+    /// because a client that discovers the members must not find a way around the relay.
+    pub(crate) fn start(advertised: &[SocketAddr], logs: &Path) -> Result<Store> {
         let executable = std::env::current_exe().context("cannot find the synod executable")?;
-        // A client that discovers the members must not find a way around the relay.
-        let advertise = format!("--advertise-client-urls=http://{endpoint}");
-        let program = Program::synod(executable).with_flags([advertise]);
+        let program = Program::synod(executable);
+        let size = advertised.len();
         let mut builder = Cluster::builder(&program, size).logs(logs);
         if size > 1 {
             builder = builder.relayed(Latency::default());
         }
-        let cluster = builder.start()?;
+        let cluster = builder.prepare()?;
+        for (member, address) in cluster.members().iter().zip(advertised) {
+            member.add_flags([format!("--advertise-client-urls=http://{address}")]);
+        }
+        cluster.start_all()?;
+        cluster.await_ready()?;
         let leader = cluster.await_leader()?;
         Ok(Store { cluster, program_member: (leader + 1) % size, healthy_member: leader })
+    }
+
+    /// Cuts a member off from the others.
+    pub(crate) fn cut_off(&mut self, member: usize) {
+        self.cluster.isolate(member);
+        if self.healthy_member == member {
+            self.healthy_member = (member + 1) % self.cluster.size();
+        }
     }
 
     /// Fails if a member has exited: the program must not be blamed for that.

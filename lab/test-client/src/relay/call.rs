@@ -16,7 +16,7 @@ use hyper_util::rt::TokioExecutor;
 use parking_lot::Mutex;
 use synod_api::{Method, Shape};
 
-use super::control::Relay;
+use super::control::{Relay, Route};
 use super::decode::Decoder;
 use super::wire::{CallError, Content, Encoding, MESSAGE_BYTES_MAX};
 use crate::event::{Event, Fault};
@@ -27,6 +27,7 @@ type Body = UnsyncBoxBody<Bytes, anyhow::Error>;
 pub(super) struct Connection {
     relay: Arc<Relay>,
     upstream: Client<HttpConnector, Body>,
+    route: Route,
     /// The member that gets the next call.
     member: AtomicUsize,
     /// The number of breaks before this connection.
@@ -34,13 +35,14 @@ pub(super) struct Connection {
 }
 
 impl Connection {
-    pub(super) fn new(relay: Arc<Relay>, version: Version) -> Connection {
+    pub(super) fn new(relay: Arc<Relay>, version: Version, route: Route) -> Connection {
         let mut connector = HttpConnector::new();
         connector.set_nodelay(true);
         let mut builder = Client::builder(TokioExecutor::new());
         let upstream = builder.http2_only(version == Version::HTTP_2).build(connector);
-        let switches = relay.switches();
-        Connection { relay, upstream, member: switches.member.into(), breaks: switches.breaks }
+        let member = relay.member_at(route).into();
+        let breaks = relay.switches().breaks;
+        Connection { relay, upstream, route, member, breaks }
     }
 
     fn record(&self, events: impl IntoIterator<Item = Event>) {
@@ -134,11 +136,11 @@ impl Call {
     }
 
     fn on_error(&self, error: CallError) -> Event {
-        // A client with several endpoints would now try the next one. The program has only one
-        // endpoint, so the relay makes that move for it.
+        // A client with several endpoints would now try the next one. The program gets only one
+        // endpoint, so the balanced route makes that move for it.
         if error.is_unavailable() {
-            let healthy_member = self.connection.relay.switches().member;
-            self.connection.member.store(healthy_member, Ordering::Relaxed);
+            let member = self.connection.relay.member_at(self.connection.route);
+            self.connection.member.store(member, Ordering::Relaxed);
         }
         self.decoder.lock().error(error)
     }

@@ -9,10 +9,19 @@ use tokio::sync::watch;
 use crate::event::{CallId, Event, Fault, WriteKind};
 use crate::recorder::Recorder;
 
+/// Where a port of the relay leads.
+#[derive(Clone, Copy)]
+pub(crate) enum Route {
+    /// The program's endpoint. Like a load balancer, it avoids a member that is cut off.
+    Balanced,
+    /// The address that this member advertises, for clients that discover the members.
+    Member(usize),
+}
+
 /// What the relay does to the program's messages.
 #[derive(Clone, Copy, Default)]
 pub(crate) struct Switches {
-    /// The member that new connections reach.
+    /// The member that new connections to the program's endpoint reach.
     pub(crate) member: usize,
     /// The number of breaks so far. A connection closes when this changes.
     pub(super) breaks: u64,
@@ -54,7 +63,7 @@ impl Relay {
         self.recorder().record(Event::Fault(fault));
     }
 
-    pub(crate) fn switches(&self) -> Switches {
+    pub(super) fn switches(&self) -> Switches {
         *self.switches.borrow()
     }
 
@@ -70,6 +79,18 @@ impl Relay {
             switches.holds_connections = true;
             switches.drops_watch_events = false;
         });
+    }
+
+    /// Closes all connections at the end of a run, so that the program's death is not recorded.
+    pub(crate) fn stop(&self) {
+        self.switch(|switches| switches.breaks += 1);
+    }
+
+    pub(super) fn member_at(&self, route: Route) -> usize {
+        match route {
+            Route::Balanced => self.switches().member,
+            Route::Member(member) => member,
+        }
     }
 
     pub(super) async fn wait_until(&self, condition: impl FnMut(&Switches) -> bool) {

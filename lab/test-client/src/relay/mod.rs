@@ -24,13 +24,13 @@ use hyper_util::rt::{TokioExecutor, TokioIo};
 use tokio::net::{TcpListener, TcpStream};
 
 use self::call::Connection;
-pub(crate) use self::control::Relay;
+pub(crate) use self::control::{Relay, Route};
 
 /// The first byte of a TLS handshake.
 const TLS_HANDSHAKE: u8 = 0x16;
 
 /// Serves the program's connections until the runtime is dropped.
-pub(crate) async fn serve(relay: Arc<Relay>, listener: TcpListener) {
+pub(crate) async fn serve(relay: Arc<Relay>, listener: TcpListener, route: Route) {
     loop {
         let socket = match listener.accept().await {
             Ok((socket, _)) => socket,
@@ -48,13 +48,13 @@ pub(crate) async fn serve(relay: Arc<Relay>, listener: TcpListener) {
                 biased;
                 () = relay.wait_until(|switches| switches.breaks != breaks) => {}
                 // A program may end its connection in any way, so an error is not reported.
-                _ = serve_connection(&relay, socket) => {}
+                _ = serve_connection(&relay, socket, route) => {}
             }
         });
     }
 }
 
-async fn serve_connection(relay: &Arc<Relay>, socket: TcpStream) -> Result<()> {
+async fn serve_connection(relay: &Arc<Relay>, socket: TcpStream, route: Route) -> Result<()> {
     socket.set_nodelay(true)?;
     let mut start = [0; 2];
     while socket.peek(&mut start).await? == 1 {
@@ -66,7 +66,7 @@ async fn serve_connection(relay: &Arc<Relay>, socket: TcpStream) -> Result<()> {
     }
     // The preface of HTTP/2 begins with "PRI".
     let version = if start == *b"PR" { http::Version::HTTP_2 } else { http::Version::HTTP_11 };
-    let connection = Arc::new(Connection::new(relay.clone(), version));
+    let connection = Arc::new(Connection::new(relay.clone(), version, route));
     let service = hyper::service::service_fn(|request| call::forward(connection.clone(), request));
     let socket = TokioIo::new(socket);
     if version == http::Version::HTTP_2 {

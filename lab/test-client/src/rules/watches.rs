@@ -54,6 +54,11 @@ impl Watches {
         self.open.len()
     }
 
+    /// A member on which the program has a working watch.
+    pub(crate) fn member(&self) -> Option<usize> {
+        self.ranges.values().flat_map(|state| state.working.values()).next().copied()
+    }
+
     pub(super) fn observe(&mut self, record: &Record) {
         match &record.event {
             Event::Read { range, revision } => self.on_read(range, *revision, record),
