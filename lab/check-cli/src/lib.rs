@@ -393,14 +393,16 @@ impl Batch<'_> {
             Some(false) => (Status::Fails, "is violated, because it implies"),
             None => (Status::Unknown, "is unknown, because the checker can only derive it from"),
         };
-        if !model.is_exact() {
+        let is_derived =
+            !model.is_exact() && model.own_guarantee().map(Requirement::Guarantee) != Some(by);
+        if is_derived {
             eprintln!("{file}: {} {reason} {}", model.name, by.name());
         } else if matches!(by, Requirement::Guarantee(guarantee) if assessment.guarantee(guarantee).is_none())
         {
             eprintln!("{file}: {} does not apply to {}", by.name(), assessment.recording.read_as());
         }
         self.status = self.status.max(status);
-        let derived_name = if model.is_exact() { None } else { Some(model.name.as_str()) };
+        let derived_name = is_derived.then_some(model.name.as_str());
         Required { derived_name, decided_by: by, holds }
     }
 
@@ -408,7 +410,11 @@ impl Batch<'_> {
     fn judge(&mut self, recording: &Recording) -> anyhow::Result<()> {
         let history = &recording.history;
         let terminal = Terminal::new(&history.name);
-        let assessment = Assessment::of(recording, &budget(self.args, &terminal));
+        let budget = budget(self.args, &terminal);
+        let mut assessment = Assessment::of(recording, &budget);
+        if let Some(guarantee) = self.args.require.as_ref().and_then(Bracket::own_guarantee) {
+            assessment.include(guarantee, &budget);
+        }
         progress::clear();
         let mut required = None;
         if let Some(model) = &self.args.require {

@@ -25,7 +25,7 @@ use crate::history::{History, ModelKind, is_transactional};
 pub use crate::recording::Recording;
 use crate::recording::Workload;
 use crate::verdict::{Finding, Level, Report, Verdict};
-use crate::{convergence, explain, ladder, transactions};
+use crate::{convergence, doubts, explain, ladder, transactions};
 
 /// Something that a history can be required to have.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -56,7 +56,10 @@ impl Requirement {
     pub fn is_isolation_level(self) -> bool {
         match self {
             Requirement::Level(level) => !Level::ALL.contains(&level),
-            Requirement::Guarantee(guarantee) => guarantee == Guarantee::ReadUncommitted,
+            Requirement::Guarantee(guarantee) => matches!(
+                guarantee,
+                Guarantee::ReadUncommitted | Guarantee::StrongSessionSnapshotIsolation
+            ),
         }
     }
 }
@@ -132,6 +135,23 @@ fn judge_levels(
     }
 }
 
+/// The finding on strong session snapshot isolation, if the recording has transactions on lists or
+/// registers.
+pub(crate) fn judge_session_snapshots(
+    recording: &Recording,
+    budget: &Budget<'_>,
+) -> Option<GuaranteeFinding> {
+    let history = &recording.history;
+    if !recording.has_model()
+        || !matches!(history.model, ModelKind::ListAppend | ModelKind::TxnRegister)
+    {
+        return None;
+    }
+    let guarantee = Guarantee::StrongSessionSnapshotIsolation;
+    let check = |history: &History| transactions::session_snapshot_isolation(history, budget);
+    Some(GuaranteeFinding::of(guarantee, transactions::ALGORITHM, history, budget, check))
+}
+
 impl<'a> Assessment<'a> {
     /// Checks every level and guarantee that applies.
     pub fn of(recording: &'a Recording, budget: &Budget<'_>) -> Assessment<'a> {
@@ -159,8 +179,19 @@ impl<'a> Assessment<'a> {
                 check,
             ));
         }
+        report.warnings.extend(doubts::few_successes(history));
         report.elapsed = budget.watcher.now().saturating_sub(begin);
         Assessment { recording, report, isolation, guarantees }
+    }
+
+    /// Also checks a guarantee that [`Assessment::of`] leaves out because it needs a search of its
+    /// own. Only strong session snapshot isolation does; other guarantees change nothing.
+    pub fn include(&mut self, guarantee: Guarantee, budget: &Budget<'_>) {
+        if guarantee == Guarantee::StrongSessionSnapshotIsolation
+            && self.guarantee(guarantee).is_none()
+        {
+            self.guarantees.extend(judge_session_snapshots(self.recording, budget));
+        }
     }
 
     /// The finding on a level.

@@ -2,8 +2,10 @@
 //!
 //! Elle has more levels than this checker. Each of them lies between levels that the checker has:
 //! it holds if the stronger one holds, is violated if a weaker one is, and is unknown otherwise.
+//! Strong session snapshot isolation also has a check of its own, which closes that gap.
 
 use crate::assessment::{Assessment, Requirement};
+use crate::guarantees::Guarantee;
 
 /// A name, a level that implies it, and the levels that it implies.
 const BRACKETS: [(&str, &str, &[&str]); 19] = [
@@ -70,8 +72,19 @@ impl Bracket {
         self.weaker == [self.stronger]
     }
 
+    /// The guarantee of the same name, which decides it where the levels around it do not. Pass
+    /// that to [`Assessment::include`].
+    pub fn own_guarantee(&self) -> Option<Guarantee> {
+        Guarantee::by_name(&self.name)
+    }
+
     /// Whether it holds, and the requirement whose verdict shows that.
     pub fn decided(&self, assessment: &Assessment<'_>) -> (Option<bool>, Requirement) {
+        if let Some(own) = self.own_guarantee().map(Requirement::Guarantee)
+            && let Some(holds) = assessment.decided(own)
+        {
+            return (Some(holds), own);
+        }
         match self.weaker.iter().find(|weaker| assessment.decided(**weaker) == Some(false)) {
             Some(violated) => (Some(false), *violated),
             None => (assessment.decided(self.stronger).filter(|holds| *holds), self.stronger),

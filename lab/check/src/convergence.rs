@@ -26,6 +26,9 @@ const COUNTER_RANGES_MAX: usize = 1 << 14;
 /// Checks a history of sets or counters. `marked` has the invocation times of the reads that are
 /// marked as final.
 pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
+    if let Some(evidence) = duplicate(history) {
+        return Verdict::Violated(evidence);
+    }
     for_each_key(history, NO_FINAL_READ, |object| {
         let finals = object.final_reads(marked);
         match history.model {
@@ -47,6 +50,27 @@ pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
     })
 }
 
+/// The first read of a set that contains an element twice, as after a log was replayed twice.
+fn duplicate(history: &History) -> Option<Evidence> {
+    let mut last_read = vec![u32::MAX; history.values.len()];
+    for (read, operation) in (0..).zip(&history.operations) {
+        for member in members(operation).unwrap_or_default() {
+            if std::mem::replace(&mut last_read[member.0 as usize], read) != read {
+                continue;
+            }
+            let key = operation.key;
+            let reason = format!(
+                "a read{} by {} contains {} twice",
+                Object { history, key, part: Vec::new() }.of_key(),
+                who(history, read),
+                quoted(history.value(*member))
+            );
+            return Some(Evidence { key: Some(key), ..evidence([read], reason) });
+        }
+    }
+    None
+}
+
 /// An unknown verdict, if some set or counter has no final read.
 pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<Verdict> {
     let applies = matches!(history.model, ModelKind::Set | ModelKind::Counter)
@@ -61,6 +85,9 @@ pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<V
 /// Jepsen's `set-full`: the read that was invoked last has every element that was known by then.
 pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     let is_linearizable = report.decided(Level::Linearizable) == Some(true);
+    if !is_linearizable && let Some(evidence) = duplicate(history) {
+        return Verdict::Violated(evidence);
+    }
     for_each_key(history, "no read succeeded after an add", |object| {
         let last = object.part.iter().copied().rfind(|&i| members(object.at(i)).is_some())?;
         if is_linearizable {

@@ -5,7 +5,7 @@
 
 use std::time::Duration;
 
-use crate::assessment::{Assessment, Recording, Requirement};
+use crate::assessment::{Assessment, Recording, Requirement, judge_session_snapshots};
 use crate::budget::Budget;
 use crate::evidence::without_success;
 use crate::guarantees::{self, Guarantee};
@@ -165,6 +165,9 @@ fn guarantee_verdict(
     budget: &Budget<'_>,
 ) -> Option<Verdict> {
     let history = &recording.history;
+    if guarantee == Guarantee::StrongSessionSnapshotIsolation {
+        return judge_session_snapshots(recording, budget).map(|finding| finding.verdict);
+    }
     if guarantee == Guarantee::ReadUncommitted
         && is_transactional(history.model)
         && recording.has_model()

@@ -44,6 +44,7 @@ mod reading;
 mod robustness;
 mod script;
 pub mod split;
+mod stamped;
 mod survey;
 mod textbook;
 mod textbook_cursor;

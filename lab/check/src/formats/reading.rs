@@ -236,6 +236,25 @@ impl Reading {
         Ok((None, reply))
     }
 
+    /// The value in the reply to a register's write or compare-and-set, if the call has another.
+    pub(super) fn stamped_value(
+        &self,
+        builder: &mut Builder,
+        call: &Call,
+        raw: &RawValue,
+    ) -> Option<Value> {
+        let (Call::Write(called) | Call::Cas { new: called, .. }) = *call else { return None };
+        if self.model != ModelKind::Register || called == Value::NIL {
+            return None;
+        }
+        let raw = if self.keyed { raw.clone().split().ok()?.1 } else { raw.clone() };
+        let answered = match (call, &raw) {
+            (Call::Cas { .. }, RawValue::Pair(..) | RawValue::List(_)) => pair(builder, raw)?.1,
+            _ => raw.into_value(builder),
+        };
+        (answered != called && answered != Value::NIL).then_some(answered)
+    }
+
     /// What a drain took.
     pub(super) fn drained(
         &mut self,

@@ -9,6 +9,7 @@ use super::function::Function;
 use super::options::{Keys, ReadPlan};
 use super::raw::RawValue;
 use super::reading::{self, Reading};
+use super::stamped::{self, Stamps};
 use super::survey::{Stage, Survey};
 use super::{drains, late, times};
 use crate::budget::Budget;
@@ -202,6 +203,7 @@ impl Script {
             builder: self.builder,
             reading,
             late: false,
+            stamps: Stamps::new(),
             drains: Vec::new(),
             final_reads: Vec::new(),
         };
@@ -230,6 +232,7 @@ struct Player {
     reading: Reading,
     /// Some value came with the answer only.
     late: bool,
+    stamps: Stamps,
     /// The lines that call drains.
     drains: Vec<u32>,
     /// The invocation times of the reads that are marked as final.
@@ -252,6 +255,7 @@ impl Player {
             self.builder.complete(process, None, Outcome::Unknown, time, line);
             return Ok(());
         };
+        let mut stamped = None;
         let (call, outcome) = match kind {
             Kind::Ok if function == Function::Drain => {
                 let taken = self.reading.drained(&mut self.builder, raw)?;
@@ -260,6 +264,7 @@ impl Player {
             }
             Kind::Ok => {
                 let call = call.clone();
+                stamped = self.reading.stamped_value(&mut self.builder, &call, &raw);
                 let (better, reply) =
                     self.reading.reply(&mut self.builder, function, &call, raw)?;
                 self.late |= better.is_some();
@@ -275,6 +280,9 @@ impl Player {
             _ => (None, Outcome::Unknown),
         };
         self.builder.complete(process, call, outcome, time, line);
+        if let Some(value) = stamped {
+            self.stamps.insert(self.builder.last_time(), value);
+        }
         Ok(())
     }
 
@@ -307,7 +315,11 @@ impl Player {
         Ok(())
     }
 
-    fn finish(self, how: &ReadPlan<'_>) -> Recording {
+    fn finish(mut self, how: &ReadPlan<'_>) -> Recording {
+        if !self.stamps.is_empty() {
+            self.builder.close_open_calls();
+            stamped::reconcile(self.builder.history_mut(), &self.stamps);
+        }
         let mut recording = self.reading.finish(self.builder, how, None);
         if self.late {
             late::name_values(&mut recording.history);

@@ -30,6 +30,10 @@ pub enum Guarantee {
     ConstantTotal,
     /// Banks: the total is constant and no read has a negative balance (Jepsen's `bank`).
     Bank,
+    /// Transactions: snapshot isolation, in which each snapshot contains the earlier transactions
+    /// of its process. An assessment has it only after
+    /// [`include`](crate::assessment::Assessment::include).
+    StrongSessionSnapshotIsolation,
 }
 
 impl Guarantee {
@@ -43,6 +47,7 @@ impl Guarantee {
         Guarantee::Delivered,
         Guarantee::ConstantTotal,
         Guarantee::Bank,
+        Guarantee::StrongSessionSnapshotIsolation,
     ];
 
     /// The name in `--json` and `--require`.
@@ -71,6 +76,9 @@ impl Guarantee {
             Guarantee::Delivered => ("delivered", "delivery of all messages"),
             Guarantee::ConstantTotal => ("constant_total", "constant total"),
             Guarantee::Bank => ("bank", "bank invariants"),
+            Guarantee::StrongSessionSnapshotIsolation => {
+                ("strong_session_snapshot_isolation", "strong session snapshot isolation")
+            }
         }
     }
 }

@@ -13,8 +13,8 @@ use crate::sort;
 
 /// Places the operations of one set.
 pub(super) fn place(history: &History, part: &[u32]) -> Placement {
-    // Who added each element, and the rank of the first read that shows it.
-    let mut added: HashMap<Value, (u32, Option<u32>), foldhash::fast::FixedState> =
+    // Who added each element, the rank of the first read that shows it, and the last such read.
+    let mut added: HashMap<Value, (u32, Option<u32>, Option<u32>), foldhash::fast::FixedState> =
         HashMap::default();
     let mut reads: Vec<(&[Value], u32)> = Vec::new();
     for &i in part {
@@ -27,7 +27,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
                 return Placement::Declined("adds say whether the element was new");
             }
             (Call::Add(value), _) => {
-                if added.insert(*value, (i, None)).is_some() {
+                if added.insert(*value, (i, None, None)).is_some() {
                     return Placement::Declined("an element was added twice");
                 }
             }
@@ -41,9 +41,13 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         let fresh = rank + 1;
         let mut new = 0;
         for value in members {
-            let Some((_, first)) = added.get_mut(value) else {
+            let Some((_, first, last_read)) = added.get_mut(value) else {
                 return Placement::Impossible(Impossible::among(vec![read]));
             };
+            // A duplicate would otherwise make up for a missing element in the count below.
+            if last_read.replace(read) == Some(read) {
+                return Placement::Impossible(Impossible::among(vec![read]));
+            }
             if first.is_none() {
                 *first = Some(fresh);
                 new += 1;
@@ -61,7 +65,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Placement {
         last = Some(read);
         placed.push(Member { operation: read, block: 0, position: 2 * rank + 1 });
     }
-    for &(operation, first) in added.values() {
+    for &(operation, first, _) in added.values() {
         match first {
             Some(rank) => placed.push(Member { operation, block: 0, position: 2 * rank }),
             None if history.operations[operation as usize].is_unknown() => {}

@@ -1,7 +1,7 @@
 //! Judges a level for one history, and where several writes explain a read, tries each of them.
 
 use super::anomaly::FactsError;
-use super::facts::{Choice, Chosen, Facts};
+use super::facts::{Choice, Chosen, Facts, Snapshots};
 use super::piece::with_sources;
 use super::search::SearchOutcome;
 use super::{timely, weak};
@@ -27,12 +27,20 @@ pub(super) enum Outcome {
 
 /// Whether a small history breaks a level.
 pub(super) fn breaks(history: &History, level: Level) -> bool {
+    breaks_with(history, level, Snapshots::AnyAge)
+}
+
+/// Like [`breaks`], with a rule for the age of snapshots.
+pub(super) fn breaks_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
     let budget = Budget { steps_max: PIECE_STEPS_MAX, ..Budget::default() };
     match Facts::of(history, &Chosen::default()) {
         Err(FactsError::Contradiction(_)) => true,
         Err(FactsError::Unclear(_)) => false,
         Ok(facts) if facts.unrepeatable.is_some() && level != Level::ReadCommitted => true,
-        Ok(facts) => matches!(explore(history, &facts, level, &budget), Outcome::Violated(_)),
+        Ok(facts) => {
+            let facts = Facts { snapshots, ..facts };
+            matches!(explore(history, &facts, level, &budget), Outcome::Violated(_))
+        }
     }
 }
 
@@ -93,7 +101,10 @@ fn explore_from(
         *left = less;
         chosen.insert(choice.read, writer);
         let outcome = match Facts::of(history, chosen) {
-            Ok(facts) => explore_from(history, &facts, level, budget, chosen, left),
+            Ok(explained) => {
+                let explained = Facts { snapshots: facts.snapshots, ..explained };
+                explore_from(history, &explained, level, budget, chosen, left)
+            }
             Err(_) => Outcome::Violated(Vec::new()),
         };
         chosen.remove(&choice.read);

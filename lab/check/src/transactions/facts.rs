@@ -56,6 +56,15 @@ pub(super) struct Choice {
 /// The writers chosen for reads that several writes explain, by reader, key and value.
 pub(super) type Chosen = HashMap<(u32, u32, Value), u32, foldhash::fast::FixedState>;
 
+/// Whether snapshot isolation is judged with the order within each process.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Snapshots {
+    /// A snapshot may be of any age.
+    AnyAge,
+    /// A snapshot contains all earlier transactions of its process, and all that they have seen.
+    FollowSession,
+}
+
 /// The extracted facts. Transactions are numbered again, in the history's order, without those that
 /// did not happen.
 #[derive(Debug)]
@@ -76,6 +85,7 @@ pub(super) struct Facts {
     pub(super) unrepeatable: Option<Contradiction>,
     /// Reads that several writes explain.
     pub(super) choices: Vec<Choice>,
+    pub(super) snapshots: Snapshots,
 }
 
 /// The state of a list while its reads are processed.
@@ -399,6 +409,7 @@ impl<'a> Reader<'a> {
             keys: history.keys.len(),
             unrepeatable: self.unrepeatable,
             choices: self.choices,
+            snapshots: Snapshots::AnyAge,
             position,
         })
     }

@@ -53,13 +53,23 @@ use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
 pub use anomaly::Anomaly;
 use anomaly::{Contradiction, FactsError};
 pub use brief::{branch, brief, next};
-use explore::{Outcome, breaks, explore};
-use facts::{Chosen, Facts};
+use explore::{Outcome, breaks, breaks_with, explore};
+use facts::{Chosen, Facts, Snapshots};
 use piece::Piece;
 pub use words::step;
 
 /// The name of the algorithm in reports.
 pub const ALGORITHM: &str = "dependencies";
+
+/// Judges strong session snapshot isolation (Daudjee and Salem 2006): snapshot isolation in which a
+/// transaction takes its snapshot after the previous transaction of its process has committed.
+pub(crate) fn session_snapshot_isolation(history: &History, budget: &Budget<'_>) -> Verdict {
+    let mut judge = Judge::new(history, budget);
+    if let Ok(facts) = &mut judge.facts {
+        facts.snapshots = Snapshots::FollowSession;
+    }
+    judge.level(Level::SnapshotIsolation)
+}
 
 /// Checks the levels of one history of transactions, one by one.
 ///
@@ -134,9 +144,10 @@ impl<'a, 'b> Judge<'a, 'b> {
 
     /// A piece that breaks the level, cut down and put into words.
     fn evidence(&mut self, piece: Piece, level: Level) -> Evidence {
-        let sufficient = breaks(&piece.history, level);
-        let piece =
-            if sufficient { piece.smallest(&mut |part| breaks(part, level)) } else { piece };
+        let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
+        let mut violates = |part: &History| breaks_with(part, level, snapshots);
+        let sufficient = violates(&piece.history);
+        let piece = if sufficient { piece.smallest(&mut violates) } else { piece };
         let told = |found: &Contradiction| {
             let operations: Vec<u32> =
                 found.operations.iter().map(|i| piece.origin[*i as usize]).collect();
@@ -154,6 +165,7 @@ impl<'a, 'b> Judge<'a, 'b> {
                 Some(told(&found))
             }
             Ok(facts) => {
+                let facts = Facts { snapshots, ..facts };
                 relations::describe(&piece, self.history, &facts, level).map(|(reason, edges)| {
                     cycle = edges;
                     reason

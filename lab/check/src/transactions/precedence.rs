@@ -10,7 +10,7 @@
 //! Where many precede many, or for real time, a helper node in between reduces the number of edges
 //! from the product to the sum.
 
-use super::facts::{Facts, INITIAL};
+use super::facts::{Facts, INITIAL, Snapshots};
 use super::rows::Rows;
 use crate::history::{History, NEVER};
 use crate::verdict::Level;
@@ -66,8 +66,8 @@ impl PrecedenceGraph {
         }
         graph.lists(facts, writers);
         graph.registers(facts, reads, writers);
-        if level == Level::Sequential {
-            sessions(history, facts, &mut |earlier, later| graph.edges.push((earlier, later)));
+        if level == Level::Sequential || facts.snapshots == Snapshots::FollowSession {
+            sessions(history, facts, &mut |earlier, later| graph.depends(earlier, later));
         }
         if let Some(timely) = timely {
             graph.real_time(history, facts, timely);

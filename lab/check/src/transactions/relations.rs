@@ -15,7 +15,7 @@ use std::cell::OnceCell;
 
 use super::anomaly::{Anomaly, Step, of_cycle};
 use super::explore::breaks;
-use super::facts::{Facts, INITIAL, Read};
+use super::facts::{Facts, INITIAL, Read, Snapshots};
 use super::piece::Piece;
 use super::precedence::sessions;
 use super::words;
@@ -309,6 +309,9 @@ impl Relations<'_> {
     fn add_time(&mut self) {
         let (pairs, why) = match self.level {
             Level::Sequential | Level::Causal => (self.session_pairs(), Why::Session),
+            Level::SnapshotIsolation if self.facts.snapshots == Snapshots::FollowSession => {
+                (self.session_pairs(), Why::Session)
+            }
             Level::Linearizable => {
                 (self.real_time_pairs(|i| self.history.operations[i].completed), Why::RealTime)
             }

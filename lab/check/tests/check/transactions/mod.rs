@@ -7,11 +7,13 @@
 mod cases;
 mod long;
 
+use synod_check::assessment::Requirement;
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
 use synod_check::explain::words;
 use synod_check::generate::Random;
 use synod_check::history::*;
+use synod_check::ruling::Ruling;
 use synod_check::transactions::Judge;
 use synod_check::verdict::{Level, Verdict};
 
@@ -197,4 +199,50 @@ fn registers_with_repeated_values() {
 #[test]
 fn lists() {
     sweep(Kind::Lists);
+}
+
+/// The same transactions, each of which also reads and overwrites a key of its process. Snapshot
+/// isolation then forces each snapshot to contain the previous transaction of that process.
+fn with_session_keys(history: &History) -> History {
+    let mut history = history.clone();
+    let mut written: Vec<Vec<Value>> = vec![Vec::new(); history.processes.len()];
+    for operation in &mut history.operations {
+        let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
+        let key = Key(history.keys.intern(Datum::Int(100 + i64::from(operation.process.0))));
+        let value = Value(history.values.intern(Datum::Int(100 + operation.id as i64)));
+        let earlier = &mut written[operation.process.0 as usize];
+        let kinds = if history.model == ModelKind::ListAppend {
+            [AccessKind::ReadList(Some(earlier[..].into())), AccessKind::Append(value)]
+        } else {
+            [
+                AccessKind::Read(Some(*earlier.last().unwrap_or(&Value::NIL))),
+                AccessKind::Write(value),
+            ]
+        };
+        earlier.push(value);
+        *accesses =
+            accesses.iter().cloned().chain(kinds.map(|kind| Access { key, kind })).collect();
+        operation.call = Call::Txn(accesses.clone());
+    }
+    history
+}
+
+/// Strong session snapshot isolation agrees with brute force.
+#[test]
+fn session_snapshots() {
+    let requirement = Requirement::by_name("strong-session-snapshot-isolation").unwrap();
+    let mut violated_by_sessions = 0;
+    for seed in 1..=ROUNDS {
+        let kind = [Kind::Lists, Kind::Registers, Kind::Repeated][seed as usize % 3];
+        let history = history(&mut Random::new(seed), kind);
+        if !history.operations.iter().all(Operation::is_ok) {
+            continue;
+        }
+        let right = referee::holds(&with_session_keys(&history), Level::SnapshotIsolation);
+        let ruling = Ruling::of(&history.clone().into(), requirement, &Budget::default());
+        assert_eq!(ruling.holds, Some(right), "seed {seed}:\n{}", spelt(&history));
+        violated_by_sessions +=
+            u32::from(!right && referee::holds(&history, Level::SnapshotIsolation));
+    }
+    assert!(violated_by_sessions > 10, "{violated_by_sessions}");
 }

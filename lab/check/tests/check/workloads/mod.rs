@@ -151,3 +151,77 @@ fn elles_levels_are_bracketed() {
     let verdicts = names.map(|name| Bracket::by_name(name).unwrap().decided(&assessment).0);
     assert_eq!(verdicts, [Some(false), Some(true), None]);
 }
+
+/// Strong session snapshot isolation allows write skew, and forbids a long fork within sessions.
+/// The levels around it decide neither.
+#[test]
+fn session_snapshots_are_decided() {
+    let skew = [
+        "0 txn [[:r 1 nil] [:append 2 1]] -> [[:r 1 []] [:append 2 1]]",
+        "1 txn [[:r 2 nil] [:append 1 1]] -> [[:r 2 []] [:append 1 1]]",
+    ];
+    let fork = [
+        "0 txn [[:append 1 1]]",
+        "1 txn [[:append 2 1]]",
+        "0 txn [[:r 2 nil]] -> [[:r 2 []]]",
+        "1 txn [[:r 1 nil]] -> [[:r 1 []]]",
+    ];
+    let model = Bracket::by_name("strong-session-snapshot-isolation").unwrap();
+    for (operations, holds) in [(&skew[..], true), (&fork, false)] {
+        let recording = read(&events(operations));
+        let mut assessment = Assessment::of(&recording, &Budget::default());
+        assert_eq!(model.decided(&assessment).0, None);
+        assessment.include(model.own_guarantee().unwrap(), &Budget::default());
+        assert_eq!(model.decided(&assessment).0, Some(holds));
+    }
+}
+
+/// A duplicate in any read of a set is a violation, even if it makes up for a missing element.
+#[test]
+fn a_set_has_no_duplicates() {
+    for other in ["1 add 3 -> fail", "1 remove 3"] {
+        for wrong in ["0 read nil -> [1 1]", "0 read nil -> [1 2 1]"] {
+            let right = "0 read nil -> [1 2]";
+            let operations = [other, "0 add 1", "0 add 2", right, wrong, right];
+            assert_eq!(holds(&read(&events(&operations)), "linearizable"), Some(false));
+            for name in ["eventual", "no-lost-adds"] {
+                assert_eq!(verdict(&operations, name), "a read by process 0 contains 1 twice");
+            }
+        }
+    }
+}
+
+/// The value in a write's `:ok` counts if reads return it. Stale and invented values stay wrong.
+#[test]
+fn a_write_may_return_its_version() {
+    let write = "0 write :a -> {:v :a, :n 7}";
+    let read_a = "1 read nil -> {:v :a, :n 7}";
+    let read_b = "1 read nil -> {:v :b, :n 8}";
+    let cas = "0 cas [:a :b] -> [:a {:v :b, :n 8}]";
+    for (operations, is_linearizable) in [
+        (&[write, read_a][..], true),
+        (&[write, "1 read nil -> :a"], true),
+        (&["0 write 5 -> [7 5]", "1 read nil -> [7 5]"], true),
+        (&["0 write [:k 5] -> [:k [5 7]]", "1 read [:k nil] -> [:k [5 7]]"], true),
+        (&[write, "2 write :b -> info", read_b], true),
+        (&[write, read_a, cas, read_b], true),
+        (&[write, cas, read_a], false),
+        (&[write, read_a, "2 write :c -> info", read_b], false),
+        (&[write, "0 write :a -> {:v :a, :n 8}", read_a], false),
+    ] {
+        let recording = read(&events(operations));
+        assert_eq!(holds(&recording, "linearizable"), Some(is_linearizable), "{operations:?}");
+    }
+}
+
+/// A history in which nearly everything failed gets a warning.
+#[test]
+fn few_successes_are_reported() {
+    for (failures, is_reported) in [(5, false), (40, true)] {
+        let mut operations = vec!["0 write 1", "0 read nil -> 1"];
+        operations.extend(vec!["1 write 2 -> fail"; failures]);
+        let recording = read(&events(&operations));
+        let warnings = Assessment::of(&recording, &Budget::default()).report.warnings;
+        assert_eq!(format!("{warnings:?}").contains("nearly all operations failed"), is_reported);
+    }
+}
