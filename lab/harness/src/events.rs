@@ -5,6 +5,7 @@
 //! the start of the run.
 
 use std::collections::VecDeque;
+use std::ops::Range;
 use std::time::Duration;
 
 use synod_sim::diagram::external::Event;
@@ -15,6 +16,25 @@ const PAGE_EVENTS_MAX: usize = 60_000;
 
 /// How many bytes of a message or a log line `synod test` shows on the page and in reports.
 const EXCERPT_BYTES_MAX: usize = 300;
+
+/// How a request ended.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Answer {
+    Ok,
+    /// An error that promises that the request had no effect.
+    Refused,
+    /// Any other error, or no reply.
+    Unknown,
+}
+
+/// A request to a node, and how it ended.
+pub(crate) struct Exchange {
+    pub(crate) node: usize,
+    pub(crate) is_write: bool,
+    pub(crate) answer: Answer,
+    /// From the request to its reply or timeout.
+    pub(crate) time: Range<Duration>,
+}
 
 /// The first and the last events of one class.
 #[derive(Default)]
@@ -29,6 +49,8 @@ struct Quota {
 pub struct EventLog {
     pub(crate) rows: Vec<String>,
     pub(crate) downtimes: Vec<(usize, Duration, Duration)>,
+    /// All requests. They take less memory than the history, which has a limit.
+    pub(crate) exchanges: Vec<Exchange>,
     quotas: [Quota; 3],
 }
 

@@ -18,12 +18,14 @@
 pub mod args;
 pub mod campaign;
 pub mod cluster;
+mod coverage;
 pub mod events;
 pub mod judge;
 mod junit;
 mod message;
 mod nodes;
 pub mod outcome;
+mod overview;
 mod page;
 mod parse;
 mod report;

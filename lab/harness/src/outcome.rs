@@ -3,9 +3,11 @@
 use std::time::Duration;
 
 use hdrhistogram::Histogram;
+use serde::Serialize;
 use serde_json::{Value, json};
 
 use crate::events::EventLog;
+use crate::schedule::Fault;
 
 /// Whether the subject behaved correctly.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +80,7 @@ impl TrialVerdict {
 /// A fault as it was injected.
 #[derive(Clone, Debug)]
 pub struct InjectedFault {
-    /// Its kind and shape, from [`Fault::title`](crate::schedule::Fault::title).
+    /// Its kind and shape, from [`Fault::title`].
     pub title: String,
     /// The row of its node in the [`EventLog`], if it concerns one node.
     pub row: Option<usize>,
@@ -90,6 +92,37 @@ pub struct InjectedFault {
     pub to: Duration,
     /// What it did, such as "dropped 14 messages"; `None` if it had no effect.
     pub effect: Option<String>,
+    /// Its entry in the schedule.
+    pub planned: Fault,
+    /// What each node was asked meanwhile.
+    pub nodes: Vec<NodeRequests>,
+    /// What it failed to test, each with what to change.
+    pub shortcomings: Vec<String>,
+}
+
+/// The requests that one node got during a fault.
+#[derive(Clone, Debug, Default, Serialize)]
+pub struct NodeRequests {
+    /// The node's name.
+    pub node: String,
+    /// Whether the node was down for some of the time.
+    pub down: bool,
+    /// The requests that change nothing.
+    pub reads: RequestCounts,
+    /// The other requests.
+    pub writes: RequestCounts,
+}
+
+/// How many requests were sent during a fault, and how they had ended when the fault did. The rest
+/// had no reply yet, or an unknown outcome.
+#[derive(Clone, Copy, Debug, Default, Serialize)]
+pub struct RequestCounts {
+    /// All requests.
+    pub sent: u64,
+    /// The successful requests.
+    pub ok: u64,
+    /// The requests that certainly had no effect.
+    pub refused: u64,
 }
 
 /// A measurement of a run.

@@ -1,12 +1,9 @@
-//! Builds the page of a run: the simulator's diagram, with the verdict and the report above it.
+//! Builds the page of a run: the simulator's diagram, with the verdict and an overview above it.
 
 use synod_sim::diagram::external::{ExternalRun, Kind, Period};
 
 use crate::outcome::{Outcome, Validity};
-use crate::{report, trail};
-
-/// The most faults that the page of `synod test` lists in words. The diagram shows all.
-const STORY_FAULTS_MAX: usize = 12;
+use crate::{overview, report, trail};
 
 /// The page. It takes the events out of the outcome.
 pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
@@ -21,8 +18,7 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
         );
     }
     story.extend(warnings.iter().map(|warning| (format!("Warning: {warning}"), None)));
-    let listed = faults.iter().take(STORY_FAULTS_MAX);
-    story.extend(listed.map(|fault| (report::fault_line(fault), Some((fault.from, fault.to)))));
+    let overview = overview::section(faults, events);
     if events.omitted() > 0 {
         story.push((
             format!("{} events from the middle of the run are not shown", events.omitted()),
@@ -59,6 +55,7 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
         downtimes: std::mem::take(&mut events.downtimes),
     };
     let mut page = run.page();
+    page.insert_str(page.find(r#"<div id="tools""#).expect("the page has a toolbar"), &overview);
     page.insert_str(page.rfind("</body>").expect("the page has a body"), &trails);
     page
 }

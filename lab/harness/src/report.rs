@@ -4,11 +4,14 @@ use std::fmt::Write as _;
 
 use serde_json::{Value, json};
 
-use crate::outcome::{InjectedFault, Outcome, Validity};
+use crate::outcome::{InjectedFault, NodeRequests, Outcome, Validity};
 use crate::subject::Trial;
 
 /// The most faults that `synod test` lists in the terminal. `results.json` has all.
 const LISTED_FAULTS_MAX: usize = 20;
+
+/// The most nodes whose requests `synod test` shows for a fault. `results.json` has all.
+pub(crate) const LISTED_NODES_MAX: usize = 9;
 
 /// Flags that choose the runs, and whether each has a value. The replay command sets its own.
 const RUN_FLAGS: [(&str, bool); 11] = [
@@ -38,7 +41,35 @@ pub(crate) fn label(name: &str) -> String {
 pub(crate) fn fault_line(fault: &InjectedFault) -> String {
     let (from, to) = (fault.from.as_secs_f64(), fault.to.as_secs_f64());
     let effect = fault.effect.as_deref().unwrap_or("no effect");
-    format!("{from:.2} to {to:.2} s, {} of {}: {effect}", fault.title, fault.target)
+    format!(
+        "{from:.2} to {to:.2} s ({:.1} s), {} of {}: {effect}",
+        to - from,
+        fault.title,
+        fault.target
+    )
+}
+
+/// "38/40 reads, 0/4 writes": how many of a node's requests succeeded during a fault.
+pub(crate) fn node_requests(node: &NodeRequests) -> String {
+    let NodeRequests { reads, writes, down, .. } = node;
+    match (reads.sent + writes.sent, down) {
+        (0, true) => "down".to_owned(),
+        (0, false) => "not asked".to_owned(),
+        _ => format!("{}/{} reads, {}/{} writes", reads.ok, reads.sent, writes.ok, writes.sent),
+    }
+}
+
+/// A fault with its requests and its shortcomings.
+fn fault_row(fault: &InjectedFault) -> Vec<String> {
+    let listed = fault.nodes.iter().take(LISTED_NODES_MAX);
+    let mut nodes: Vec<String> =
+        listed.map(|node| format!("{} {}", node.node, node_requests(node))).collect();
+    if fault.nodes.len() > LISTED_NODES_MAX {
+        nodes.push("more in results.json".to_owned());
+    }
+    let mut lines = vec![fault_line(fault), format!("  ok/sent: {}", nodes.join("; "))];
+    lines.extend(fault.shortcomings.iter().map(|shortcoming| format!("  but {shortcoming}")));
+    lines
 }
 
 /// The figures, the faults and the warnings, and last the verdict.
@@ -56,7 +87,7 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     if !faults.is_empty() {
         let effective = faults.iter().filter(|fault| fault.effect.is_some()).count();
         let mut lines = vec![format!("{effective} of {} had an effect", faults.len())];
-        lines.extend(faults.iter().take(LISTED_FAULTS_MAX).map(fault_line));
+        lines.extend(faults.iter().take(LISTED_FAULTS_MAX).flat_map(fault_row));
         if faults.len() > LISTED_FAULTS_MAX {
             lines.push(format!("and {} more, see results.json", faults.len() - LISTED_FAULTS_MAX));
         }
@@ -74,7 +105,16 @@ pub(crate) fn text(outcome: &Outcome) -> String {
 pub(crate) fn json(trial: &Trial, outcome: &Outcome, replay: &str) -> Value {
     let fault = |fault: &InjectedFault| {
         let (from, to) = (fault.from.as_secs_f64(), fault.to.as_secs_f64());
-        json!({"fault": fault.title, "target": fault.target, "from": from, "to": to, "effect": fault.effect})
+        json!({
+            "fault": fault.title,
+            "target": fault.target,
+            "from": from,
+            "to": to,
+            "duration": to - from,
+            "effect": fault.effect,
+            "nodes": fault.nodes,
+            "shortcomings": fault.shortcomings,
+        })
     };
     let (valid, failure) = match outcome.verdict.validity {
         Validity::Valid => (Some(true), None),
@@ -142,7 +182,7 @@ pub(crate) fn assignments(names: &[String]) -> String {
 }
 
 /// A word as a POSIX shell reads it.
-fn quoted(word: &str) -> String {
+pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+,=".contains(letter);
     match !word.is_empty() && word.chars().all(is_plain) {
         true => word.to_owned(),

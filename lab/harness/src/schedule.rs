@@ -226,6 +226,11 @@ impl Fault {
         best.into_iter().flatten().map(|(from, to)| (from.0 as usize, to.0 as usize)).collect()
     }
 
+    /// Whether it cuts all links between two groups of nodes.
+    pub(crate) fn is_complete_partition(&self) -> bool {
+        matches!(self.shape, Some(Shape::OneAlone | Shape::Halves))
+    }
+
     /// Its kind and shape: `partition:halves`.
     pub fn title(&self) -> String {
         match self.shape {

@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use synod_rig::HistoryFile;
 
 use super::client::Failure;
-use crate::events::{EventLog, Kind};
+use crate::events::{Answer, EventLog, Exchange, Kind};
 use crate::outcome::Latencies;
 
 /// Clients are numbered from 0, and operations that belong to none of them from here.
@@ -92,6 +92,18 @@ impl History {
             Outcome::Unknown => format!("{caller}{request} has an unknown outcome"),
         };
         self.events.lock().mark(Kind::Operation, Some(member), time.end, &text);
+        let answer = match outcome {
+            Outcome::Ok(_) => Answer::Ok,
+            Outcome::Failed => Answer::Refused,
+            Outcome::Unknown => Answer::Unknown,
+        };
+        let is_write = request.get("range").is_none();
+        self.events.lock().exchanges.push(Exchange {
+            node: member,
+            is_write,
+            answer,
+            time: time.clone(),
+        });
 
         let file = &mut *self.file.lock();
         let process =

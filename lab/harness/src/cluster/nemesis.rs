@@ -92,6 +92,9 @@ impl<'a> Nemesis<'a> {
             from,
             to: load.history.now(),
             effect: effect.map(|effect| format!("{effect}; {failed} failed meanwhile")),
+            planned: fault.clone(),
+            nodes: Vec::new(),
+            shortcomings: Vec::new(),
         });
         Ok(())
     }

@@ -99,6 +99,7 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     for (member, from, to) in downtimes {
         events.down(member, from, to);
     }
+    crate::coverage::assess(&mut faults, &events, test.members);
     let verdict = match crash.or(load.violation.into_inner()) {
         Some(verdict) => verdict,
         // A wrong result matters more than a stall, and may have caused it.

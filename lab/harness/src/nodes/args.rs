@@ -40,8 +40,8 @@ pub(crate) struct Args {
     /// counters and logs wait this long again [default: 10]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) recovery_time: Option<Duration>,
-    /// With --server, how much longer the final reads wait while the replicas of a set or counter
-    /// differ [default: 30]
+    /// With --server, how much longer the final reads wait while the replicas differ or lack
+    /// acknowledged writes [default: 30]
     #[arg(long, value_name = "SECONDS", value_parser = seconds, help_heading = "Program")]
     pub(super) convergence_time: Option<Duration>,
 

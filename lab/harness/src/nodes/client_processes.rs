@@ -3,7 +3,7 @@
 //! A client that is written as a loop has one request in flight, so concurrency needs several
 //! processes for each node. The first process is the [`NodeProcess`] itself. Its answer to `init`
 //! makes the node ready, and it makes the final reads. The extra processes start after that, and
-//! serve only the load.
+//! serve the load and the readers. They keep serving while the first process is replaced.
 //!
 //! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra
 //! clients follow, so that an endpoint's number modulo the number of nodes is its node.
@@ -41,22 +41,18 @@ impl ProgramRun<'_> {
 
     /// The endpoint that gets the requests of the client at this position.
     pub(super) fn endpoint_of_client(&self, client: usize) -> usize {
-        match client.checked_sub(self.nodes.len()) {
-            Some(load_client) => load_client % self.endpoint_count(),
-            None => client,
-        }
+        self.clients.all[client].endpoint
     }
 
     /// The position of the client that sends `init` to an endpoint.
     pub(super) fn first_client_of(&self, endpoint: usize) -> usize {
-        if endpoint < self.nodes.len() { endpoint } else { endpoint + self.nodes.len() }
+        let first = self.clients.all.iter().position(|client| client.endpoint == endpoint);
+        first.expect("every endpoint has a client")
     }
 
-    /// Whether both the node and the endpoint of a client are ready for its next request.
+    /// Whether the endpoint of a client is ready for its next request.
     pub(super) fn can_send(&self, client: usize) -> bool {
-        let node = &self.nodes[self.clients.all[client].node];
-        node.stage == Stage::Ready
-            && self.endpoint(self.endpoint_of_client(client)).stage == Stage::Ready
+        self.endpoint(self.endpoint_of_client(client)).stage == Stage::Ready
     }
 
     /// Whether an extra client of a ready node is still making its first attempt to start.
@@ -82,6 +78,23 @@ impl ProgramRun<'_> {
         self.send_init(endpoint)
     }
 
+    /// Gives the clients that have hung in `init` during a fault only one more `--timeout`. The
+    /// server may have dropped their requests, and they would then miss the next fault too.
+    pub(super) fn hurry_stalled_inits(&mut self) {
+        let now = self.now();
+        let timeout = self.program.timeout;
+        let deadline = self.timeout_clock() + timeout;
+        for client in &mut self.clients.all {
+            if self.servers.get(client.node).is_some_and(|server| server.has_served)
+                && let Some(pending) = &mut client.pending
+                && pending.is_startup
+                && now > pending.sent + timeout
+            {
+                pending.deadline = pending.deadline.min(deadline);
+            }
+        }
+    }
+
     pub(super) fn supervise_extra_clients(&mut self, file: &ServerFile) -> Step {
         // No packet is routed while a process is being spawned, so each call starts at most one
         // client.
@@ -99,7 +112,7 @@ impl ProgramRun<'_> {
             let client = &self.extra_clients[extra];
             let needs_start = matches!(client.process.stage, Stage::Down | Stage::Booting);
             let is_due = client.retry_at.is_none_or(|time| self.now() >= time);
-            let is_node_ready = self.nodes[endpoint % self.nodes.len()].stage == Stage::Ready;
+            let is_node_ready = self.servers[endpoint % self.nodes.len()].has_served;
             if may_start && needs_start && is_due && is_node_ready {
                 may_start = false;
                 self.start_client(file, endpoint)?;

@@ -5,6 +5,8 @@
 //! nodes, which may be after the time that the schedule gives.
 
 use std::fs::File;
+use std::io::{Read, Seek, SeekFrom};
+use std::path::Path;
 use std::process::Stdio;
 use std::time::Duration;
 
@@ -15,6 +17,7 @@ use super::execution::{Execution, Progress};
 use super::node::{describe_exit, spawn};
 use super::run::{ProgramRun, Step};
 use crate::events::{Kind, excerpt};
+use crate::report::quoted;
 use crate::schedule::FaultKind;
 
 /// The wait before an `undo` that has failed is repeated.
@@ -27,6 +30,46 @@ const EXIT_GRACE: Duration = Duration::from_millis(500);
 /// The exit status of a shell that got SIGKILL, as every process of a node does when its server
 /// exits.
 const KILLED_STATUS: i32 = 137;
+
+/// The exit status of a step that got SIGPIPE, as is normal in `list | head -n 1`.
+const BROKEN_PIPE_STATUS: i32 = 141;
+
+/// How much of a command's output is searched for the shell's report of an unknown command.
+const SEARCHED_BYTES: u64 = 1 << 20;
+
+/// Makes a script fail at its first step that fails. Otherwise a script whose real step has failed
+/// would count as a fault that took effect.
+fn strict(script: &str) -> String {
+    let plain = format!("set -e; {script}");
+    if !script.replace("||", "").contains('|') {
+        return plain;
+    }
+    // Debian's `sh` has no `pipefail`. With `xpg_echo`, bash expands backslashes as that `sh` does.
+    let trap = format!(
+        "trap 'synod_status=$?; [ $synod_status = {BROKEN_PIPE_STATUS} ] || exit $synod_status' ERR"
+    );
+    let in_bash = quoted(&format!("{trap}; {script}"));
+    format!(
+        "if command -v bash >/dev/null; then exec bash -E -o pipefail -O xpg_echo -c {in_bash} sh \"$@\"; fi\n{plain}"
+    )
+}
+
+/// The shell's report of an unknown command in a log. A script continues after such a command if
+/// it is in a condition or an argument, as in `echo $(mistyped)`.
+fn unknown_command(log: &Path, offset: u64) -> Option<String> {
+    let mut file = File::open(log).ok()?;
+    file.seek(SeekFrom::Start(offset)).ok()?;
+    let mut output = Vec::new();
+    file.take(SEARCHED_BYTES).read_to_end(&mut output).ok()?;
+    let is_report = |line: &&str| {
+        let is_from_shell = line
+            .split(':')
+            .next()
+            .is_some_and(|program| program == "sh" || program.ends_with(".sh"));
+        line.ends_with(": command not found") || (is_from_shell && line.ends_with(": not found"))
+    };
+    String::from_utf8_lossy(&output).lines().find(is_report).map(excerpt)
+}
 
 impl<'a> ProgramRun<'a> {
     /// Starts the `run` command of the fault with this name and number.
@@ -58,8 +101,8 @@ impl<'a> ProgramRun<'a> {
         let log = File::options().create(true).append(true).open(&path);
         let log = log.with_context(|| format!("cannot write {}", path.display()))?;
         let directory = &self.nodes[node].directory;
-        // Otherwise a script whose real step has failed would count as a fault that took effect.
-        let script = format!("set -e; {script}");
+        let log_offset = log.metadata()?.len();
+        let script = strict(script);
         let mut command =
             self.switch.shell_beside(self.servers[node].pid(), &script, self.program, node)?;
         command.env("SYNOD_DATA_DIR", directory).current_dir(directory);
@@ -67,7 +110,7 @@ impl<'a> ProgramRun<'a> {
         let process = spawn(&mut command, self.nodes[node].disk.as_ref());
         let deadline = self.timeout_clock() + self.program.init_timeout;
         Ok(match process {
-            Ok(process) => Progress::Running { process, deadline },
+            Ok(process) => Progress::Running { process, deadline, log_offset },
             // No process can join the namespaces of a server that is exiting.
             Err(error) => Progress::NotStarted(error),
         })
@@ -111,8 +154,15 @@ impl<'a> ProgramRun<'a> {
         match &mut execution.progress {
             Progress::NotStarted(error) => return Some(Err(format!("could not start: {error}"))),
             Progress::Killed => {}
-            Progress::Running { process, deadline } => match process.exit_status() {
-                Some(status) if status.success() => return Some(Ok("succeeded")),
+            Progress::Running { process, deadline, log_offset } => match process.exit_status() {
+                Some(status) if matches!(status.code(), Some(0 | BROKEN_PIPE_STATUS)) => {
+                    let name = self.nemesis.started[execution.fault].kind.name();
+                    let log = self.command_log(name, execution.node);
+                    return Some(match unknown_command(&log, *log_offset) {
+                        Some(report) => Err(format!("has an unknown command ({report})")),
+                        None => Ok("succeeded"),
+                    });
+                }
                 Some(status) if status.code() == Some(KILLED_STATUS) => {}
                 Some(status) => return Some(Err(describe_exit(status))),
                 None if self.timeout_clock() < *deadline => return None,

@@ -16,6 +16,14 @@ const CONVERGENCE_TIME: Duration = Duration::from_secs(30);
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(500);
 
 impl ProgramRun<'_> {
+    /// How much longer than `--recovery-time` replicas may lag.
+    pub(super) fn convergence_time(&self) -> Duration {
+        if self.servers.len() < 2 {
+            return Duration::ZERO;
+        }
+        self.program.args.convergence_time.unwrap_or(CONVERGENCE_TIME)
+    }
+
     /// Reads all replicas until they agree, or until `--convergence-time` has passed.
     ///
     /// A replica that still changes in the last third of that time may only need longer. Then
@@ -24,8 +32,7 @@ impl ProgramRun<'_> {
         if self.servers.len() < 2 || self.program.workload.comparable_read().is_none() {
             return Ok(());
         }
-        let bound = self.program.args.convergence_time.unwrap_or(CONVERGENCE_TIME);
-        let deadline = self.deadline_after(bound);
+        let deadline = self.deadline_after(self.convergence_time());
         let start = self.now();
         let mut previous: Vec<Option<Value>> = vec![None; self.nodes.len()];
         let mut last_change = None;

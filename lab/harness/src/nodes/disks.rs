@@ -130,7 +130,11 @@ impl ProgramRun<'_> {
         for (number, node) in self.nodes.iter_mut().enumerate() {
             let Some(disk) = &node.disk else { continue };
             let before = std::mem::replace(&mut node.disk_activity, disk.activity());
-            let is_under_load = self.phase != Phase::Startup && node.stage == Stage::Ready;
+            let serves = self
+                .servers
+                .get(number)
+                .map_or(node.stage == Stage::Ready, |server| server.has_served);
+            let is_under_load = self.phase != Phase::Startup && serves;
             let mut condition = Condition { is_under_load, ..Condition::default() };
             if let Some(slow) = self.nemesis.holding(FaultKind::SlowDisk, number) {
                 let fault = &mut self.nemesis.started[slow];

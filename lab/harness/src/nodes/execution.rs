@@ -11,6 +11,8 @@ pub(super) enum Progress {
     Running {
         process: Process,
         deadline: Duration,
+        /// Where its output begins in the log of the fault.
+        log_offset: u64,
     },
     NotStarted(std::io::Error),
     /// A command was killed with its server.

@@ -48,10 +48,10 @@ impl ProgramRun<'_> {
         ))
     }
 
-    /// A bank that loses whole transfers, or even all its accounts, still has the right total.
+    /// Lost transfers may cancel each other out, or hide behind those of unknown outcome.
     pub(super) fn durability_warning(&self) -> Option<String> {
         let has_disk_faults = self.trial.schedule.0.iter().any(|fault| fault.kind.is_of_disk());
-        let warning = "the workload bank finds half-applied transfers, but not lost ones; use -w g-set to test durability";
+        let warning = "the workload bank can miss lost transfers, because it sees only balances; use -w g-set to test durability";
         (has_disk_faults && self.program.workload.name == Name::Bank).then(|| warning.to_owned())
     }
 
@@ -73,12 +73,20 @@ impl ProgramRun<'_> {
         } else {
             lines.push(format!("{hits} of {} hit", counted(faults.len() as u64, "fault")));
         }
+        let weak = faults
+            .iter()
+            .filter(|fault| fault.effect.is_some() && !fault.shortcomings.is_empty())
+            .count();
+        if weak > 0 {
+            lines.push(format!("{weak} of those tested too little"));
+        }
         let disk = self.disk_exercise();
         lines.extend(disk.as_ref().map(ToString::to_string));
         let json = json!({
             "overlapping_operations": self.overlaps.count,
             "faults": faults.len(),
             "faults_hit": hits,
+            "faults_hit_with_shortcomings": weak,
             "disk": disk,
         });
         Some(Figure { name: "exercised", lines, json })

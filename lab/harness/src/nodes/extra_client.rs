@@ -4,10 +4,10 @@
 use std::path::Path;
 use std::time::Duration;
 
+use super::clients::Clients;
 use super::node::NodeProcess;
 use super::output::Log;
 use super::program::Program;
-use super::server_file::CLIENT_PROCESSES_MAX;
 
 /// A client process beyond the first one of its node.
 pub(super) struct ExtraClient {
@@ -19,19 +19,22 @@ pub(super) struct ExtraClient {
 
 impl ExtraClient {
     /// Prepares the extra clients of a run, which has none without servers.
-    pub(super) fn create_all(program: &Program, run: &Path) -> anyhow::Result<Vec<ExtraClient>> {
-        let Some(file) = &program.server else { return Ok(Vec::new()) };
+    pub(super) fn create_all(
+        program: &Program,
+        clients: &Clients,
+        run: &Path,
+    ) -> anyhow::Result<Vec<ExtraClient>> {
         let nodes = program.nodes.len();
-        let per_node = file.client_processes.unwrap_or(CLIENT_PROCESSES_MAX);
-        let mut clients = Vec::new();
-        for endpoint in nodes..program.clients.min(per_node * nodes) {
+        let last_endpoint = clients.all.iter().map(|client| client.endpoint).max().unwrap_or(0);
+        let mut processes = Vec::new();
+        for endpoint in nodes..=last_endpoint {
             let name = &program.nodes[endpoint % nodes];
             let log = Log::create(&format!("{name}.client{}", endpoint / nodes + 1), run)?;
-            clients.push(ExtraClient {
+            processes.push(ExtraClient {
                 process: NodeProcess::create(name, log, run)?,
                 retry_at: None,
             });
         }
-        Ok(clients)
+        Ok(processes)
     }
 }

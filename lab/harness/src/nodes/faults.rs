@@ -203,6 +203,9 @@ impl ProgramRun<'_> {
                 from,
                 to: from + fault.duration,
                 effect: None,
+                planned: fault.clone(),
+                nodes: Vec::new(),
+                shortcomings: Vec::new(),
             },
         });
         number
@@ -239,6 +242,7 @@ impl ProgramRun<'_> {
             }
             targets.into_iter().try_for_each(|node| self.restart_node(node))?;
             self.resend_dropped_segments();
+            self.hurry_stalled_inits();
         }
         Ok(())
     }

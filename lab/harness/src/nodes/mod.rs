@@ -10,8 +10,9 @@
 //! With a [`server_file`], each node is a real [`server`] under [`supervision`], and the program is
 //! only its client. The servers' [`packets`] cross the [`switch`], and meet the same nemesis. Each
 //! node then has several [`client_processes`], and there are more faults: the user's [`commands`],
-//! wrong [`clocks`], and a power loss during the [`first_start`]. The final reads wait for
-//! [`convergence`], and the verdict depends on the run's [`exercise`].
+//! wrong [`clocks`], and a power loss during the [`first_start`]. [`readers`] ask each node during
+//! the faults. The final reads wait for [`convergence`], and [`read_back`] the acknowledged writes.
+//! The verdict depends on the run's [`exercise`].
 
 mod address;
 mod aims;
@@ -42,6 +43,8 @@ mod overlaps;
 mod packets;
 mod phases;
 mod program;
+mod read_back;
+mod readers;
 mod recovery;
 mod requests;
 mod root_refusal;
@@ -138,6 +141,17 @@ impl Program {
     }
 }
 
+/// Aims the longest complete partition at the busiest node. A run has only a few partitions, and by
+/// chance all of them could miss the leader.
+fn cut_off_leader_once(faults: &mut [Fault], time_limit: Duration) {
+    let complete = faults.iter_mut().filter(|fault| fault.is_complete_partition());
+    let longest =
+        complete.max_by_key(|fault| fault.duration.min(time_limit.saturating_sub(fault.at)));
+    if let Some(fault) = longest {
+        fault.aim = Aim::Busiest;
+    }
+}
+
 impl Subject for Program {
     fn name(&self) -> String {
         self.workload.name.to_string()
@@ -190,6 +204,9 @@ impl Subject for Program {
         } else {
             Schedule::draw(seed, &during_load, interval, time_limit)
         };
+        if self.server.is_some() {
+            cut_off_leader_once(&mut faults, time_limit);
+        }
         // No cluster survives the loss of all its copies, so a run destroys the data of only one
         // node.
         let victim = &self.nodes[Rng::new(seed).below(self.nodes.len() as u64) as usize];

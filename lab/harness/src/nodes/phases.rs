@@ -10,16 +10,19 @@ use super::node::{NodeProcess, Stage};
 use super::run::{Phase, ProgramRun, Step};
 use crate::events::Kind;
 use crate::outcome::Figure;
-use crate::workloads::{Conditions, FinalReaders};
+use crate::workloads::{Conditions, FinalReaders, Name};
 
 /// How often a final read is tried.
 const FINAL_ATTEMPTS: u32 = 3;
 
+/// How often the final reads are repeated while they lack acknowledged writes.
+const READ_BACK_ROUNDS: u32 = 10;
+
 /// The wait before a failed final read is repeated.
 const RETRY_DELAY: Duration = Duration::from_secs(1);
 
-/// How long the final reads of `synod test` may take in all. The run then ends without them, and
-/// says so.
+/// How long the final reads of `synod test` may take, or `--time-limit` if that is longer. The run
+/// then ends without them, and says so.
 const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
 
 /// How many rounds of requests restarted nodes get after the load.
@@ -124,7 +127,7 @@ impl ProgramRun<'_> {
     fn verify_recovery(&mut self) -> Step<Option<String>> {
         let readers = self.program.workload.final_readers();
         let deadline = self.deadline_after(self.program.recovery_time);
-        if readers == FinalReaders::None {
+        if readers != FinalReaders::All && self.program.workload.name != Name::LinKv {
             self.exercise_restarted_nodes()?;
         }
         self.await_recovery(deadline)?;
@@ -136,19 +139,41 @@ impl ProgramRun<'_> {
         if readers == FinalReaders::None {
             return Ok(unrecovered);
         }
-        // Replicas get time to converge. A linearizable register must be current at once.
         let converged = self.deadline_after(self.program.recovery_time);
-        while !self.program.workload.is_linearizable_register() && !self.has_passed(converged) {
+        while self.program.workload.needs_quiet_time() && !self.has_passed(converged) {
             self.turn(Duration::MAX)?;
         }
         self.await_convergence()?;
         self.events.mark(Kind::Note, None, self.now(), "the final reads start");
-        let unread = self.final_reads(readers)?;
+        let unread = self.read_back(readers)?;
         if unrecovered.is_none() {
             return Ok(unread);
         }
         self.warnings.extend(unread);
         Ok(unrecovered)
+    }
+
+    /// Makes the final reads. Where they may be stale, it repeats them until they have all
+    /// acknowledged writes, or the time for that is over. Returns why they are incomplete, if they
+    /// are.
+    fn read_back(&mut self, readers: FinalReaders) -> Step<Option<String>> {
+        let patience = self.program.recovery_time + self.convergence_time();
+        let deadline = self.deadline_after(patience);
+        loop {
+            let unread = self.final_reads(readers)?;
+            if unread.is_some()
+                || !self.program.workload.allows_stale_final_reads()
+                || self.has_passed(deadline)
+            {
+                return Ok(unread);
+            }
+            let audit = self.audit();
+            if audit.lost + audit.late == 0 {
+                return Ok(None);
+            }
+            self.wait(patience / READ_BACK_ROUNDS)?;
+            self.workload.repeat_final_reads();
+        }
     }
 
     fn are_all_abandoned(&self) -> bool {
@@ -158,7 +183,7 @@ impl ProgramRun<'_> {
     /// Reports the rate that was reached and the waits for a CPU, since both distort the other
     /// figures.
     fn measure_load(&mut self, duration: Duration, waited: Duration) {
-        let sent = self.history.operations as f64;
+        let sent = (self.history.operations - self.clients.reader_requests) as f64;
         let wanted = self.program.rate;
         let rate = sent / duration.as_secs_f64();
         let busy = waited.div_duration_f64(duration).min(1.0);
@@ -309,7 +334,9 @@ impl ProgramRun<'_> {
         let first = self.rng.below(idle.len() as u64) as usize;
         let can_send = |place: &usize| {
             let client = idle[*place];
-            self.can_send(client) && eligible(&self.nodes[self.clients.all[client].node])
+            self.can_send(client)
+                && !self.is_in_reserve(client)
+                && eligible(&self.nodes[self.clients.all[client].node])
         };
         let Some(place) = (first..idle.len()).chain(0..first).find(can_send) else {
             return Ok(false);
@@ -387,7 +414,8 @@ impl ProgramRun<'_> {
     /// Lets each node's own client make the final reads. Returns why they are incomplete, if they
     /// are.
     fn final_reads(&mut self, readers: FinalReaders) -> Step<Option<String>> {
-        let end = self.timeout_clock() + FINAL_READS_TIME_MAX;
+        let limit = FINAL_READS_TIME_MAX.max(self.trial.time_limit);
+        let end = self.timeout_clock() + limit;
         let mut open: Vec<FinalReader> = (0..self.nodes.len())
             .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
             .map(|node| FinalReader { node, failures: 0, retry_at: None })
@@ -399,7 +427,7 @@ impl ProgramRun<'_> {
             if self.timeout_clock() > end {
                 return Ok(Some(format!(
                     "the final reads did not end within {} s",
-                    FINAL_READS_TIME_MAX.as_secs()
+                    limit.as_secs()
                 )));
             }
             for mut reader in std::mem::take(&mut open) {

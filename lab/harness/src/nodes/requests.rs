@@ -3,6 +3,7 @@
 //! `at` is always a client's position in `clients.all`. The client's number, which messages carry,
 //! changes after each request with an unknown outcome.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use serde_json::{Value, json};
@@ -13,10 +14,10 @@ use super::history::Completion;
 use super::network::Envelope;
 use super::node::Stage;
 use super::run::{ProgramRun, Step};
-use crate::events::{Kind, excerpt};
+use crate::events::{Answer, Exchange, Kind, excerpt};
 use crate::message::Object;
 use crate::schedule::{Aim, FaultKind};
-use crate::workloads::{Reply, Request};
+use crate::workloads::{Origin, Reply, Request};
 
 /// The error codes that promise that the request had no effect.
 const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
@@ -49,6 +50,9 @@ impl ProgramRun<'_> {
     fn set_ready(&mut self, node: usize) {
         self.nodes[node].stage = Stage::Ready;
         self.nodes[node].admit_peers();
+        if let Some(server) = self.servers.get_mut(node) {
+            server.has_served = true;
+        }
     }
 
     /// Lets an idle client send a request.
@@ -211,6 +215,10 @@ impl ProgramRun<'_> {
             self.retry_init(endpoint, &what);
             return Ok(());
         }
+        let now = self.now();
+        if let Some(server) = self.servers.get_mut(node) {
+            server.last_init = now;
+        }
         if let Some(extra) = endpoint.checked_sub(self.nodes.len()) {
             self.extra_clients[extra].process.stage = Stage::Ready;
             self.extra_clients[extra].retry_at = None;
@@ -247,6 +255,7 @@ impl ProgramRun<'_> {
             return Ok(());
         };
         self.history.complete(&process, &request, &completion, sent, now)?;
+        self.account(at, &request, &completion, sent..now);
         if !request.is_final && !request.body.is_null() {
             self.recovery.record(self.clients.all[at].node, &request, &completion, sent);
         }
@@ -287,15 +296,48 @@ impl ProgramRun<'_> {
             Completion::Ok(value) => client.answer = Some(value),
             Completion::Mismatch(..) => {}
         }
-        // The first clients are the nodes' own, for `init` and the final reads. The others carry
-        // the load.
-        if at >= self.nodes.len() {
+        // Only the clients of the load wait among the idle ones.
+        if (self.nodes.len()..self.clients.readers.start).contains(&at) {
             match self.workload.follow_up(at) {
                 Some(request) if self.can_send(at) => return self.request(at, request),
                 _ => self.clients.idle.push(at),
             }
         }
         Ok(())
+    }
+
+    /// Notes a completed request for the rows of the faults, and for reading its writes back.
+    fn account(
+        &mut self,
+        at: usize,
+        request: &Request,
+        completion: &Completion,
+        time: Range<Duration>,
+    ) {
+        if request.body.is_null() {
+            return;
+        }
+        let node = self.clients.all[at].node;
+        let answer = match completion {
+            Completion::Ok(_) | Completion::Mismatch(..) => Answer::Ok,
+            Completion::Failed(_) => Answer::Refused,
+            Completion::Unknown(_) => Answer::Unknown,
+        };
+        self.events.exchanges.push(Exchange {
+            node,
+            is_write: request.is_update,
+            answer,
+            time: time.clone(),
+        });
+        let result = match completion {
+            Completion::Ok(value) => Some(value),
+            Completion::Unknown(_) => None,
+            Completion::Mismatch(..) | Completion::Failed(_) => return,
+        };
+        let origin = Origin { node, client: self.clients.all[at].number, time };
+        if let Some(ledger) = &mut self.ledger {
+            ledger.record(request, result, &origin);
+        }
     }
 
     /// Ends the requests to an endpoint that was killed, and returns their number.
@@ -306,11 +348,15 @@ impl ProgramRun<'_> {
                 continue;
             }
             self.clients.all[at].pending.take_if(|pending| pending.is_startup);
-            interrupted += u64::from(self.clients.all[at].pending.is_some());
-            self.complete(at, Completion::Unknown(reason.into()))?;
-        }
-        if endpoint < self.nodes.len() {
-            self.clients.rename(endpoint);
+            if self.clients.all[at].pending.is_some() {
+                interrupted += 1;
+                self.complete(at, Completion::Unknown(reason.into()))?;
+            } else if at == endpoint || !self.servers.is_empty() {
+                // A session lives in its client's process. Under the old name, the next process
+                // would be expected to have seen all that this one saw.
+                self.clients.rename(at);
+                self.workload.forget(at);
+            }
         }
         Ok(interrupted)
     }
@@ -318,6 +364,7 @@ impl ProgramRun<'_> {
     /// Ends the requests whose deadline has passed. `now` is on the clock of timeouts.
     pub(super) fn expire_requests(&mut self, now: Duration) -> Step {
         for at in 0..self.clients.all.len() {
+            self.extend_readers_deadline(at, now);
             let number = self.endpoint_of_client(at);
             let Some(pending) = &mut self.clients.all[at].pending else { continue };
             let node = match number.checked_sub(self.nodes.len()) {

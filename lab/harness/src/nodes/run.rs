@@ -22,6 +22,7 @@ use super::execution::Execution;
 use super::extra_client::ExtraClient;
 use super::history::History;
 use super::leaders::Leaders;
+use super::log_pattern::without_colors;
 use super::nemesis::{Nemesis, StartupLoss};
 use super::network::{Envelope, Network};
 use super::node::{LINE_BYTES_MAX, NodeProcess, Stage, create_disk};
@@ -37,7 +38,7 @@ use crate::message::{self, Message};
 use crate::outcome::{Figure, TrialVerdict};
 use crate::schedule::{Aim, FaultKind};
 use crate::subject::Trial;
-use crate::workloads::Workload;
+use crate::workloads::{Ledger, Workload};
 
 /// How many bytes of undelivered messages `synod test` holds before it reports a flood.
 const BACKLOG_BYTES_MAX: usize = 128 << 20;
@@ -93,6 +94,7 @@ pub(super) struct ProgramRun<'a> {
     pub(super) network: Network,
     pub(super) clients: Clients,
     pub(super) workload: Box<dyn Workload>,
+    pub(super) ledger: Option<Box<dyn Ledger>>,
     pub(super) nemesis: Nemesis,
     pub(super) history: History,
     pub(super) events: EventLog,
@@ -154,12 +156,13 @@ impl<'a> ProgramRun<'a> {
             );
         }
         let poll = Poll::new().context("cannot create an event queue")?;
+        let clients = Clients::new(program, &trial.schedule);
         Ok(ProgramRun {
             program,
             trial,
             nodes,
             servers,
-            extra_clients: ExtraClient::create_all(program, directory)?,
+            extra_clients: ExtraClient::create_all(program, &clients, directory)?,
             executions: Vec::new(),
             clocks,
             startup_losses: Vec::new(),
@@ -168,7 +171,8 @@ impl<'a> ProgramRun<'a> {
             server_failures: Vec::new(),
             switch: Switch::new(program, directory, poll.registry())?,
             network: Network::new(program, rng.fork()),
-            clients: Clients::new(program.nodes.len(), program.clients),
+            clients,
+            ledger: program.workload.ledger(),
             workload: program.workload.create(rng.fork()),
             nemesis: Nemesis::default(),
             history: History::create(&trial.directory)?,
@@ -346,7 +350,8 @@ impl<'a> ProgramRun<'a> {
             self.compare_activity()?;
         }
         self.expire_requests(now.saturating_sub(self.cpu_wait.total()))?;
-        self.advance_faults(now)
+        self.advance_faults(now)?;
+        self.advance_readers(now)
     }
 
     /// Handles the exit of a node's program, which with `--server` is only its client.
@@ -398,7 +403,7 @@ impl<'a> ProgramRun<'a> {
             if fatal_line.is_none()
                 && file.fatal_log.as_ref().is_some_and(|pattern| pattern.matches(line))
             {
-                fatal_line = Some(excerpt(line));
+                fatal_line = Some(excerpt(&without_colors(line)));
             }
             show(line);
         })?;
@@ -584,16 +589,17 @@ impl<'a> ProgramRun<'a> {
         if link(envelope).is_some_and(|link| !self.nemesis.passes(envelope, link, now)) {
             return Some("partition");
         }
-        let node = &self.nodes[to];
+        let node = self.endpoint(self.receiving_endpoint(envelope, to));
         if matches!(node.stage, Stage::Down | Stage::Booting) {
             self.nemesis.count_message(FaultKind::Kill, to);
             return Some("the node is down");
         }
         if node.paused {
+            let queued_bytes = node.queued_bytes();
             self.nemesis.count_message(FaultKind::Pause, to);
             // The senders are not to blame for this backlog, so it must stay below the limit for
             // floods.
-            if node.queued_bytes() > BACKLOG_BYTES_MAX / 2 / self.nodes.len() {
+            if queued_bytes > BACKLOG_BYTES_MAX / 2 / self.nodes.len() {
                 return Some("the paused node's input is full");
             }
         }

@@ -12,6 +12,7 @@ use mio::{Registry, Token};
 use synod_rig::disk::Disk;
 use synod_rig::{Process, Signal};
 
+use super::log_pattern::without_colors;
 use super::node::{describe_exit, spawn};
 use super::output::{Lines, Log};
 use super::server_file::ServerFile;
@@ -38,6 +39,12 @@ pub(super) struct Server {
     pub(super) is_abandoned: bool,
     /// How often its client has exited, and the last words of that.
     pub(super) client_exits: (u64, String),
+    /// A client has completed `init` and the workload's setup since the server last started.
+    pub(super) has_served: bool,
+    /// When one of its clients last completed `init`.
+    pub(super) last_init: Duration,
+    /// How many errors its disk had returned when the server last started.
+    pub(super) disk_errors_at_start: u64,
     running: Option<Running>,
 }
 
@@ -51,6 +58,9 @@ impl Server {
             final_exits: 0,
             is_abandoned: false,
             client_exits: (0, String::new()),
+            has_served: false,
+            last_init: Duration::ZERO,
+            disk_errors_at_start: 0,
             running: None,
         })
     }
@@ -73,6 +83,7 @@ impl Server {
     pub(super) fn kill(&mut self) {
         // No process must get the time to react to the death of another.
         self.pause();
+        self.has_served = false;
         if let Some(mut running) = self.running.take() {
             running.group.signal_descendants(Signal::KILL);
         }
@@ -116,8 +127,9 @@ impl Server {
     ) -> Result<()> {
         let Some(running) = &mut self.running else { return Ok(()) };
         self.log.read(&mut running.output, limit, |line| {
-            running.has_logged_ready |=
-                file.ready_log.as_ref().is_some_and(|text| line.contains(text.trim()));
+            running.has_logged_ready |= file.ready_log.as_ref().is_some_and(|text| {
+                line.contains(text.trim()) || without_colors(line).contains(text.trim())
+            });
             each(line);
         })
     }

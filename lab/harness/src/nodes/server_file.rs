@@ -10,7 +10,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
-use super::log_pattern::LogPattern;
+use super::log_pattern::{LogPattern, is_folded};
 use crate::schedule::FaultKind;
 
 /// The most client processes for one node of `synod test --server`. Further clients share these
@@ -120,6 +120,10 @@ impl ServerFile {
             file.client_processes.is_none_or(|count| (1..=CLIENT_PROCESSES_MAX).contains(&count)),
             "client-processes must be from 1 to {CLIENT_PROCESSES_MAX}"
         );
+        ensure!(
+            !is_folded(&text),
+            "YAML joins the lines of fatal-log into one pattern; write `fatal-log: |`, and one pattern on each line below it"
+        );
         for (name, fault) in &file.faults {
             ensure!(
                 matches!(name.parse(), Ok(FaultKind::Command(_))),
@@ -142,5 +146,37 @@ fn explain(message: &str) -> anyhow::Error {
         None => anyhow::anyhow!(
             "{message}; a command with quotes or colons goes on its own line below `start: |`, indented with spaces"
         ),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn fatal_log(value: &str) -> Result<LogPattern> {
+        let text = format!("start: a\nfatal-log: {value}\nclient: b\nready-port: 1");
+        Ok(ServerFile::parse(text.as_bytes())?.fatal_log.unwrap())
+    }
+
+    /// Every way to write several patterns finds each of them, also in color, or is refused.
+    #[test]
+    fn no_fatal_pattern_is_ignored() {
+        for value in [
+            "^PANIC|bad sum$",
+            "|\n  ^PANIC\n\n  bad sum$",
+            "\n  - ^PANIC\n  - bad sum$",
+            "['^PANIC', 'bad sum$', 500]",
+            ">\n  ^PANIC|bad sum$",
+            "|\n  (?x) ^PANIC\n  | bad\\ sum$",
+        ] {
+            let pattern = fatal_log(value).unwrap();
+            for line in ["PANIC", "a bad sum", "\x1b[1;31mPANIC", "bad \x1b[31msum\x1b(B\x1b[m"] {
+                assert!(pattern.matches(line), "{value}: {line:?}");
+            }
+            assert!(!pattern.matches("no PANIC\x1b"), "{value}");
+        }
+        for value in [">\n  PANIC\n  bad sum", "\n  PANIC\n  bad sum", "[]", "\n  - TRAP: a"] {
+            assert!(fatal_log(value).unwrap_err().to_string().contains("fatal-log"), "{value}");
+        }
     }
 }

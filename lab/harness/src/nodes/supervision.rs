@@ -39,6 +39,7 @@ impl ProgramRun<'_> {
         if let Some(clocks) = &self.clocks {
             clocks.preload(&mut command, number);
         }
+        self.servers[number].disk_errors_at_start = self.disk_activity(number).errors;
         let node = &mut self.nodes[number];
         command.current_dir(&node.directory);
         node.stage = Stage::Booting;
@@ -174,7 +175,9 @@ impl ProgramRun<'_> {
         {
             let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
             self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
-        } else if !file.may_exit && !self.had_disk_error(node) {
+        } else if file.may_exit && !is_fatal_signal(how) {
+            self.warnings.push(format!("{} {how}, which may-exit allows", self.nodes[node].name));
+        } else if !self.had_disk_error(node) {
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
         }
         if self.phase != Phase::Load {
@@ -207,14 +210,19 @@ impl ProgramRun<'_> {
         })
     }
 
-    /// Blames a server for a line that matches `fatal-log`. After damage to its data it only warns.
+    /// Blames a server for a line that matches `fatal-log`. After damage to its data, or an
+    /// injected disk error, such a line is a correct reaction and only causes a warning.
     pub(super) fn logged_fatal_line(&mut self, node: usize, line: &str) {
         let what = format!("logged a line that matches fatal-log: {line}");
-        if !self.is_damaged(node) {
+        let excuse = if self.is_damaged(node) {
+            "whose data was damaged"
+        } else if self.disk_activity(node).errors > self.servers[node].disk_errors_at_start {
+            "which got an injected disk error"
+        } else {
             self.blame_server(node, Validity::Invalid("fatal log"), &what);
             return;
-        }
-        let subject = format!("{}, whose data was damaged,", self.nodes[node].name);
+        };
+        let subject = format!("{}, {excuse},", self.nodes[node].name);
         if !self.warnings.iter().any(|warning| warning.starts_with(&subject)) {
             self.warnings.push(format!("{subject} {what}"));
         }

@@ -9,8 +9,10 @@ use super::history::Tally;
 use super::node::{NodeProcess, Stage};
 use super::output::LOG_BYTES_MAX;
 use super::run::{ProgramRun, Step, Stop};
+use crate::coverage;
 use crate::events::excerpt;
 use crate::outcome::{Figure, Outcome, TrialVerdict, Validity, counted};
+use crate::workloads::Audit;
 
 /// From this many messages or log lines a second, on average, a node gets a warning for flooding.
 const FLOOD_RATE: f64 = 10_000.0;
@@ -101,8 +103,9 @@ impl ProgramRun<'_> {
         let end = self.now();
         (0..self.nodes.len()).try_for_each(|node| self.stop_node(node))?;
         self.history.flush()?;
+        let audit = self.audit();
         let mut verdict = match ending {
-            Ok(incomplete) => self.judge(incomplete)?,
+            Ok(incomplete) => self.judge(incomplete, &audit)?,
             Err(Stop::Error(error)) => return Err(error),
             Err(Stop::Misbehaved(node, verdict)) if self.servers.is_empty() => {
                 TrialVerdict { evidence: self.nodes[node].log.quote(), ..verdict }
@@ -132,8 +135,18 @@ impl ProgramRun<'_> {
             }
         }
         let unit = if self.servers.is_empty() { "message" } else { "packet" };
-        let faults = self.nemesis.reports(end, unit);
+        let mut faults = self.nemesis.reports(end, unit);
+        coverage::assess(&mut faults, &self.events, self.nodes.len());
+        if !self.servers.is_empty() && !verdict.is_invalid() {
+            self.warnings.extend(coverage::warnings(&faults));
+        }
         let mut figures = self.figures(end.as_secs_f64());
+        if let Some(writes) = self.writes_figure(&audit) {
+            if verdict.validity == Validity::Valid && !self.servers.is_empty() {
+                verdict.sentence += &format!("; {}", writes.lines[0]);
+            }
+            figures.push(writes);
+        }
         if let Some(exercise) = self.exercise_figure(&faults) {
             if verdict.validity == Validity::Valid {
                 verdict.sentence += &format!("; {}", exercise.lines.join(", "));
@@ -183,7 +196,7 @@ impl ProgramRun<'_> {
 
     /// Returns the first of the worst findings. The other findings that speak against the run
     /// become warnings.
-    fn judge(&mut self, incomplete: Option<String>) -> anyhow::Result<TrialVerdict> {
+    fn judge(&mut self, incomplete: Option<String>, audit: &Audit) -> anyhow::Result<TrialVerdict> {
         let mut findings: Vec<TrialVerdict> =
             self.server_failures.iter().map(|(_, failure)| failure.clone()).collect();
         if self.history.operations == 0 {
@@ -194,7 +207,13 @@ impl ProgramRun<'_> {
                 ));
             }
         } else {
-            let checked = self.check_history(incomplete.is_none())?;
+            let mut checked = self.check_history(incomplete.is_none())?;
+            if incomplete.is_none() && !checked.is_invalid() {
+                checked = self.durability_objection(audit).unwrap_or(checked);
+            }
+            if let Some(losses) = self.describe_losses(audit) {
+                checked.sentence += &format!("; {losses}");
+            }
             findings.extend(self.objections(incomplete));
             if checked.is_invalid() {
                 findings.insert(0, checked);

@@ -139,19 +139,10 @@ fn poll(offsets: &impl serde::Serialize) -> Request {
 
 impl Workload for Kafka {
     fn next(&mut self, client: usize) -> Request {
-        let positions = &self.consumers.entry(client).or_default().positions;
-        let consumes = self.rng.chance(0.5);
-        let reassigns = self.rng.chance(0.2);
-        if consumes && !reassigns && !positions.is_empty() {
-            return poll(positions);
-        }
-        let keys: BTreeSet<String> =
-            (0..3).map(|_| self.keys.read(&mut self.rng).to_string()).collect();
-        let keys: Vec<&String> =
-            keys.iter().filter(|key| self.existing.contains_key(*key)).collect();
-        if consumes && !keys.is_empty() {
-            let request = Request::new("list_committed_offsets", json!({"keys": keys}));
-            return Request { function: Some("assign"), value: json!(keys), ..request };
+        if self.rng.chance(0.5)
+            && let Some(request) = self.next_read(client)
+        {
+            return request;
         }
         let (key, message) = self.keys.write(&mut self.rng);
         let key = key.to_string();
@@ -160,6 +151,23 @@ impl Workload for Kafka {
             json!({"key": key, "msg": message}),
             json!([["send", key, message]]),
         )
+    }
+
+    fn next_read(&mut self, client: usize) -> Option<Request> {
+        let positions = &self.consumers.entry(client).or_default().positions;
+        let reassigns = self.rng.chance(0.2);
+        if !reassigns && !positions.is_empty() {
+            return Some(poll(positions));
+        }
+        let keys: BTreeSet<String> =
+            (0..3).map(|_| self.keys.read(&mut self.rng).to_string()).collect();
+        let keys: Vec<&String> =
+            keys.iter().filter(|key| self.existing.contains_key(*key)).collect();
+        if keys.is_empty() {
+            return None;
+        }
+        let request = Request::new("list_committed_offsets", json!({"keys": keys}));
+        Some(Request { function: Some("assign"), value: json!(keys), ..request })
     }
 
     fn result(

@@ -1,6 +1,8 @@
 //! Chooses keys and values. Each write of a key has its own value, so that a read shows which write
 //! it saw.
 
+use std::collections::HashMap;
+
 use synod_core::Rng;
 
 /// The keys in use. A key that has had its share of writes is replaced, which keeps the checker's
@@ -10,6 +12,8 @@ pub(super) struct KeyPool {
     active: Vec<(u64, u64)>,
     writes_max: u64,
     next_key: u64,
+    /// For each client of the final reads, how many keys it has yet to read.
+    unread: HashMap<usize, u64>,
 }
 
 impl KeyPool {
@@ -19,12 +23,24 @@ impl KeyPool {
             active: (0..count).map(|key| (key, 0)).collect(),
             writes_max: writes_max as u64,
             next_key: count,
+            unread: HashMap::new(),
         }
     }
 
-    /// How many keys there have been. They are numbered from 0.
-    pub(super) fn count(&self) -> u64 {
-        self.next_key
+    /// The key of a client's next final read. Each client reads all keys, the newest first.
+    pub(super) fn final_read(&mut self, client: usize) -> Option<u64> {
+        let unread = self.unread.entry(client).or_insert(self.next_key);
+        loop {
+            *unread = unread.checked_sub(1)?;
+            // With a large `--key-count`, most keys are never written.
+            if self.active.get(*unread as usize) != Some(&(*unread, 0)) {
+                return Some(*unread);
+            }
+        }
+    }
+
+    pub(super) fn repeat_final_reads(&mut self) {
+        self.unread.clear();
     }
 
     /// Some keys are more popular than others, which causes conflicts.

@@ -4,6 +4,7 @@
 mod bank;
 mod kafka;
 mod keys;
+mod ledger;
 mod models;
 mod offsets;
 mod register;
@@ -12,6 +13,7 @@ mod simple;
 mod topology;
 mod transactions;
 mod workload;
+mod writes;
 
 use std::fmt;
 use std::path::Path;
@@ -25,9 +27,11 @@ use synod_check::verdict::Level;
 use synod_core::Rng;
 
 use self::keys::KeyPool;
+pub(crate) use self::ledger::{Audit, Ledger, Origin};
 pub(crate) use self::models::ConsistencyModel;
 pub(crate) use self::topology::Topology;
 pub(crate) use self::workload::{Reply, Request, Workload};
+use self::writes::{Data, Freshness, Writes};
 use crate::judge::{self, judge};
 use crate::outcome::{TrialVerdict, Validity};
 
@@ -90,12 +94,10 @@ pub(crate) enum FinalReaders {
 impl Options {
     pub(crate) fn final_readers(&self) -> FinalReaders {
         match self.name {
-            Name::Echo
-            | Name::UniqueIds
-            | Name::TxnListAppend
-            | Name::TxnRwRegister
-            | Name::Bank => FinalReaders::None,
-            Name::LinKv => FinalReaders::Any,
+            Name::Echo | Name::UniqueIds => FinalReaders::None,
+            Name::LinKv | Name::TxnListAppend | Name::TxnRwRegister | Name::Bank => {
+                FinalReaders::Any
+            }
             Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter | Name::Kafka => {
                 FinalReaders::All
             }
@@ -114,8 +116,41 @@ impl Options {
     }
 
     pub(crate) fn is_linearizable_register(&self) -> bool {
-        self.name == Name::LinKv
-            && (self.models.is_empty() || self.models.iter().any(ConsistencyModel::is_linearizable))
+        self.name == Name::LinKv && !self.allows_stale_final_reads()
+    }
+
+    /// Whether the checker accepts a final read that lacks an acknowledged write.
+    pub(crate) fn allows_stale_final_reads(&self) -> bool {
+        let is_strict =
+            self.models.is_empty() || self.models.iter().any(ConsistencyModel::is_linearizable);
+        let has_models = self.is_transactional() || self.name == Name::LinKv;
+        self.name == Name::Bank || (has_models && !is_strict)
+    }
+
+    /// Whether the final reads wait for `--recovery-time`, because the checker may demand that
+    /// they agree. A linearizable register must be current at once.
+    pub(crate) fn needs_quiet_time(&self) -> bool {
+        self.final_readers() == FinalReaders::All
+            || (self.name == Name::LinKv && self.allows_stale_final_reads())
+    }
+
+    /// The ledger of the writes. Counters and logs need none: the checker judges their final reads.
+    pub(crate) fn ledger(&self) -> Option<Box<dyn Ledger>> {
+        let data = match self.name {
+            Name::Broadcast | Name::GSet => Data::Set,
+            Name::TxnListAppend => Data::Lists,
+            Name::LinKv | Name::TxnRwRegister => Data::Registers,
+            Name::Bank => return Some(Box::<bank::Transfers>::default()),
+            Name::Echo | Name::UniqueIds | Name::GCounter | Name::PnCounter | Name::Kafka => {
+                return None;
+            }
+        };
+        let freshness = if self.allows_stale_final_reads() {
+            Freshness::MayBeStale
+        } else {
+            Freshness::Current
+        };
+        Some(Box::new(Writes::new(data, freshness)))
     }
 
     fn is_transactional(&self) -> bool {
@@ -175,7 +210,7 @@ impl Options {
             Name::TxnRwRegister => {
                 Box::new(transactions::Transactions::new("w", keys(10), length, rng))
             }
-            Name::Bank => Box::new(bank::Bank(rng)),
+            Name::Bank => Box::new(bank::Bank::new(rng)),
         }
     }
 

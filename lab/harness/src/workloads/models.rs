@@ -64,6 +64,12 @@ impl ConsistencyModel {
             }
             sentences.push(weaker.sentence);
         }
+        if let Some(guarantee) = self.0.own_guarantee() {
+            let verdict = judge(recording, Requirement::Guarantee(guarantee), directory)?;
+            if verdict.validity != Validity::Unknown {
+                return Ok(verdict);
+            }
+        }
         let stronger = judge(recording, self.0.stronger, directory)?;
         Ok(match stronger.validity {
             Validity::Valid => TrialVerdict::new(

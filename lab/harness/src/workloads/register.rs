@@ -8,23 +8,17 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::workload::{Missing, Reply, Request, Workload};
 
-/// Keys that each node reads at the end of lin-kv; if there are more, each node reads a different
-/// sample.
-const FINAL_KEYS_MAX: u64 = 100;
-
 pub(super) struct Register {
     keys: KeyPool,
     /// The value that each key had when it was last seen, so that most compare-and-sets can
     /// succeed.
     last_seen: HashMap<u64, i64>,
-    /// How many final reads each client has made.
-    final_reads: HashMap<usize, u64>,
     rng: Rng,
 }
 
 impl Register {
     pub(super) fn new(keys: KeyPool, rng: Rng) -> Register {
-        Register { keys, last_seen: HashMap::new(), final_reads: HashMap::new(), rng }
+        Register { keys, last_seen: HashMap::new(), rng }
     }
 }
 
@@ -53,6 +47,10 @@ impl Workload for Register {
         Request { key: Some(key), ..request }
     }
 
+    fn next_read(&mut self, _client: usize) -> Option<Request> {
+        Some(read(self.keys.read(&mut self.rng)))
+    }
+
     fn result(
         &mut self,
         _client: usize,
@@ -72,10 +70,10 @@ impl Workload for Register {
     }
 
     fn final_read(&mut self, client: usize) -> Option<Request> {
-        let stride = self.keys.count().div_ceil(FINAL_KEYS_MAX);
-        let done = self.final_reads.entry(client).or_default();
-        let key = self.keys.count().checked_sub(1 + *done * stride + client as u64 % stride)?;
-        *done += 1;
-        Some(Request { is_final: true, ..read(key) })
+        Some(Request { is_final: true, ..read(self.keys.final_read(client)?) })
+    }
+
+    fn repeat_final_reads(&mut self) {
+        self.keys.repeat_final_reads();
     }
 }

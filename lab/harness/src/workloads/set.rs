@@ -82,6 +82,8 @@ impl Workload for Set {
         let mut members =
             reply.body.get::<Option<Vec<i64>>>(field).ok_or(missing)?.unwrap_or_default();
         members.sort_unstable();
+        // The history keeps duplicates, because they are a violation.
+        let result = json!(members);
         members.dedup();
         let mut present = members.iter().skip_while(|member| **member < 0).peekable();
         for (number, element) in (0..).zip(&mut self.elements) {
@@ -93,9 +95,9 @@ impl Workload for Set {
             }
         }
         if request.is_final {
-            self.final_members.insert(client, members.clone());
+            self.final_members.insert(client, members);
         }
-        Ok(members.into())
+        Ok(result)
     }
 
     fn final_read(&mut self, client: usize) -> Option<Request> {

@@ -43,6 +43,16 @@ impl Transactions {
     }
 }
 
+/// A transaction that reads these keys; `None` if there are none.
+fn read(keys: impl Iterator<Item = u64>) -> Option<Request> {
+    let steps: Vec<Value> = keys.map(|key| json!(["r", key, null])).collect();
+    if steps.is_empty() {
+        return None;
+    }
+    let request = Request::query("txn", json!({"txn": steps}));
+    Some(Request { value: steps.into(), ..request })
+}
+
 impl Workload for Transactions {
     fn next(&mut self, _client: usize) -> Request {
         let (mut steps, mut is_update) = (Vec::new(), false);
@@ -61,6 +71,11 @@ impl Workload for Transactions {
             is_query,
             ..Request::update("txn", json!({"txn": steps}), steps.into())
         }
+    }
+
+    fn next_read(&mut self, _client: usize) -> Option<Request> {
+        let length = self.rng.between(1, self.length_max);
+        read((0..length).map(|_| self.keys.read(&mut self.rng)))
     }
 
     fn result(
@@ -86,6 +101,15 @@ impl Workload for Transactions {
             }
         }
         Ok(steps.into())
+    }
+
+    fn final_read(&mut self, client: usize) -> Option<Request> {
+        let request = read((0..self.length_max).map_while(|_| self.keys.final_read(client)))?;
+        Some(Request { is_final: true, ..request })
+    }
+
+    fn repeat_final_reads(&mut self) {
+        self.keys.repeat_final_reads();
     }
 
     fn warning(&self) -> Option<String> {

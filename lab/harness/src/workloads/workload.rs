@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::message::Object;
 use crate::outcome::{Figure, TrialVerdict};
@@ -75,6 +75,11 @@ pub(crate) trait Workload {
     /// A client's next request during the load.
     fn next(&mut self, client: usize) -> Request;
 
+    /// The next request of a client that only reads; `None` if there is nothing to read.
+    fn next_read(&mut self, _client: usize) -> Option<Request> {
+        Some(Request::query("read", json!({})))
+    }
+
     /// The value with which the operation completes in the history.
     fn result(
         &mut self,
@@ -95,6 +100,9 @@ pub(crate) trait Workload {
     fn final_read(&mut self, _client: usize) -> Option<Request> {
         None
     }
+
+    /// Lets the final reads start again. Only workloads whose final reads may be stale need it.
+    fn repeat_final_reads(&mut self) {}
 
     /// Which of these nodes have the data that some final read lacks, if one lacks any.
     fn locate_missing(&self, _nodes: &[String]) -> Option<String> {

@@ -1,0 +1,80 @@
+//! Turns the comparison of acknowledged writes and final reads into a verdict and a figure.
+
+use serde_json::json;
+
+use super::run::ProgramRun;
+use crate::outcome::{Figure, TrialVerdict, Validity, counted};
+use crate::workloads::{Audit, Name};
+
+/// A store with stale reads may keep its newest writes from an idle client. A server that keeps
+/// more writes than this makes the verdict unknown.
+const TOLERATED_LATE_WRITES: u64 = 50;
+
+impl ProgramRun<'_> {
+    /// Compares the writes with the final reads. All counts are 0 if the workload has no ledger.
+    pub(super) fn audit(&self) -> Audit {
+        self.ledger.as_ref().map(|ledger| ledger.audit(&self.program.nodes)).unwrap_or_default()
+    }
+
+    /// Judges the writes that the final reads lack, where the checker accepts such reads.
+    pub(super) fn durability_objection(&mut self, audit: &Audit) -> Option<TrialVerdict> {
+        if !self.program.workload.allows_stale_final_reads() {
+            return None;
+        }
+        if let Some(loss) = &audit.loss {
+            let mut verdict =
+                TrialVerdict::new(Validity::Invalid("durability"), format!("not durable: {loss}"));
+            verdict.at = audit.cited.last().map(|read| read.completed);
+            verdict.operations.clone_from(&audit.cited);
+            return Some(verdict);
+        }
+        let node = audit.lagging_node?;
+        let sentence = format!(
+            "the final reads of {} still lack acknowledged writes; if it may lag longer, raise --recovery-time",
+            self.nodes[node].name
+        );
+        // Maelstrom does not demand that transactions reach every node.
+        if audit.late <= TOLERATED_LATE_WRITES || self.servers.is_empty() {
+            self.warnings.push(sentence);
+            return None;
+        }
+        Some(TrialVerdict::new(Validity::Unknown, sentence))
+    }
+
+    /// The counts of the writes that are gone, if any are.
+    pub(super) fn describe_losses(&self, audit: &Audit) -> Option<String> {
+        let Audit { acknowledged, lost, vanished, .. } = *audit;
+        if lost + vanished == 0 {
+            return None;
+        }
+        let bound = if self.program.workload.name == Name::Bank { "at least " } else { "" };
+        let mut text =
+            format!("{bound}{lost} of {} lost", counted(acknowledged, "acknowledged write"));
+        if vanished > 0 {
+            text += &format!(
+                ", {} appeared and then vanished",
+                counted(vanished, "unacknowledged write")
+            );
+        }
+        Some(text)
+    }
+
+    /// The first line says how many writes were read back.
+    pub(super) fn writes_figure(&self, audit: &Audit) -> Option<Figure> {
+        self.ledger.as_ref()?;
+        let Audit { acknowledged, read_back, lost, vanished, late, .. } = *audit;
+        let mut lines = vec![format!(
+            "{read_back} of {} read back",
+            counted(acknowledged, "acknowledged write")
+        )];
+        lines.extend(self.describe_losses(audit));
+        let json = json!({
+            "acknowledged": acknowledged,
+            "read_back": read_back,
+            "lost": lost,
+            "late": late,
+            "unacknowledged_vanished": vanished,
+        });
+        Some(Figure { name: "writes", lines, json })
+    }
+}

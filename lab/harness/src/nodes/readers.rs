@@ -1,0 +1,81 @@
+//! Keeps asking every server while a fault is active.
+//!
+//! The clients of a node that is cut off soon all hang in a write, and after their restart in
+//! `init`. A stale read would then go unseen. So each node has a *reader*: a client that never
+//! writes, and that was initialized before the fault. A stale read also needs a newer write
+//! on another node, so one client of each node is kept out of the first moments of an outage.
+
+use std::time::Duration;
+
+use super::run::{Phase, ProgramRun, Step};
+
+/// How many requests a reader sends each second, unless `--rate` is lower.
+const READER_RATE: f64 = 10.0;
+
+/// How long a reader may take to answer after a fault. The first answer of a node that was paused
+/// is the most likely one to be stale.
+const READER_GRACE: Duration = Duration::from_millis(500);
+
+/// How long a node's last free client waits after the others have stalled. Most elections end
+/// sooner.
+const RESERVE_WAIT: Duration = Duration::from_secs(2);
+
+impl ProgramRun<'_> {
+    /// Whether an idle client of the load must wait, because all others of its node have just sent
+    /// a request. Servers drop requests during an election, and nobody would be left to write
+    /// after it.
+    pub(super) fn is_in_reserve(&self, client: usize) -> bool {
+        let nodes = self.nodes.len();
+        let has_spare_clients = self.program.clients >= 3 * nodes;
+        if self.servers.len() < 2 || self.nemesis.active.is_empty() || !has_spare_clients {
+            return false;
+        }
+        let now = self.now();
+        let of_node =
+            (nodes + self.clients.all[client].node..self.clients.readers.start).step_by(nodes);
+        of_node.filter(|other| *other != client).all(|other| {
+            let pending = self.clients.all[other].pending.as_ref();
+            pending.is_some_and(|pending| !pending.is_startup && now < pending.sent + RESERVE_WAIT)
+        })
+    }
+
+    /// Lets each idle reader send a request, if one is due.
+    pub(super) fn advance_readers(&mut self, now: Duration) -> Step {
+        let is_due = self.phase == Phase::Load
+            && !self.nemesis.active.is_empty()
+            && now >= self.clients.next_reads;
+        if !is_due {
+            return Ok(());
+        }
+        self.clients.next_reads =
+            now + Duration::from_secs_f64(1.0 / self.program.rate.clamp(1.0, READER_RATE));
+        for reader in self.clients.readers.clone() {
+            if self.clients.all[reader].pending.is_none()
+                && self.can_send(reader)
+                && let Some(request) = self.workload.next_read(reader)
+            {
+                self.clients.reader_requests += 1;
+                self.request(reader, request)?;
+            }
+        }
+        Ok(())
+    }
+
+    /// Keeps the request of a reader from timing out during a fault. `now` is on the clock of
+    /// timeouts.
+    ///
+    /// A timeout replaces the process, and the new one may hang in `init` until the fault ends. A
+    /// slow reader is better than none, so it stays until another client shows that `init` works.
+    pub(super) fn extend_readers_deadline(&mut self, client: usize, now: Duration) {
+        if !self.clients.readers.contains(&client) || self.nemesis.active.is_empty() {
+            return;
+        }
+        let reader = &mut self.clients.all[client];
+        let Some(pending) = &mut reader.pending else { return };
+        let has_own_process = reader.endpoint >= self.nodes.len();
+        let is_replaceable = self.servers[reader.node].last_init > pending.sent;
+        if has_own_process && !pending.is_startup && !is_replaceable {
+            pending.deadline = pending.deadline.max(now + READER_GRACE);
+        }
+    }
+}
