@@ -6,4 +6,5 @@ start: >
   --listen-peer-urls http://$ADDRESS:2380 --initial-advertise-peer-urls http://$ADDRESS:2380
   --listen-client-urls http://$ADDRESS:2379 --advertise-client-urls http://$ADDRESS:2379 "$@"
 ready-log: ready to serve client requests
-client: python3 etcd_client.py
+# For the client in Go, run `go build -C go-client` and set ETCD_CLIENT=go-client/go-client.
+client: ${ETCD_CLIENT:-python3 etcd_client.py}

@@ -1,4 +1,4 @@
-"""Passes each request on to sqlite_server.py."""
+"""Passes each request on to sqlite_server.py or raft_server.py."""
 
 import json
 import socket

@@ -25,6 +25,7 @@ is_expected() {
   case $1 in
     valid | invalid) [ "$2" = "$1" ] ;;
     violation) grep -q '"failure": "consistency"' "$3/latest/results.json" ;;
+    loss) [ "$2" = invalid ] && grep -q '"lost": [1-9]' "$3/latest/results.json" ;;
     # level:A says that the history satisfies level A, and level:A:B that it also violates level B.
     level:*)
       local satisfied violated status=0
@@ -89,6 +90,9 @@ row postgres-read-committed level:read-committed:snapshot-isolation 90 10 postgr
 row postgres-repeatable-read level:snapshot-isolation:serializable 90 10 postgres -- -c "$isolation=repeatable read"
 row postgres-serializable level:serializable 90 10 postgres -- -c "$isolation=serializable"
 row postgres-async-commit violation 90 10 postgres -w g-set --nemesis power -- -c synchronous_commit=off
+row postgres-lost-commits loss 100 10 postgres --consistency-models read-committed --nemesis power -- -c synchronous_commit=off
+row postgres-session-snapshots valid 100 10 postgres --consistency-models strong-session-snapshot-isolation --time-limit 20 \
+  --nemesis power -- -c "$isolation=repeatable read"
 row postgres-failover violation 90 10 postgres-standbys --nemesis failover
 row postgres-standbys valid 90 30 postgres-standbys --time-limit 20 --rate 30 \
   --nemesis partition,kill,pause,loss,duplicate,reorder,leader,power,slow-disk
@@ -96,6 +100,8 @@ row sqlite-extra valid 90 30 sqlite --time-limit 15 --rate 30 --recovery-time 2 
   --nemesis kill,pause,power,startup-power,slow-disk,disk-error,disk-full -- EXTRA
 row lock-wall-clock violation 90 10 lock --nemesis clock
 row lock-monotonic valid 100 5 lock --nemesis clock --time-limit 12 --recovery-time 2 -- monotonic
+row raft-local-read violation 100 10 raft --nemesis partition local-read
+row raft-correct valid 90 10 raft --nemesis partition --time-limit 20
 row etcd-no-fsync violation 90 10 etcd "${power[@]}" --key-count 10 -- --unsafe-no-fsync
 row etcd-all-faults valid 100 50 etcd "${all[@]}"
 row redis-sentinel violation 90 10 redis --nemesis partition --time-limit 30 --nemesis-interval 4 --rate 20

@@ -62,6 +62,8 @@ mod tenants;
 #[cfg(feature = "lab")]
 mod test_cluster;
 #[cfg(all(feature = "lab", target_os = "linux"))]
+mod test_coverage;
+#[cfg(all(feature = "lab", target_os = "linux"))]
 mod test_disks;
 #[cfg(feature = "lab")]
 mod test_nodes;

@@ -20,7 +20,12 @@ fn says(results: &Value, phrase: &str) -> bool {
 /// Runs seeds until one has this validity and says the phrase. On a busy machine a run may exercise
 /// too little.
 #[track_caller]
-fn expect(sandbox: &Sandbox, arguments: &str, validity: Option<bool>, phrase: &str) -> Value {
+pub(crate) fn expect(
+    sandbox: &Sandbox,
+    arguments: &str,
+    validity: Option<bool>,
+    phrase: &str,
+) -> Value {
     let is_expected =
         |results: &Value| results["valid"].as_bool() == validity && says(results, phrase);
     let results = first_run(sandbox, arguments, is_expected);
@@ -88,6 +93,9 @@ const OWN_FAULTS: &str = r#"faults:
   terminate: {run: "kill $(cat /tmp/pid)"}
   broken: {run: "echo no such member; exit 4"}
   mistyped: {run: "no-such-admin promote; echo done"}
+  piped: {run: "ls --mistyped | cat"}
+  nested: {run: "echo $(no-such-admin)"}
+  shortened: {run: "yes 'a b' | head -n 1; yes | head -n 1"}
   fatal: {run: "kill -ABRT $(cat /tmp/pid)"}
 "#;
 
@@ -104,6 +112,9 @@ fn the_users_faults_run_on_a_node() {
         ("--schedule erase@1.5+0.1", Some(false), "no final read has the missing elements"),
         ("--schedule broken@0+0.1", None, "exited with status 4"),
         ("--schedule mistyped@0+0.1", None, "exited with status 127"),
+        ("--schedule piped@0+0.1", None, "exited with status 2"),
+        ("--schedule nested@0+0.1", None, "has an unknown command"),
+        ("--schedule shortened@1+0.1", Some(true), "its command succeeded"),
         ("--schedule fatal@1+0.1", Some(false), "n1 crashed"),
     ];
     side_by_side(&cases, |sandbox, (flags, validity, phrase)| {
@@ -208,8 +219,8 @@ fn has_postgres() -> bool {
     is_installed
 }
 
-/// The tutorial's findings on PostgreSQL: READ COMMITTED is weaker than SERIALIZABLE, and a
-/// failover loses writes.
+/// The tutorial's findings on PostgreSQL: READ COMMITTED is weaker than SERIALIZABLE, and an
+/// asynchronous commit or a failover loses writes.
 #[test]
 fn postgres_gets_its_verdicts() {
     if !has_namespaces() || !has_postgres() {
@@ -221,6 +232,11 @@ fn postgres_gets_its_verdicts() {
             "postgres.yaml -w bank -- -c default_transaction_isolation=serializable",
             Some(true),
             "overlapped",
+        ),
+        (
+            "postgres.yaml --consistency-models read-committed --max-writes-per-key 1 --schedule power@1+0.1:ack -- -c synchronous_commit=off",
+            Some(false),
+            "not durable",
         ),
         ("postgres-standbys.yaml --node-count 2 --schedule failover@0.5+9", Some(false), "lacks"),
     ];
