@@ -11,7 +11,7 @@ fn after_stale_read(rest: &[&str], name: &str) -> String {
 /// Early reads may be stale; a final one may not, whichever process has it.
 #[test]
 fn final_reads_of_a_set_have_every_element() {
-    let complete = "1 read nil -> [2 \"x\" 2]";
+    let complete = "1 read nil -> [2 \"x\"]";
     assert_eq!(after_stale_read(&["0 read nil -> [\"x\" 2]", complete], "eventual"), "yes");
     let first_lacks = ["0 read nil -> [2]", complete];
     assert_eq!(

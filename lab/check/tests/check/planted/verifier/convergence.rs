@@ -17,7 +17,10 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
         .ok_or(Rejected::FalseSentence)
 }
 
-const RULES: [Rule; 5] = [
+const RULES: [Rule; 6] = [
+    Rule("duplicate", "a read by {who} contains {value} twice", &[0], |case, t| {
+        case.count(t[0].op, t[1].value) > 1
+    }),
     Rule(
         "never written",
         "a read by {who} contains {value}, but no process added it",
