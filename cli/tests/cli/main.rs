@@ -64,6 +64,8 @@ mod test_client;
 #[cfg(feature = "lab")]
 mod test_cluster;
 #[cfg(all(feature = "lab", target_os = "linux"))]
+mod test_coverage;
+#[cfg(all(feature = "lab", target_os = "linux"))]
 mod test_disks;
 #[cfg(feature = "lab")]
 mod test_nodes;
