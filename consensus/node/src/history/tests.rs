@@ -191,7 +191,10 @@ fn a_process_that_is_reverted_to_its_first_contact_stops() {
     assert_eq!(b.guard.exchanges.for_peer(A).count, 0);
 
     a.lose_connection(B);
-    meet(&mut a, &mut b.start_again(10));
+    let mut restarted = b.start_again(10);
+    restarted.guard.note_heard(A);
+    restarted.guard.note_heard(C);
+    meet(&mut a, &mut restarted);
 
     a.lose_connection(B);
     meet(&mut a, &mut b);
