@@ -50,6 +50,7 @@ impl Threads {
         let thread = thread::Builder::new().name(format!("synod-{}", shared.config.id));
         let work = move || {
             let outcome = guarded(|| run(protocol, &theirs, machine));
+            theirs.volume.await_release();
             // A caller that sees the end may start another node on the same transport at once.
             drop(reservation);
             theirs.end(outcome);

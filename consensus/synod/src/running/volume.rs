@@ -3,12 +3,16 @@
 
 use std::io;
 use std::sync::{Arc, OnceLock, Weak};
+use std::time::{Duration, Instant};
 
 use synod_wal::{Disk, RealDisk};
 
 /// The disk space that a copy of a library node's state leaves free, unless that is more than half
 /// of the free space.
 const RESERVE_BYTES_MAX: u64 = 256 << 20;
+
+/// How long a library node that stops waits for its scrub to release the data directory.
+const RELEASE_WAIT_MAX: Duration = Duration::from_secs(5);
 
 /// The volume of the data directory. The reference is weak, because the disk holds the directory's
 /// lock, and handles outlive a stopped node.
@@ -18,6 +22,16 @@ pub(crate) struct Volume(OnceLock<Weak<RealDisk>>);
 impl Volume {
     pub(crate) fn attach(&self, disk: &Arc<RealDisk>) {
         self.0.get_or_init(|| Arc::downgrade(disk));
+    }
+
+    /// Blocks until the directory is unlocked. The scrub's thread has a low priority, so on a busy
+    /// machine it outlives the node, and a restart would find the directory in use.
+    pub(crate) fn await_release(&self) {
+        let Some(disk) = self.0.get().and_then(Weak::upgrade) else { return };
+        let began = Instant::now();
+        while Arc::strong_count(&disk) > 1 && began.elapsed() < RELEASE_WAIT_MAX {
+            std::thread::sleep(Duration::from_millis(1));
+        }
     }
 
     /// The reserve for a copy that begins now.
