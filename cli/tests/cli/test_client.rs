@@ -11,8 +11,8 @@ use crate::common::{Process, SYNOD, Signal, ended, eventually};
 
 const EXAMPLES: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/../examples/clients");
 
-/// Flags for a program that will not recover. Only the wait for its recovery is short.
-const IMPATIENT: [&str; 2] = ["--timeout=3", "--observe=60"];
+/// The flag for a program that will not recover.
+const IMPATIENT: &str = "--timeout=3";
 
 /// A finished test.
 struct Finished {
@@ -56,7 +56,7 @@ fn test(flags: &[&str], program: &[&str]) -> Finished {
 
 /// Runs an example with the bug of one rule, and checks the first finding.
 fn find_bug(example: &str, rule: &str, scenario: &str, key: &str, revisions: &[i64]) -> Finished {
-    let flags = [&IMPATIENT[..], &["--only", scenario]].concat();
+    let flags = [IMPATIENT, "--only", scenario];
     let finished = test(&flags, &["python3", &format!("{EXAMPLES}/{example}"), "--bug", rule]);
     let finding = &finished.scenario(scenario)["findings"][0];
     let found = json!([finding["rule"], finding["key"], finding["revisions"]]);
@@ -83,10 +83,26 @@ fn a_discovered_member() {
     let script = r#"url=$("$SYNOD" member list | grep m2 | grep -o 'http://[0-9.:]*' | tail -n 1)
         ETCD_ENDPOINTS=${url#http://}
         ETCD_ENDPOINTS=${ETCD_ENDPOINTS:-$1} python3 "$0"/watcher.py --bug=silent-watch"#;
-    let flags = [&IMPATIENT[..], &["--only=partition"]].concat();
+    let flags = [IMPATIENT, "--only=partition"];
     let finished = test(&flags, &["sh", "-c", script, EXAMPLES, "{endpoint}"]);
     finished.assert(0, &[("partition", "warning")]);
     assert!(finished.output.contains("m2 is cut off"), "{}", finished.output);
+}
+
+/// The fault waits until a temporary watch has closed, and a late watch has opened.
+#[test]
+fn temporary_and_late_watches() {
+    let program = "import sys, time
+sys.path.append(sys.argv[1])
+from gateway import encode, stream
+for key, seconds in [('temporary', 1.5), ('late', 600)]:
+    watch = stream('watch', {'create_request': {'key': encode(key)}})
+    next(watch)
+    time.sleep(seconds)
+    watch.close()";
+    let finished = test(&[IMPATIENT, "--only=compaction"], &["python3", "-c", program, EXAMPLES]);
+    let findings = &finished.scenario("compaction")["findings"];
+    assert!(findings[0]["key"] == "late" && findings[1].is_null(), "{}", finished.output);
 }
 
 /// A service that registers again passes, although it repeats a put.
@@ -172,7 +188,7 @@ fn a_grpc_timeout() {
 /// A long lease is revoked, so the test does not wait for its TTL.
 #[test]
 fn a_long_lease() {
-    let flags = [&IMPATIENT[..], &["--only=lease-expiry"]].concat();
+    let flags = [IMPATIENT, "--only=lease-expiry"];
     let script = r#""$SYNOD" lease keep-alive $("$SYNOD" lease grant 3600 | cut -d' ' -f2)"#;
     let finished = test(&flags, &["sh", "-c", script]);
     finished.assert(0, &[]);

@@ -6,7 +6,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::anyhow;
 
-use crate::event::{Fault, LeaseEnd, WriteKind};
+use crate::event::{Fault, LeaseEnd};
 use crate::recorder::Recorder;
 use crate::rules::Activity;
 use crate::run::{Run, Stop};
@@ -38,11 +38,11 @@ pub(crate) async fn play(
 ) -> Result<(), Stop> {
     match scenario {
         Scenario::NoFault => observe(run).await?,
-        Scenario::Reconnect => break_twice(run).await?,
-        Scenario::Compaction => break_and_compact(run).await?,
+        Scenario::Reconnect => break_twice(run, usual).await?,
+        Scenario::Compaction => break_and_compact(run, usual).await?,
         Scenario::LeaseExpiry => expire_leases(run).await?,
         Scenario::WriteTimeout => time_out_write(run, usual).await?,
-        Scenario::Partition => cut_off(run).await?,
+        Scenario::Partition => cut_off(run, usual).await?,
     }
     let limit = (run.args.timeout + CONFIRMATION_TIME) * TIMEOUTS_PER_RUN_MAX;
     run.wait_steady(CONFIRMATION_TIME, limit, |recorder| recorder.assess().is_decided()).await
@@ -59,26 +59,21 @@ async fn await_trigger(
 /// Learns which triggers the program sends.
 async fn observe(run: &mut Run<'_>) -> Result<(), Stop> {
     await_trigger(run, |recorder| recorder.judge.activity.has_called).await?;
-    let args = run.args;
     let triggers = |activity: Activity| {
-        (activity.has_watched, activity.longest_ttl.is_some(), activity.riskiest_write)
+        (activity.created_watches > 0, activity.longest_ttl.is_some(), activity.riskiest_write)
     };
     loop {
         let known = run.relay.recorder().judge.activity;
-        let has_all_triggers = args.fault_scenarios().all(|scenario| match scenario {
-            Scenario::WriteTimeout => known.riskiest_write == Some(WriteKind::Update),
-            _ => scenario.applies_to(&known),
-        });
         let has_new_trigger =
             |recorder: &mut Recorder| triggers(recorder.judge.activity) != triggers(known);
-        if has_all_triggers || !run.wait(args.observe, has_new_trigger).await? {
+        if !run.wait(run.args.observe, has_new_trigger).await? {
             return Ok(());
         }
     }
 }
 
 fn has_watch(recorder: &mut Recorder) -> bool {
-    recorder.judge.watches.open_count() > 0
+    recorder.judge.activity.open_watches > 0
 }
 
 /// Waits until the number of watches has stopped growing, so that the fault hits all of them.
@@ -86,14 +81,23 @@ async fn await_more_watches(run: &mut Run<'_>) -> Result<(), Stop> {
     let mut highest_count = 0;
     let is_complete = |recorder: &mut Recorder| {
         let previous = highest_count;
-        highest_count = previous.max(recorder.judge.watches.open_count());
+        highest_count = previous.max(recorder.judge.activity.open_watches);
         highest_count == previous
     };
     run.wait_steady(REACTION_TIME, STARTUP_TIME_MAX, is_complete).await
 }
 
-async fn await_watches(run: &mut Run<'_>) -> Result<(), Stop> {
+async fn await_watches(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
     await_trigger(run, has_watch).await?;
+    if usual.open_watches > 0 {
+        // An earlier fault would miss a watch that opens late. It could also hit a watch that the
+        // program needs only for its start, and rightly does not resume.
+        let has_usual_watches = |recorder: &mut Recorder| {
+            let Activity { created_watches, open_watches, .. } = recorder.judge.activity;
+            created_watches >= usual.created_watches && open_watches <= usual.open_watches
+        };
+        run.wait(run.args.observe + STARTUP_TIME_MAX, has_usual_watches).await?;
+    }
     await_more_watches(run).await?;
     // A program with short watches may be between two of them.
     await_trigger(run, has_watch).await
@@ -108,8 +112,8 @@ async fn advance_revision(run: &Run<'_>) -> Result<i64, Stop> {
 
 /// The "created" of a resumed watch has the store's current revision. A client that takes it for
 /// its own position loses the missed events if the connection breaks before they arrive.
-async fn break_twice(run: &mut Run<'_>) -> Result<(), Stop> {
-    await_watches(run).await?;
+async fn break_twice(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
+    await_watches(run, usual).await?;
     run.relay.break_connections();
     advance_revision(run).await?;
     run.relay.switch(|switches| {
@@ -129,8 +133,8 @@ async fn break_twice(run: &mut Run<'_>) -> Result<(), Stop> {
     Ok(())
 }
 
-async fn break_and_compact(run: &mut Run<'_>) -> Result<(), Stop> {
-    await_watches(run).await?;
+async fn break_and_compact(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
+    await_watches(run, usual).await?;
     run.relay.break_connections();
     let revision = advance_revision(run).await?;
     run.store.compact(revision).await?;
@@ -206,8 +210,8 @@ async fn time_out_write(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop>
     await_trigger(run, |recorder| !recorder.faults.is_empty()).await
 }
 
-async fn cut_off(run: &mut Run<'_>) -> Result<(), Stop> {
-    await_watches(run).await?;
+async fn cut_off(run: &mut Run<'_>, usual: &Activity) -> Result<(), Stop> {
+    await_watches(run, usual).await?;
     let member = run.relay.recorder().judge.watches.member().ok_or(Stop::NoTrigger)?;
     run.store.cut_off(member);
     run.relay.record_fault(Fault::CutOff { member });

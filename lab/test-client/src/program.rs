@@ -11,6 +11,9 @@ use synod_rig::{Process, log_tail};
 /// How long the `--setup` command of `synod test-client` may take.
 const SETUP_TIME_MAX: Duration = Duration::from_secs(120);
 
+/// After this time, the user is notified that the test waits for the setup command.
+const SLOW_SETUP: Duration = Duration::from_secs(10);
+
 /// The file with the program's standard output and error, in the directory of a run.
 pub(crate) const LOG: &str = "program.log";
 
@@ -38,7 +41,12 @@ pub(crate) async fn set_up(script: &str, endpoint: SocketAddr, directory: &Path)
     let log = directory.join("setup.log");
     let mut shell = start(&["/bin/sh", "-c", script].map(str::to_owned), endpoint, &log)?;
     let started = Instant::now();
+    let mut is_reported = false;
     while started.elapsed() < SETUP_TIME_MAX {
+        if !is_reported && started.elapsed() > SLOW_SETUP {
+            eprintln!("--setup is still running; its output is in {}", log.display());
+            is_reported = true;
+        }
         ensure!(!synod_rig::interrupted(), "interrupted");
         match shell.exit_status() {
             Some(status) if status.success() => return Ok(()),

@@ -100,9 +100,14 @@ impl Outcome {
     /// Why the scenario was not exercised, or how the program has exited.
     fn reason(&self) -> Option<String> {
         let trigger = self.scenario.trigger();
+        let has_unrenewed_lease =
+            self.scenario == Scenario::LeaseExpiry && self.activity.longest_ttl.is_some();
         match (self.verdict(), self.exit) {
             (Verdict::NotExercised, Some(status)) => {
                 Some(format!("the program exited too early ({status})"))
+            }
+            (Verdict::NotExercised, None) if has_unrenewed_lease => {
+                Some("the program got a lease, but was not seen to keep it alive".to_owned())
             }
             (Verdict::NotExercised, None) => Some(format!("no {trigger} was seen")),
             (_, Some(status)) => Some(format!("the program stopped by itself ({status})")),
@@ -249,15 +254,15 @@ impl<'a> Report<'a> {
             counts.join(", "),
             directory.display()
         ));
-        if !self.outcomes.iter().any(|outcome| outcome.activity.has_called) {
+        if self.is_inconclusive() && self.outcomes.iter().any(|outcome| outcome.exit.is_some()) {
+            self.print("The program must keep running, in the foreground.\n");
+        } else if !self.outcomes.iter().any(|outcome| outcome.activity.has_called) {
             self.print(
                 "The program did not call etcd's v3 API. Give it the store's address with {endpoint} \
                  or ETCD_ENDPOINTS. If it starts slowly, raise --observe.\n",
             );
         } else if self.is_inconclusive() {
-            self.print(
-                "The program must keep running. If its requests come late, raise --observe.\n",
-            );
+            self.print("If the program's requests come late, raise --observe.\n");
         }
         let results: Value = self.outcomes.iter().map(Outcome::json).collect();
         let path = directory.join("results.json");

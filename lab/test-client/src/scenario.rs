@@ -46,7 +46,7 @@ impl Scenario {
         match self {
             Scenario::NoFault => activity.has_called,
             Scenario::Reconnect | Scenario::Compaction | Scenario::Partition => {
-                activity.has_watched
+                activity.created_watches > 0
             }
             Scenario::LeaseExpiry => activity.longest_ttl.is_some(),
             Scenario::WriteTimeout => activity.riskiest_write.is_some(),

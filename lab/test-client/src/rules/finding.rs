@@ -60,7 +60,8 @@ impl Rule {
             }
             Rule::DoubleWrite => {
                 "A write that timed out may have been applied. Write a unique request ID in the \
-                 transaction, and read it before you retry."
+                 transaction, and read it before you retry. Ignore this warning if the second write \
+                 is a new change."
             }
             Rule::SilentWatch => {
                 "Require a leader, and watch again when the watch ends. In Go, use \

@@ -123,9 +123,12 @@ impl Leases {
     }
 
     /// Whether a new key has taken the place of a lost key. Locks, elections and many registries
-    /// put the lease's ID or a random name after the last slash.
+    /// have the lease's ID in their keys, or a random name after the last slash.
     fn has_successor(&self, key: &[u8], ended_lease: LeaseId) -> bool {
-        let length = key.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
+        let spellings = [format!("{:x}", ended_lease.0), ended_lease.0.to_string()];
+        let find = |id: &String| key.windows(id.len()).position(|part| part == id.as_bytes());
+        let before_id = &key[..spellings.iter().find_map(find).unwrap_or(key.len())];
+        let length = before_id.iter().rposition(|byte| *byte == b'/').map_or(0, |slash| slash + 1);
         let parent = Bytes::copy_from_slice(&key[..length]);
         let following = self.keys.range(parent.clone()..);
         let mut siblings = following.take_while(|(other, _)| other.starts_with(&parent));

@@ -25,7 +25,9 @@ use crate::event::{Event, Record, WriteKind};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct Activity {
     pub(crate) has_called: bool,
-    pub(crate) has_watched: bool,
+    /// The watches so far, and how many of them are still open.
+    pub(crate) created_watches: usize,
+    pub(crate) open_watches: usize,
     /// `None` if the program has no lease.
     pub(crate) longest_ttl: Option<Duration>,
     /// `None` if no write was applied.
@@ -36,7 +38,7 @@ impl Activity {
     fn observe(&mut self, event: &Event) {
         self.has_called = true;
         match event {
-            Event::WatchCreated(_) => self.has_watched = true,
+            Event::WatchCreated(_) => self.created_watches += 1,
             Event::LeaseGranted { ttl, .. } | Event::KeepAliveResponse { ttl, .. } => {
                 self.longest_ttl = self.longest_ttl.max(Some(*ttl));
             }
@@ -65,6 +67,7 @@ impl Judge {
         self.last_record_at = record.at;
         self.activity.observe(&record.event);
         self.watches.observe(record);
+        self.activity.open_watches = self.watches.open_count();
         self.leases.observe(record);
         self.writes.observe(record);
     }

@@ -176,6 +176,7 @@ fn lost_keys() {
     assert_eq!(after_hold(&[end(), put("a/1", 2)]), []);
     assert_eq!(after_hold(&[put("a/1", 2), end()]), []);
     assert_eq!(after_hold(&[end(), put("a/2", 2)]), []);
+    assert_eq!(after_hold(&[lease_end(&["b/1/url"]), put("b/2/url", 2)]), []);
 }
 
 /// A double write needs all three steps, and a repeated plain put is none.

@@ -50,7 +50,7 @@ struct Gap {
 }
 
 impl Watches {
-    pub(crate) fn open_count(&self) -> usize {
+    pub(super) fn open_count(&self) -> usize {
         self.open.len()
     }
 
