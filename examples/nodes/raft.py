@@ -24,7 +24,8 @@ node = Node(
     "forget-log",
     "local-read",
 )
-HEARTBEAT, ELECTION = 0.05, 0.15
+ELECTION = float(os.environ.get("ELECTION_SECONDS", "0.15"))
+HEARTBEAT = ELECTION / 3
 
 
 class State:

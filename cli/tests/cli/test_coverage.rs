@@ -19,7 +19,7 @@ fn a_cut_off_leader_is_still_asked() {
         return;
     }
     let sandbox = Sandbox::new();
-    let flags = "--server servers/raft.yaml --concurrency 1n --timeout 0.5 --time-limit 4 --recovery-time 1 --init-timeout 20";
+    let flags = "--server servers/raft.yaml --concurrency 1n --rate 20 --timeout 1.5 --time-limit 7 --recovery-time 1";
     let is_found = |results: &Value| {
         let is_only_read =
             |node: &Value| node["writes"]["ok"] == 0 && node["reads"]["ok"].as_u64() > Some(15);
@@ -28,7 +28,7 @@ fn a_cut_off_leader_is_still_asked() {
     };
     let results = first_run(
         &sandbox,
-        &format!("{flags} --schedule partition@1+3:busiest local-read"),
+        &format!("{flags} --schedule partition@1+6:busiest local-read"),
         is_found,
     );
     assert!(is_found(&results), "{results:#}");

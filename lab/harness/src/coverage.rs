@@ -1,7 +1,7 @@
 //! What each fault has tested: the requests that each node got meanwhile, and what was missing.
 //!
 //! The test does not know the protocol, so it judges a failover by what the clients saw: a write
-//! that another node acknowledged while the fault lasted.
+//! that another node acknowledged in the second half of the fault.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -19,9 +19,21 @@ const BRIEF_FAULT: Duration = Duration::from_secs(1);
 
 const LONGER_FAULTS: &str = "if the cluster should fail over, raise --nemesis-interval (or the duration in --schedule) and --time-limit";
 
+/// Whether the system under test may have a leader that another node replaces.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum Failover {
+    Possible,
+    NotExpected,
+}
+
 /// Fills in the requests and the shortcomings of each fault. The first rows of `events` are the
 /// nodes.
-pub(crate) fn assess(faults: &mut [InjectedFault], events: &EventLog, nodes: usize) {
+pub(crate) fn assess(
+    faults: &mut [InjectedFault],
+    events: &EventLog,
+    nodes: usize,
+    failover: Failover,
+) {
     let mut exchanges: Vec<&Exchange> = events.exchanges.iter().collect();
     exchanges.sort_by_key(|exchange| exchange.time.start);
     let position = |time| exchanges.partition_point(|exchange| exchange.time.start < time);
@@ -35,7 +47,9 @@ pub(crate) fn assess(faults: &mut [InjectedFault], events: &EventLog, nodes: usi
             shortcomings.push(format!("it tested nothing; {}", remedy(fault)));
         } else if fault.planned.kind != FaultKind::StartupPower {
             shortcomings.extend(silent_node(fault, during, faults));
-            shortcomings.extend(missing_failover(fault, during, faults));
+            if failover == Failover::Possible {
+                shortcomings.extend(missing_failover(fault, during, faults));
+            }
         }
         faults[number].shortcomings = shortcomings;
     }
@@ -63,6 +77,21 @@ pub(crate) fn warnings(faults: &[InjectedFault]) -> Vec<String> {
         ));
     }
     warnings
+}
+
+/// A warning if at most a tenth of the writes, or of the reads, succeeded.
+pub(crate) fn few_successes(events: &EventLog) -> Option<String> {
+    for (what, is_write) in [("writes", true), ("reads", false)] {
+        let requests = events.exchanges.iter().filter(|exchange| exchange.is_write == is_write);
+        let all = requests.clone().count();
+        let succeeded = requests.filter(|exchange| exchange.answer == Answer::Ok).count();
+        if succeeded > 0 && succeeded * 10 <= all {
+            return Some(format!(
+                "nearly all {what} failed: only {succeeded} of {all} succeeded; use fewer faults, or set --availability to fail such a run"
+            ));
+        }
+    }
+    None
 }
 
 fn count_requests(
@@ -156,14 +185,19 @@ fn missing_failover(
         return None;
     }
     let name = &fault.nodes[target].node;
-    let mut others = fault.nodes.iter().filter(|other| other.node != *name);
-    if others.all(|other| other.writes.ok == 0) {
+    // The old leader may still have acknowledged the first writes, so those show nothing.
+    let middle = fault.from + fault.to.saturating_sub(fault.from) / 2;
+    let mut late_writes = during.iter().filter(|exchange| {
+        let is_late = (middle..=fault.to).contains(&exchange.time.end);
+        exchange.is_write && exchange.answer == Answer::Ok && is_late
+    });
+    if late_writes.clone().all(|write| write.node == target) {
         return Some(format!(
-            "no other node than {name} acknowledged a write, so no failover was tested; {LONGER_FAULTS}"
+            "no other node than {name} acknowledged a write in its second half, so no failover was tested; {LONGER_FAULTS}"
         ));
     }
     // Clients that follow the primary still reach it, because partitions spare their packets.
-    let is_unnoticed = fault.nodes[target].writes.ok > 0
+    let is_unnoticed = late_writes.any(|write| write.node == target)
         && during.iter().all(|exchange| exchange.answer == Answer::Ok);
     is_unnoticed.then(|| format!("all requests succeeded, even writes to {name}, so nothing shows a failover; {LONGER_FAULTS}"))
 }
@@ -193,7 +227,7 @@ mod tests {
             nodes: Vec::new(),
             shortcomings: Vec::new(),
         }];
-        assess(&mut faults, &events, 2);
+        assess(&mut faults, &events, 2, Failover::Possible);
         faults[0].clone()
     }
 
@@ -203,6 +237,8 @@ mod tests {
         let full = partition([Answer::Refused, Answer::Ok], 20);
         assert_eq!((full.nodes[0].writes.refused, full.nodes[1].writes.ok), (10, 10));
         assert!(warnings(&[full]).is_empty());
+        let early_writes = partition([Answer::Ok, Answer::Ok], 2);
+        assert!(!warnings(&[early_writes])[0].contains("failover"));
         for (answers, last_second, phrase) in [
             ([Answer::Unknown, Answer::Ok], 2, "n1 got no request for 8.0 s"),
             ([Answer::Ok, Answer::Refused], 20, "no failover was tested"),

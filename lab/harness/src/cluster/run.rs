@@ -20,6 +20,7 @@ use super::requests::{get, list, put, revision, text};
 use super::session::{Load, Session};
 use super::settings::{ClusterTest, Workload};
 use super::{leases, locks, membership, registers, verdict, watches};
+use crate::coverage::{self, Failover};
 use crate::events::Kind;
 use crate::outcome::{Outcome, TrialVerdict, Validity};
 use crate::subject::{Subject, Trial};
@@ -99,7 +100,7 @@ pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     for (member, from, to) in downtimes {
         events.down(member, from, to);
     }
-    crate::coverage::assess(&mut faults, &events, test.members);
+    coverage::assess(&mut faults, &events, test.members, Failover::Possible);
     let verdict = match crash.or(load.violation.into_inner()) {
         Some(verdict) => verdict,
         // A wrong result matters more than a stall, and may have caused it.

@@ -17,6 +17,15 @@ use super::node::{describe_exit, spawn};
 use super::output::{Lines, Log};
 use super::server_file::ServerFile;
 
+/// What a shell prints when its child dies of an error of its own.
+const SIGNAL_REPORTS: [&str; 5] = [
+    "Segmentation fault",
+    "Aborted",
+    "Bus error",
+    "Illegal instruction",
+    "Floating point exception",
+];
+
 struct Running {
     group: Process,
     output: Lines,
@@ -109,6 +118,16 @@ impl Server {
 
     pub(super) fn exit(&mut self) -> Option<String> {
         self.running.as_mut()?.group.exit_status().map(describe_exit)
+    }
+
+    /// The shell's report of a fatal signal at the end of the log. The exit status does not show
+    /// the signal if `start` is a pipeline, such as `server | tee log`.
+    pub(super) fn reported_signal(&self) -> Option<&'static str> {
+        let mut last_lines = self.log.tail.iter().rev().take(3);
+        last_lines.find_map(|line| {
+            let line = line.trim_end_matches(" (core dumped)");
+            SIGNAL_REPORTS.into_iter().find(|report| *report == line)
+        })
     }
 
     pub(super) fn wake(&mut self) {

@@ -154,9 +154,12 @@ impl ProgramRun<'_> {
         if self.retry_without_root(node)? {
             return Ok(());
         }
+        let report = self.servers[node].reported_signal().filter(|_| !is_fatal_signal(how));
+        let has_crashed = is_fatal_signal(how) || report.is_some();
+        let how = &report.map_or(how.to_owned(), |report| format!("{how} after \"{report}\""));
         // A user's command may stop a server. A server that aborts on such a command has crashed
         // nevertheless.
-        if self.excuse_exit_by_command(node) && !is_fatal_signal(how) {
+        if self.excuse_exit_by_command(node) && !has_crashed {
             return Ok(());
         }
         if self.is_damaged(node) {
@@ -175,7 +178,7 @@ impl ProgramRun<'_> {
         {
             let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
             self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
-        } else if file.may_exit && !is_fatal_signal(how) {
+        } else if file.may_exit && !has_crashed {
             self.warnings.push(format!("{} {how}, which may-exit allows", self.nodes[node].name));
         } else if !self.had_disk_error(node) {
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));

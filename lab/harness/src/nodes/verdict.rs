@@ -9,7 +9,7 @@ use super::history::Tally;
 use super::node::{NodeProcess, Stage};
 use super::output::LOG_BYTES_MAX;
 use super::run::{ProgramRun, Step, Stop};
-use crate::coverage;
+use crate::coverage::{self, Failover};
 use crate::events::excerpt;
 use crate::outcome::{Figure, Outcome, TrialVerdict, Validity, counted};
 use crate::workloads::Audit;
@@ -136,7 +136,11 @@ impl ProgramRun<'_> {
         }
         let unit = if self.servers.is_empty() { "message" } else { "packet" };
         let mut faults = self.nemesis.reports(end, unit);
-        coverage::assess(&mut faults, &self.events, self.nodes.len());
+        // Maelstrom's other workloads are mostly solved without a leader.
+        let may_have_leader =
+            !self.servers.is_empty() || self.program.workload.is_linearizable_register();
+        let failover = if may_have_leader { Failover::Possible } else { Failover::NotExpected };
+        coverage::assess(&mut faults, &self.events, self.nodes.len(), failover);
         if !self.servers.is_empty() && !verdict.is_invalid() {
             self.warnings.extend(coverage::warnings(&faults));
         }
@@ -180,6 +184,7 @@ impl ProgramRun<'_> {
             }
         }
         self.warnings.extend(self.workload.warning());
+        self.warnings.extend(coverage::few_successes(&self.events));
         self.warnings.extend(self.disk_warnings());
         self.warnings.extend(self.overlap_warning());
         self.warnings.extend(self.durability_warning());

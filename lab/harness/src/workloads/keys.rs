@@ -12,6 +12,8 @@ pub(super) struct KeyPool {
     active: Vec<(u64, u64)>,
     writes_max: u64,
     next_key: u64,
+    /// The key of the last write that succeeded.
+    pub(super) last_written: Option<u64>,
     /// For each client of the final reads, how many keys it has yet to read.
     unread: HashMap<usize, u64>,
 }
@@ -23,6 +25,7 @@ impl KeyPool {
             active: (0..count).map(|key| (key, 0)).collect(),
             writes_max: writes_max as u64,
             next_key: count,
+            last_written: None,
             unread: HashMap::new(),
         }
     }
@@ -52,6 +55,15 @@ impl KeyPool {
     /// Some reads go to keys that are no longer written, where no later write can hide lost data.
     pub(super) fn read(&self, rng: &mut Rng) -> u64 {
         if rng.chance(0.25) { rng.below(self.next_key) } else { self.active[self.pick(rng)].0 }
+    }
+
+    /// A key for a client that looks for stale reads. Failed writes use up keys too, so during a
+    /// fault the active keys may have no new value.
+    pub(super) fn read_recent(&self, rng: &mut Rng) -> u64 {
+        match self.last_written {
+            Some(key) if rng.chance(0.5) => key,
+            _ => self.read(rng),
+        }
     }
 
     /// A key and its next value, from 1.

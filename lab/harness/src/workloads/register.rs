@@ -48,7 +48,7 @@ impl Workload for Register {
     }
 
     fn next_read(&mut self, _client: usize) -> Option<Request> {
-        Some(read(self.keys.read(&mut self.rng)))
+        Some(read(self.keys.read_recent(&mut self.rng)))
     }
 
     fn result(
@@ -65,6 +65,9 @@ impl Workload for Register {
             "cas" => (request.value[1].as_i64(), request.value.clone()),
             _ => (request.value.as_i64(), request.value.clone()),
         };
+        if request.is_update {
+            self.keys.last_written = request.key;
+        }
         self.last_seen.extend(request.key.zip(seen));
         Ok(result)
     }

@@ -75,7 +75,7 @@ impl Workload for Transactions {
 
     fn next_read(&mut self, _client: usize) -> Option<Request> {
         let length = self.rng.between(1, self.length_max);
-        read((0..length).map(|_| self.keys.read(&mut self.rng)))
+        read((0..length).map(|_| self.keys.read_recent(&mut self.rng)))
     }
 
     fn result(
@@ -98,6 +98,8 @@ impl Workload for Transactions {
             }
             if function == "r" {
                 step[2] = self.value_read(value)?;
+            } else {
+                self.keys.last_written = key.as_u64();
             }
         }
         Ok(steps.into())
