@@ -34,7 +34,9 @@ impl ProgramRun<'_> {
             self.nodes[node].name
         );
         // Maelstrom does not demand that transactions reach every node.
-        if audit.late <= TOLERATED_LATE_WRITES || self.servers.is_empty() {
+        let may_diverge = self.servers.is_empty() && self.nodes.len() > 1;
+        let is_slightly_behind = audit.read_back > 0 && audit.late <= TOLERATED_LATE_WRITES;
+        if may_diverge || is_slightly_behind {
             self.warnings.push(sentence);
             return None;
         }

@@ -167,7 +167,7 @@ impl Ledger for Writes {
                     reads.filter(|read| !self.reflects(record, read, value, origin)).collect();
                 let is_nowhere = !lacking.is_empty() && lacking.len() == record.final_reads.len();
                 let may_be_late = self.freshness == Freshness::MayBeStale
-                    && newest_survivor.is_some_and(|sent| sent <= origin.time.end);
+                    && newest_survivor.is_none_or(|sent| sent <= origin.time.end);
                 let is_gone = is_nowhere && !may_be_late;
                 if !write.is_acknowledged {
                     audit.vanished += u64::from(write.was_read && is_gone);
@@ -238,6 +238,8 @@ mod tests {
             [1, "final", ["r", 1, [4]]],
         ]);
         assert_eq!(audit(Data::Lists, &operations), [1, 1, 2, 1]);
+        let nothing_visible = json!([[0, "ok", ["append", 1, 1]], [0, "final", ["r", 1, []]]]);
+        assert_eq!(audit(Data::Lists, &nothing_visible), [0, 0, 1, 0]);
     }
 
     /// A register's older value proves a loss only if no order of the writes explains it.
