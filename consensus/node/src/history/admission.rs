@@ -66,12 +66,17 @@ impl HistoryGuard {
             return self.check_duplicate(view, greeting);
         };
         self.check_founders(view, greeting, theirs, out)?;
-        if self.dropped.contains(&greeting.from) && !view.roster.latest().contains(greeting.from) {
+        if self.has_dropped(view, greeting.from) {
             return Err(Rejection::Removed(greeting.from));
         }
         self.check_exchanges(greeting.from, theirs)?;
         self.check_duplicate(view, greeting)?;
         self.check_rival(view, greeting.from, theirs, out)
+    }
+
+    /// Whether this member was forced to continue without this peer.
+    pub(crate) fn has_dropped(&self, view: &View, peer: NodeId) -> bool {
+        self.dropped.contains(&peer) && !view.roster.latest().contains(peer)
     }
 
     /// Refuses a member of a cluster that has the same IDs, but was founded at other addresses. A

@@ -35,10 +35,17 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         // This comes before anything is sent, because the peer may be of a release that is barred.
         self.update_peers(now);
         self.drive_history(now, |guard, view, out| guard.on_link(view, peer, event, out));
-        // Where members never change, a peer that reports a removal must be lying.
-        if event == LinkEvent::Removed && self.protocol.changes_members {
+        if event == LinkEvent::Removed && self.believes_removal(now, peer) {
             self.leave(now, peer);
         }
+    }
+
+    fn believes_removal(&mut self, now: Time, told_by: NodeId) -> bool {
+        // A forced member dials its old peers while it replays its log. If they were forced too,
+        // each would stop the other.
+        let is_dropped = self.drive_history(now, |guard, view, _| guard.has_dropped(view, told_by));
+        // Where members never change, a peer that reports a removal must be lying.
+        self.protocol.changes_members && is_dropped != Some(true)
     }
 
     /// Notes what the attempts to connect have shown of a peer. After a refusal, the host must

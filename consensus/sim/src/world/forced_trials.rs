@@ -11,6 +11,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use synod_core::{Change, Index, Level, Members, NodeId};
+use synod_node::LinkEvent;
 use synod_node::start::SILENT_PEER_MAX;
 use synod_wal::{Identity, Log, LogError, LogOptions};
 
@@ -51,6 +52,9 @@ impl<S: Subject> World<S> {
             self.report_violation(("termination", what));
             return;
         }
+
+        // An old member that was forced too reports the survivor's removal, which must not count.
+        self.with_member(survivor, |member, now| member.link(now, old[0], LinkEvent::Removed));
 
         // One old member may come first, and find the survivor down.
         if self.rng.chance(0.5) {
