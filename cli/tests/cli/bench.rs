@@ -393,6 +393,22 @@ fn an_older_program_is_compared_row_by_row() {
     }
 }
 
+/// The table of operations has a CPU time and a latency for each, and every call gets the right
+/// number of results.
+#[test]
+fn every_operation_is_compared() {
+    let directory = tempfile::tempdir().expect("a place for files");
+    let file = directory.path().join("outcome.json");
+    let mut compare = bench(&["compare", "--synod", SYNOD, "--rounds=1", "--seconds=0.1"]);
+    compare.args(["--only=operations: 1000 keys", "--json"]).arg(&file);
+    let output = quiet(compare.arg("--data-dir").arg(directory.path())).output().expect("it runs");
+    assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
+    let outcome: Value =
+        serde_json::from_slice(&std::fs::read(&file).expect("it was written")).expect("JSON");
+    assert_eq!(outcome["failures"], serde_json::json!([]));
+    assert_eq!(outcome["rows"].as_array().expect("rows").len(), 15 * 2, "{outcome}");
+}
+
 /// Ctrl-C ends the members, the paused ones too, and removes their data.
 #[test]
 fn an_interrupted_comparison_leaves_nothing() {

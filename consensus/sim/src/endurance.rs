@@ -43,7 +43,7 @@ impl LongRun {
     ///
     /// # Errors
     /// If the protocol does not support the options.
-    pub fn live<S: Subject<Config = ()>>(
+    pub fn live<S: Subject<Config: Default>>(
         &self,
         family: &'static dyn AnyFamily,
         mut watch: impl FnMut(u64, usize),

@@ -30,6 +30,7 @@ fn main() -> io::Result<()> {
     seed("log", "first", &disk.contents(storage::SEGMENT).expect("the first segment"))?;
     seed("log_edits", "none", &[])?;
     seed("log_edits", "length", &[0, 28, 0, 9, 1, 130, 0, 0])?;
+    seed("value_edits", "dictionary", &[16, 0, 9, 40, 0, 1, 0, 8, 7])?;
 
     seed(
         "packet",

@@ -16,6 +16,7 @@ pub mod storage;
 pub use synod_backup::fuzzing as backup;
 pub use synod_front::fuzzing as front;
 pub use synod_harness::fuzzing as nodes;
+pub use synod_kv::values::fuzzing as values;
 
 /// Accepts any bytes, and panics only on a bug.
 pub type Entry = fn(&[u8]);

@@ -160,3 +160,20 @@ impl Cluster {
         Ok(())
     }
 }
+
+/// Waits, with a limit, until the members are idle, so that work from the previous row (for example
+/// a snapshot) does not count for the next.
+pub(crate) async fn settle(cluster: &Cluster) -> Result<()> {
+    const LOOK: Duration = Duration::from_millis(250);
+    const LOOKS: usize = 60;
+    let mut before = cluster.usage()?.cpu;
+    for _ in 0..LOOKS {
+        tokio::time::sleep(LOOK).await;
+        let now = cluster.usage()?.cpu;
+        if now.saturating_sub(before) < LOOK / 10 {
+            break;
+        }
+        before = now;
+    }
+    Ok(())
+}

@@ -12,8 +12,8 @@ use std::time::Duration;
 use anyhow::Result;
 use synod_rig::{Program, Tls};
 
-use crate::cluster::Cluster;
-use crate::experiments::{experiment, settle};
+use crate::cluster::{Cluster, settle};
+use crate::experiments::experiment;
 use crate::memory;
 use crate::results::{Figure, Results};
 pub use crate::rows::names;
@@ -40,10 +40,10 @@ pub struct Options {
 }
 
 impl Options {
-    /// Whether a row is measured. The rows whose names begin with `huge` run only on request.
+    /// Whether a row is measured. The rows `huge` and `operations` run only on request.
     fn selects(&self, row: &Row) -> bool {
         if self.only.is_empty() {
-            return !row.name.starts_with("huge");
+            return !row.name.starts_with("huge") && !row.name.starts_with("operations");
         }
         self.only.iter().any(|name| row.name.starts_with(name.as_str()))
     }

@@ -1,10 +1,12 @@
 //! Opens connections, as this process's user if it has one.
 
 use std::collections::BTreeMap;
+use std::ops::ControlFlow;
 
 use anyhow::{Context, Result, anyhow};
 use prost::Message;
 use synod_api::Method;
+use synod_api::etcdserverpb as pb;
 use synod_client::{Client, ServerAddress};
 
 use crate::connection::Connection;
@@ -58,4 +60,13 @@ pub(crate) async fn call<M: Message + Default>(
         Ok(answer) => Ok(answer?),
         Err(_) => Err(anyhow!("{endpoint} did not answer {} in a minute", method.name())),
     }
+}
+
+/// Reads a whole snapshot and discards it.
+pub(crate) async fn snapshot(endpoint: ServerAddress) -> Result<()> {
+    let mut client = Client::connect(&[endpoint], Vec::new()).await?;
+    let request = pb::SnapshotRequest::default();
+    Ok(client
+        .stream(Method::Snapshot, &request, |_: pb::SnapshotResponse| ControlFlow::Continue(()))
+        .await?)
 }

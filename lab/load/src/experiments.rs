@@ -1,21 +1,21 @@
 //! The experiments of the comparison: each loads a running cluster and returns its figures.
 
-use std::ops::ControlFlow;
 use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
-use synod_client::{Client, ServerAddress};
+use synod_client::ServerAddress;
 use synod_rig::usage::{forget_peak, usage};
 
-use crate::cluster::Cluster;
-use crate::connect::call;
+use crate::cluster::{Cluster, settle};
+use crate::connect::{call, snapshot};
 use crate::disk_probe::DiskProbe;
 use crate::drive::{fill, run};
 use crate::greedy;
 use crate::measure::Meter;
+use crate::operations;
 use crate::plan::{End, Kind, Pace, Plan};
 use crate::report::Report;
 use crate::results::{Better, Figure};
@@ -29,23 +29,6 @@ const GREEDY_KEYS: u64 = 200_000;
 const GREEDY_RATE: f64 = 1000.0;
 /// New connections that are made at the same time: enough to keep all processors busy.
 const CONNECTING: usize = 64;
-
-/// Waits, with a limit, until the members are idle, so that work from the previous row (for example
-/// a snapshot) does not count for the next.
-pub(crate) async fn settle(cluster: &Cluster) -> Result<()> {
-    const LOOK: Duration = Duration::from_millis(250);
-    const LOOKS: usize = 60;
-    let mut before = cluster.usage()?.cpu;
-    for _ in 0..LOOKS {
-        tokio::time::sleep(LOOK).await;
-        let now = cluster.usage()?.cpu;
-        if now.saturating_sub(before) < LOOK / 10 {
-            break;
-        }
-        before = now;
-    }
-    Ok(())
-}
 
 /// Runs one experiment, in which each measurement takes `measure`; `etcd_put` is the rate of etcd's
 /// puts, if known.
@@ -105,6 +88,7 @@ pub(crate) async fn experiment(
                 figure("with by without", "x", Better::Less, tail(&busy) / tail(&quiet).max(1.0)),
             ])
         }
+        Experiment::Operations(keys) => operations::measure(cluster, keys, measure).await,
         Experiment::Keys(keys) => with_keys(cluster, keys).await,
         Experiment::Watchers(watchers) => {
             // The writer uses the first one: the leader, as in all other rows.
@@ -329,13 +313,4 @@ async fn with_keys(cluster: &Cluster, keys: u64) -> Result<Vec<Figure>> {
         figure("growth by it", "MiB", mib(after.saturating_sub(before) as f64).max(0.5)),
         figure("restart", "ms", micros(restart) / 1e3),
     ])
-}
-
-/// Reads a whole snapshot and discards it.
-async fn snapshot(endpoint: ServerAddress) -> Result<()> {
-    let mut client = Client::connect(&[endpoint], Vec::new()).await?;
-    let request = pb::SnapshotRequest::default();
-    Ok(client
-        .stream(Method::Snapshot, &request, |_: pb::SnapshotResponse| ControlFlow::Continue(()))
-        .await?)
 }

@@ -1,4 +1,4 @@
-//! Writes the keys for a run's reads in advance.
+//! Writes the keys for a run's reads in advance, in random order.
 
 use std::future::poll_fn;
 use std::ops::{Range, RangeInclusive};
@@ -15,6 +15,7 @@ use synod_client::ServerAddress;
 use synod_core::Rng;
 
 use crate::connection::Connection;
+use crate::shuffle::shuffled;
 use crate::wire::{Received, Wants};
 use crate::workload::{Ask, drawn, framed, key_name};
 
@@ -69,8 +70,13 @@ pub async fn fill_with(
                         let first = batches.fetch_add(1, Relaxed) * per;
                         exhausted = first >= keys;
                         if !exhausted {
-                            let ask =
-                                several(first..keys.min(first + per), key_bytes, &value, &lengths);
+                            let ask = several(
+                                first..keys.min(first + per),
+                                keys,
+                                key_bytes,
+                                &value,
+                                &lengths,
+                            );
                             connection.wire.begin(&ask, 0, Wants::End);
                         }
                     }
@@ -117,15 +123,17 @@ pub async fn fill_with(
         .await
 }
 
-/// A transaction of several puts.
+/// A transaction that puts the keys at these positions of the random order.
 fn several(
-    keys: Range<u64>,
+    positions: Range<u64>,
+    keys: u64,
     key_bytes: usize,
     value: &Bytes,
     lengths: &RangeInclusive<usize>,
 ) -> Ask {
-    let mut rng = Rng::new(keys.start);
-    let op = |key| {
+    let mut rng = Rng::new(positions.start);
+    let op = |position| {
+        let key = shuffled(position, keys, 0);
         let value = value.slice(..drawn(lengths, &mut rng));
         let put =
             pb::PutRequest { key: key_name(key, key_bytes), value, ..pb::PutRequest::default() };
@@ -133,6 +141,6 @@ fn several(
     };
     framed(
         Method::Txn,
-        &pb::TxnRequest { success: keys.map(op).collect(), ..pb::TxnRequest::default() },
+        &pb::TxnRequest { success: positions.map(op).collect(), ..pb::TxnRequest::default() },
     )
 }

@@ -22,6 +22,7 @@
 //! | `compact` | compaction during a load |
 //! | `kube` | the load of a Kubernetes control plane |
 //! | `fill` | writes the keys for a run's reads in advance |
+//! | `objects`, `shuffle` | values like those of Kubernetes; a random order of keys |
 //! | `watch` | watchers, and the latency of their events |
 //! | `pace` | a precise timer |
 //! | `measure` | histograms, and throughput by second |
@@ -29,7 +30,7 @@
 //! | `disk_probe` | the longest sync of the disk during a load |
 //! | `cluster` | the clusters that are measured, Synod or etcd, started by `synod-rig` |
 //! | `compare` | Synod and etcd in alternation |
-//! | `rows`, `experiments`, `greedy` | what is compared, and how each row is measured |
+//! | `rows`, `experiments`, `greedy`, `operations` | what is compared, and how each row is measured |
 //! | `results`, `pairs` | the figures and their ratios; a ratio turn by turn, with its uncertainty |
 //! | `family` | the protocols compared with each other |
 //! | `stores` | other stores: ZooKeeper, NATS, Redis |
@@ -53,12 +54,15 @@ pub mod html;
 pub mod kube;
 pub mod measure;
 mod memory;
+mod objects;
+mod operations;
 mod pace;
 mod pairs;
 pub mod plan;
 pub mod report;
 mod results;
 mod rows;
+mod shuffle;
 pub mod stores;
 pub mod timeline;
 mod units;

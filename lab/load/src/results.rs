@@ -62,7 +62,8 @@ impl Results {
         });
         for Figure { name, unit, better, value } in figures {
             let measured = &mut self.rows[known].1;
-            let at = measured.iter().position(|known| known.figure == name).unwrap_or_else(|| {
+            let is_same = |known: &Measured| known.figure == name && known.unit == unit;
+            let at = measured.iter().position(is_same).unwrap_or_else(|| {
                 let values = vec![BTreeMap::new(); self.contenders.len()];
                 measured.push(Measured { figure: name, unit, better, values });
                 measured.len() - 1

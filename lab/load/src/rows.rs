@@ -19,6 +19,8 @@ pub(crate) enum Experiment {
     Connecting,
     /// Puts at a fixed rate while one client reads everything.
     Greedy(Form),
+    /// Every kind of operation, with this many keys.
+    Operations(u64),
 }
 
 /// A row of the table, with several figures.
@@ -37,7 +39,9 @@ impl Row {
     pub(crate) fn needs_new_cluster(&self) -> bool {
         matches!(
             self.experiment,
-            Experiment::Keys(_) | Experiment::Closed { kind: Kind::Put, value_bytes: 65_536.., .. }
+            Experiment::Keys(_)
+                | Experiment::Operations(_)
+                | Experiment::Closed { kind: Kind::Put, value_bytes: 65_536.., .. }
         )
     }
 }
@@ -137,6 +141,9 @@ pub(crate) fn rows() -> Vec<Row> {
     }
     for keys in [10_000, 100_000] {
         rows.push(row(&format!("scale: {keys} keys"), 3, Experiment::Keys(keys)));
+    }
+    for keys in [1000, 100_000, 1_000_000] {
+        rows.push(row(&format!("operations: {keys} keys"), 1, Experiment::Operations(keys)));
     }
     // Three members of etcd would need 28 GB of memory.
     rows.push(row("huge: 10000000 keys, 1 member", 1, Experiment::Keys(10_000_000)));

@@ -272,22 +272,26 @@ impl Workload {
     fn txn(&mut self) -> Ask {
         let key = self.key();
         let value = self.value.slice(..drawn(&self.lengths, &mut self.rng));
-        let put = pb::PutRequest { key: key.clone(), value, ..pb::PutRequest::default() };
-        let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
-        let compare = pb::Compare {
-            result: pb::compare::CompareResult::Greater.into(),
-            target: pb::compare::CompareTarget::Version.into(),
-            key,
-            target_union: Some(pb::compare::TargetUnion::Version(-1)),
-            ..pb::Compare::default()
-        };
-        let op = |request| pb::RequestOp { request: Some(request) };
-        let txn = pb::TxnRequest {
-            compare: vec![compare],
-            success: vec![op(pb::request_op::Request::RequestPut(put))],
-            failure: vec![op(pb::request_op::Request::RequestRange(get))],
-        };
-        framed(Method::Txn, &txn)
+        framed(Method::Txn, &guarded(pb::PutRequest { key, value, ..pb::PutRequest::default() }))
+    }
+}
+
+/// A put behind a comparison of its key's version, which always succeeds.
+pub(crate) fn guarded(put: pb::PutRequest) -> pb::TxnRequest {
+    let key = put.key.clone();
+    let get = pb::RangeRequest { key: key.clone(), ..pb::RangeRequest::default() };
+    let compare = pb::Compare {
+        result: pb::compare::CompareResult::Greater.into(),
+        target: pb::compare::CompareTarget::Version.into(),
+        key,
+        target_union: Some(pb::compare::TargetUnion::Version(-1)),
+        ..pb::Compare::default()
+    };
+    let op = |request| pb::RequestOp { request: Some(request) };
+    pb::TxnRequest {
+        compare: vec![compare],
+        success: vec![op(pb::request_op::Request::RequestPut(put))],
+        failure: vec![op(pb::request_op::Request::RequestRange(get))],
     }
 }
 

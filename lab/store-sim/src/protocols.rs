@@ -19,7 +19,7 @@ use synod_sim::sweep::{self, Proceed};
 use synod_sim::trace::Recorder;
 use synod_sim::world::{Experiment, Observer};
 
-use crate::store::{Outcome, StoreSubject};
+use crate::store::{Outcome, StoreSubject, ValueFormats};
 
 pub use synod_sim::swarm::Plan;
 
@@ -103,7 +103,7 @@ impl Simulator {
         options: &RunOptions,
         recorder: Recorder,
     ) -> Result<Outcome, RunOptionsError> {
-        sweep::run(self.family, &(), seed, options, recorder)
+        sweep::run(self.family, &ValueFormats::First, seed, options, recorder)
     }
 
     /// Runs one seed with an observer that sees the simulation after every event.
@@ -114,7 +114,14 @@ impl Simulator {
         recorder: Recorder,
         observer: Observer<StoreSubject>,
     ) -> Result<Outcome, RunOptionsError> {
-        sweep::run_observed(self.family, &(), seed, options, recorder, Some(observer))
+        sweep::run_observed(
+            self.family,
+            &ValueFormats::First,
+            seed,
+            options,
+            recorder,
+            Some(observer),
+        )
     }
 
     /// Runs many seeds: see [`sweep::campaign`].
@@ -124,7 +131,7 @@ impl Simulator {
         options: &RunOptions,
         watch: &mut dyn FnMut(u64, &Outcome) -> Proceed,
     ) -> Result<Report, RunOptionsError> {
-        sweep::campaign(self.family, &(), seeds, options, watch)
+        sweep::campaign(self.family, &ValueFormats::First, seeds, options, watch)
     }
 
     /// Runs one cluster for a long time: see [`LongRun::live`].

@@ -17,6 +17,7 @@ use synod_net::descriptors::PortKind;
 pub use synod_net::metrics_page::{Kind, Page};
 use synod_net::unlabelled;
 
+use crate::call::durations::RequestDurations;
 use crate::call::metadata::Metadata;
 use crate::call::origin::Origin;
 use crate::call::payload::Payload;
@@ -76,9 +77,9 @@ pub(crate) async fn write_certificates(page: &mut Page) {
 /// Distinct client versions in the metrics; further ones share one label.
 const CLIENT_VERSIONS_MAX: usize = 32;
 
-/// With `Detail::Basic`, one in this many calls of a method is timed, so that most calls do not
-/// read the precise clock.
-const TIMED_EVERY: u64 = 8;
+/// With `Detail::Basic`, one in this many calls of a method counts in the fine histograms of
+/// reads and writes.
+const SAMPLED_EVERY: u64 = 8;
 
 /// The number of calls of one kind, such as `unary`, from clients of one version.
 struct VersionCount {
@@ -95,9 +96,10 @@ pub struct Metrics {
     handled: Box<[[AtomicU64; CODES]]>,
     /// Latencies by method, with `--metrics=extensive`.
     handling: Option<Box<[Histogram]>>,
-    /// Latencies of the reads and writes that were timed.
+    /// Latencies of the reads and writes that were sampled.
     read_latency: Histogram,
     write_latency: Histogram,
+    request_durations: RequestDurations,
     /// Unary calls that take at least this many milliseconds are logged as slow
     /// (`--warning-unary-request-duration`). The default, `u32::MAX`, logs none.
     pub slow_unary_ms: u32,
@@ -105,9 +107,9 @@ pub struct Metrics {
     pub tracer: Option<std::sync::Arc<Tracer>>,
     /// The calls by client version. There are few enough entries for a linear search.
     client_versions: Mutex<Vec<VersionCount>>,
-    /// Bytes of the request messages of unary gRPC calls. Streams and JSON are not counted.
+    /// Bytes of the request messages of gRPC calls and streams. JSON is not counted.
     pub received_bytes: AtomicU64,
-    /// Bytes of the response messages of unary gRPC calls. Streams and JSON are not counted.
+    /// Bytes of the response messages of gRPC calls and streams. JSON is not counted.
     pub sent_bytes: AtomicU64,
     /// Successful `/health` checks.
     pub health_successes: AtomicU64,
@@ -147,6 +149,7 @@ impl Metrics {
             handling,
             read_latency: Histogram::doubling(Duration::from_micros(25), 20),
             write_latency: Histogram::doubling(Duration::from_micros(25), 20),
+            request_durations: RequestDurations::new(),
             slow_unary_ms: u32::MAX,
             tracer: None,
             client_versions: Mutex::default(),
@@ -187,13 +190,12 @@ impl Metrics {
         if let Some(version) = client_version {
             self.count_client(method, version);
         }
-        let is_timed = self.handling.is_some() || number.is_multiple_of(TIMED_EVERY);
-        let begun = is_timed.then(Instant::now);
+        let is_sampled = self.handling.is_some() || number.is_multiple_of(SAMPLED_EVERY);
         Tally {
             metrics: self.clone(),
             record: Record::new(method, Origin::default()),
-            begun,
-            coarse: coarse_millis(),
+            begun: Instant::now(),
+            is_sampled,
             code: Code::Canceled,
             span: None,
         }
@@ -224,6 +226,7 @@ impl Metrics {
     pub fn write(&self, page: &mut Page) {
         self.write_calls(page);
         self.write_operations(page);
+        self.request_durations.write(page);
         self.write_traffic(page);
         self.write_health(page);
     }
@@ -345,7 +348,7 @@ pub enum Detail {
     /// Counters, and the latencies of a sample of reads and writes.
     #[default]
     Basic,
-    /// In addition, every call is timed, and each method has a latency histogram.
+    /// In addition, the sample has every call, and each method has a latency histogram.
     Extensive,
 }
 
@@ -359,25 +362,14 @@ fn labels(method: Method) -> [(&'static str, &'static str); 3] {
     ]
 }
 
-/// Reads a clock that is cheap enough for every call, in milliseconds. It is a few milliseconds
-/// late and wraps around, so use only differences.
-fn coarse_millis() -> u32 {
-    #[cfg(target_os = "linux")]
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::MonotonicCoarse);
-    #[cfg(not(target_os = "linux"))]
-    let now = rustix::time::clock_gettime(rustix::time::ClockId::Monotonic);
-    (now.tv_sec as u32).wrapping_mul(1000).wrapping_add((now.tv_nsec / 1_000_000) as u32)
-}
-
 /// A call in progress. Dropping it counts and logs the call, as cancelled unless one of the `end`
 /// methods has set another code.
 pub struct Tally {
     metrics: std::sync::Arc<Metrics>,
     pub(crate) record: Record,
-    /// The precise start, if this call is timed for the histograms.
-    begun: Option<Instant>,
-    /// The start by [`coarse_millis`], for the request log.
-    coarse: u32,
+    begun: Instant,
+    /// Whether the call counts in the histograms that take only a sample.
+    is_sampled: bool,
     code: Code,
     span: Option<Box<Span>>,
 }
@@ -420,7 +412,9 @@ impl Drop for Tally {
             tracer.end(*span, self.code);
         }
         self.metrics.handled[self.record.method as usize][self.code as usize].fetch_add(1, Relaxed);
-        if let Some(took) = self.begun.map(|begun| begun.elapsed()) {
+        let took = self.begun.elapsed();
+        self.metrics.request_durations.observe(&self.record, self.code, took);
+        if self.is_sampled {
             if let Some(handling) = &self.metrics.handling {
                 handling[self.record.method as usize].observe(took);
             }
@@ -432,7 +426,7 @@ impl Drop for Tally {
                 _ => {}
             }
         }
-        let took = coarse_millis().wrapping_sub(self.coarse);
+        let took = u32::try_from(took.as_millis()).unwrap_or(u32::MAX);
         self.record.end(self.code, took);
         if took >= self.metrics.slow_unary_ms {
             self.record.log_slow(self.code, took);

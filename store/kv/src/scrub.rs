@@ -15,6 +15,13 @@ use crate::view::View;
 /// The number of neighbouring chunks that are replaced by one at a time.
 const RUN_MAX: usize = 8;
 
+/// The live records of a run of chunks, unless its first chunk alone has more. Each costs a search
+/// in the index, so this bounds the duration of a step.
+const MOVED_MAX: usize = 1024;
+
+/// The versions that one key loses in a step. A counter or a lock can have millions.
+const TRIMMED_MAX: usize = 16_384;
+
 /// So many old versions take as long to sweep as one more key.
 const VERSIONS_PER_KEY: usize = 8;
 
@@ -27,8 +34,17 @@ pub(crate) struct Scrub {
     sweeps_again: bool,
     /// Whether the last compaction came while the previous one was still being scrubbed.
     is_behind: bool,
-    /// The bytes of removed records in each chunk, by chunk ID.
-    dead: Vec<usize>,
+    /// The removed records of each chunk, by chunk ID.
+    dead: Vec<DeadRecords>,
+}
+
+/// The records of one chunk that have left the index.
+#[derive(Debug, Default)]
+struct DeadRecords {
+    bytes: usize,
+    /// Their offsets, in any order. They save a search in the index for each dead record, of which
+    /// a run of chunks can have tens of thousands.
+    offsets: Vec<u32>,
 }
 
 #[derive(Debug, Default)]
@@ -66,14 +82,7 @@ impl Scrub {
             Phase::Idle => {}
             Phase::Sweep(done) => {
                 let done = done.take();
-                self.phase = match self.sweep(mvcc, done, budget.max(1)) {
-                    Some(reached) => Phase::Sweep(Some(reached)),
-                    None if self.sweeps_again => {
-                        self.sweeps_again = false;
-                        Phase::Sweep(None)
-                    }
-                    None => Phase::Replace(0),
-                };
+                self.phase = self.sweep(mvcc, done, budget.max(1));
             }
             Phase::Replace(position) => {
                 let position = *position;
@@ -86,13 +95,8 @@ impl Scrub {
         !self.is_idle()
     }
 
-    /// Sweeps keys after `done`; returns the last one, or `None` at the end.
-    fn sweep(
-        &mut self,
-        mvcc: &mut Mvcc,
-        done: Option<Box<[u8]>>,
-        budget: usize,
-    ) -> Option<Box<[u8]>> {
+    /// Sweeps keys after `done`; returns the next phase.
+    fn sweep(&mut self, mvcc: &mut Mvcc, done: Option<Box<[u8]>>, budget: usize) -> Phase {
         let view = &mut mvcc.view;
         let from = match &done {
             Some(key) => view.index.lower_bound(&view.arena, Bound::Excluded(key)),
@@ -117,23 +121,36 @@ impl Scrub {
             Some(at) if seen >= budget => Some(Box::from(view.arena.record(at).key())),
             _ => None,
         };
+        let mut is_complete = true;
         // From the back, so that removing a slot does not move the remaining ones.
         for place in work.into_iter().rev() {
             let slot = view.index.slot(place);
-            if slot.compacted_count(&view.arena, view.compacted) == 0 {
+            let superfluous = slot.compacted_count(&view.arena, view.compacted);
+            is_complete &= superfluous <= TRIMMED_MAX;
+            if superfluous == 0 {
                 continue;
             }
-            let count_dead = |at| add_dead_bytes(&mut self.dead, &view.arena, at);
-            view.index
-                .update_slot(place, |slot| slot.trim(&view.arena, view.compacted, count_dead));
+            let count_dead = |at| add_dead_record(&mut self.dead, &view.arena, at);
+            view.index.update_slot(place, |slot| {
+                slot.trim(&view.arena, view.compacted, TRIMMED_MAX, count_dead)
+            });
         }
-        reached
+        match reached {
+            _ if !is_complete => Phase::Sweep(done),
+            Some(key) => Phase::Sweep(Some(key)),
+            None if self.sweeps_again => {
+                self.sweeps_again = false;
+                Phase::Sweep(None)
+            }
+            None => Phase::Replace(0),
+        }
     }
 
     /// Replaces the first run of mostly dead chunks at or after a position; returns where to
     /// continue, or `None` if no such run is left. A run may also begin with a small chunk.
     fn replace(&mut self, mvcc: &mut Mvcc, position: usize) -> Option<usize> {
         let arena = &mvcc.view.arena;
+        let mut counted = 0;
         for start in position..arena.sealed() {
             let (first, chunk) = arena.chunk_at(start);
             let mut live = self.live_bytes(first, chunk.len());
@@ -143,6 +160,7 @@ impl Scrub {
             if !is_mostly_dead && !is_small {
                 continue;
             }
+            let mut moved = self.live_records(first, &chunk);
             let mut end = start + 1;
             while end < arena.sealed() && end - start < RUN_MAX {
                 let (next, chunk) = arena.chunk_at(end);
@@ -150,11 +168,20 @@ impl Scrub {
                 if more > worth_moving(chunk.len()) || live + more > CHUNK_BYTES {
                     break;
                 }
+                moved += self.live_records(next, &chunk);
+                if moved > MOVED_MAX {
+                    break;
+                }
                 live += more;
                 end += 1;
             }
-            let nothing_dead = self.dead.get(first as usize).is_none_or(|dead| *dead == 0);
+            let nothing_dead = self.dead.get(first as usize).is_none_or(|dead| dead.bytes == 0);
             if end == start + 1 && nothing_dead {
+                // A store may have thousands of small chunks, so counting their records is work too.
+                counted += moved;
+                if counted > RUN_MAX * MOVED_MAX {
+                    return Some(end);
+                }
                 continue;
             }
             let successors = arena.sealed() - end;
@@ -168,7 +195,16 @@ impl Scrub {
 
     /// The bytes of the records that are still needed in a chunk of length `bytes`.
     fn live_bytes(&self, chunk: u32, bytes: usize) -> usize {
-        bytes - self.dead.get(chunk as usize).copied().unwrap_or(0).min(bytes)
+        bytes - self.dead.get(chunk as usize).map_or(0, |dead| dead.bytes).min(bytes)
+    }
+
+    /// The number of records that are still needed in a chunk.
+    fn live_records(&self, id: u32, chunk: &[u8]) -> usize {
+        if self.live_bytes(id, chunk.len()) == 0 {
+            return 0;
+        }
+        let dead = self.dead.get(id as usize).map_or(0, |dead| dead.offsets.len());
+        Arena::records_of(id, chunk).count() - dead
     }
 
     /// Replaces the chunks at the positions `start..end` by one chunk of their live records.
@@ -177,12 +213,10 @@ impl Scrub {
         let view = &mut mvcc.view;
         view.arena.begin_move();
         for (id, chunk) in &run {
-            if self.live_bytes(*id, chunk.len()) > 0 {
-                move_live_records(view, *id, chunk);
-            }
-            // The ID will be reused.
-            if let Some(dead) = self.dead.get_mut(*id as usize) {
-                *dead = 0;
+            // The ID will be reused, so its entry must be emptied.
+            let dead = self.dead.get_mut(*id as usize).map(std::mem::take).unwrap_or_default();
+            if dead.bytes < chunk.len() {
+                move_live_records(view, *id, chunk, dead);
             }
         }
         view.arena.end_move(start..end);
@@ -191,8 +225,14 @@ impl Scrub {
 
 /// Copies the records of a chunk that the index still refers to into the open chunk, and updates
 /// the index.
-fn move_live_records(view: &mut View, id: u32, chunk: &[u8]) {
+fn move_live_records(view: &mut View, id: u32, chunk: &[u8], mut dead: DeadRecords) {
+    dead.offsets.sort_unstable();
+    let mut dead_offsets = dead.offsets.into_iter().peekable();
     for (at, record, raw) in Arena::records_of(id, chunk) {
+        if dead_offsets.next_if_eq(&at.offset()).is_some() {
+            assert!(record.main() <= view.compacted, "only a compacted version is dropped");
+            continue;
+        }
         let Ok(place) = view.index.find(&view.arena, record.key()) else { continue };
         let main = record.main();
         if !view.index.slot(place).holds(at, main) {
@@ -204,6 +244,7 @@ fn move_live_records(view: &mut View, id: u32, chunk: &[u8]) {
             TrimOutcome::Kept
         });
     }
+    assert_eq!(dead_offsets.next(), None, "each dead record is in its chunk, once");
 }
 
 /// The most live bytes with which a chunk of length `bytes` is replaced: half of it. So memory is
@@ -213,13 +254,14 @@ fn worth_moving(bytes: usize) -> usize {
     bytes / 2
 }
 
-/// Adds a removed record to the dead bytes of its chunk.
-fn add_dead_bytes(dead: &mut Vec<usize>, arena: &Arena, at: RecordRef) {
+/// Adds a removed record to the dead records of its chunk.
+fn add_dead_record(dead: &mut Vec<DeadRecords>, arena: &Arena, at: RecordRef) {
     let chunk = at.chunk() as usize;
     if dead.len() <= chunk {
-        dead.resize(chunk + 1, 0);
+        dead.resize_with(chunk + 1, DeadRecords::default);
     }
-    dead[chunk] += arena.record(at).raw_len();
+    dead[chunk].bytes += arena.record(at).raw_len();
+    dead[chunk].offsets.push(at.offset());
 }
 
 #[cfg(test)]
@@ -227,6 +269,61 @@ mod tests {
     use super::*;
     use crate::arena::Rev;
     use crate::record::KeyValue;
+
+    /// A step moves a bounded number of short records, and the steps together free the dead ones.
+    #[test]
+    fn a_step_moves_few_records() {
+        let mut mvcc = Mvcc::new();
+        for main in 2..40_000i64 {
+            // Seven versions in eight are overwritten.
+            let key = (main / 8).to_be_bytes();
+            mvcc.put(Rev { main, sub: 0 }, KeyValue { key: &key, ..KeyValue::default() });
+            mvcc.view.revision = main;
+        }
+        let heads = |view: &View| -> Vec<RecordRef> {
+            view.index
+                .slots(view.index.first(), view.index.end())
+                .map(|(_, slot)| slot.head)
+                .collect()
+        };
+        let full_bytes = mvcc.view.arena.bytes_held();
+        mvcc.compact(mvcc.view.revision);
+        let mut scrub = Scrub::default();
+        scrub.begin();
+        while !scrub.is_idle() {
+            let before = heads(&mvcc.view);
+            scrub.step(&mut mvcc, 500);
+            let moved =
+                heads(&mvcc.view).iter().zip(before).filter(|(new, old)| *new != old).count();
+            assert!(moved <= MOVED_MAX, "{moved} records in one step");
+        }
+        assert!(mvcc.view.arena.bytes_held() < full_bytes / 8 + CHUNK_BYTES);
+        let mains = heads(&mvcc.view).into_iter().map(|at| mvcc.view.arena.main(at));
+        assert!(mains.eq((7..40_000).step_by(8)));
+    }
+
+    /// A key with very many versions loses them in several steps, and keeps the right ones.
+    #[test]
+    fn a_hot_key_is_trimmed_in_steps() {
+        let mut mvcc = Mvcc::new();
+        for main in 2..2 * TRIMMED_MAX as i64 + 12 {
+            mvcc.put(Rev { main, sub: 0 }, KeyValue { key: b"k", ..KeyValue::default() });
+            mvcc.view.revision = main;
+        }
+        mvcc.compact(mvcc.view.revision - 2);
+        let mut scrub = Scrub::default();
+        scrub.begin();
+        for left in [TRIMMED_MAX + 10, 10, 3] {
+            assert!(scrub.step(&mut mvcc, 500));
+            let View { index, arena, compacted, .. } = &mvcc.view;
+            let slot = index.slot(index.first());
+            assert_eq!(slot.len(), left);
+            let kept = slot.kept_versions(arena, *compacted).map(|at| arena.main(at));
+            assert!(kept.eq(*compacted..=compacted + 2));
+        }
+        while scrub.step(&mut mvcc, 500) {}
+        assert!(mvcc.view.arena.bytes_held() <= CHUNK_BYTES);
+    }
 
     /// One scrub frees all dead chunks, also those that follow a run without live records.
     #[test]

@@ -114,20 +114,16 @@ impl Slot {
             Some(older) if older[0].main > compacted => return 0,
             _ => {}
         }
-        let mut removed = 0;
-        let mut last = None;
-        for (i, at) in self.versions().enumerate() {
-            let main = arena.main(at);
-            if main > compacted {
-                break;
-            }
-            removed = i;
-            last = Some((at, main));
-        }
-        match last {
-            Some((at, main)) if at.is_tombstone() && main < compacted => removed + 1,
-            _ => removed,
-        }
+        let older = self.older.as_ref().map_or(&[][..], |older| older);
+        let head = Version { main: arena.main(self.head), at: self.head };
+        let (removed, current) = if head.main <= compacted {
+            (older.len(), head)
+        } else {
+            let after = older.partition_point(|version| version.main <= compacted);
+            let Some(number) = after.checked_sub(1) else { return 0 };
+            (number, older[number])
+        };
+        if current.at.is_tombstone() && current.main < compacted { removed + 1 } else { removed }
     }
 
     /// Whether the key still has the version `at`, whose main revision is `main`.
@@ -155,14 +151,17 @@ impl Slot {
         }
     }
 
-    /// Removes the versions that a compaction makes superfluous, and calls `gone` for each.
+    /// Removes the versions that a compaction makes superfluous, but only the oldest `limit`, and
+    /// calls `gone` for each.
     pub(crate) fn trim(
         &mut self,
         arena: &Arena,
         compacted: i64,
+        limit: usize,
         mut gone: impl FnMut(RecordRef),
     ) -> TrimOutcome {
-        let removed = self.compacted_count(arena, compacted);
+        let superfluous = self.compacted_count(arena, compacted);
+        let removed = superfluous.min(limit);
         if removed == 0 {
             return TrimOutcome::Kept;
         }
@@ -176,7 +175,9 @@ impl Slot {
         } else {
             let older = Arc::make_mut(older);
             older.drain(..removed);
-            older.shrink_to_fit();
+            if removed == superfluous {
+                older.shrink_to_fit();
+            }
         }
         TrimOutcome::Thinned
     }

@@ -1,4 +1,4 @@
-//! Blocks: some values with their revisions, compressed together.
+//! Blocks: one or more values with their revisions, compressed together.
 //!
 //! ```text
 //! plain:   (main revision i64 · sub revision u32 · length u32 · value), repeated
@@ -7,25 +7,25 @@
 //!
 //! Numbers are little-endian. The checksum covers the rest of the stored block, and also the number
 //! of its file and its offset there. So a block that ends up in the wrong place counts as damaged.
+//! A frame that names a dictionary needs the one in the header of its file.
 
 use std::cell::RefCell;
 use std::io;
 
 use bytes::Bytes;
-use zstd::bulk::{Compressor, Decompressor};
+use zstd::zstd_safe::{self, CCtx, CDict, DCtx};
 
 use crate::Rev;
+use crate::dictionary::{self, Dictionary, LEVEL};
 
 /// The bytes that precede each value in a plain block: its revision and its length.
 pub(crate) const ENTRY_BYTES: usize = 16;
 /// The bytes that precede the frame in a stored block: the checksum and the two lengths.
 const HEADER_BYTES: usize = 12;
-/// The fastest level with entropy coding, which short texts need most.
-const LEVEL: i32 = 1;
 
 thread_local! {
-    static COMPRESSOR: RefCell<Compressor<'static>> = RefCell::default();
-    static DECOMPRESSOR: RefCell<Decompressor<'static>> = RefCell::default();
+    static COMPRESSOR: RefCell<CCtx<'static>> = RefCell::default();
+    static DECOMPRESSOR: RefCell<DCtx<'static>> = RefCell::default();
 }
 
 /// A block that is not compressed.
@@ -34,6 +34,23 @@ pub(crate) struct PlainBlock {
     /// The revision of the block's last value.
     pub(crate) last: Rev,
     pub(crate) bytes: Bytes,
+}
+
+impl PlainBlock {
+    /// Cuts the block after each value that makes a part at least `bytes` long.
+    pub(crate) fn split(&self, bytes: usize) -> Vec<PlainBlock> {
+        let mut parts = Vec::new();
+        let (mut start, mut end) = (0, 0);
+        for (last, value) in entries(&self.bytes) {
+            end += ENTRY_BYTES + value.len();
+            if end - start >= bytes || end == self.bytes.len() {
+                parts.push(PlainBlock { last, bytes: self.bytes.slice(start..end) });
+                start = end;
+            }
+        }
+        assert_eq!(start, self.bytes.len(), "the parts have every value");
+        parts
+    }
 }
 
 /// Appends a value to a plain block.
@@ -62,19 +79,30 @@ pub(crate) fn find(plain: &[u8], rev: Rev) -> Option<&[u8]> {
     entries(plain).find(|(found, _)| *found == rev).map(|(_, value)| value)
 }
 
-fn checksum(file: u64, offset: u64, bytes: &[u8]) -> [u8; 4] {
+/// The checksum of bytes that follow it at `offset` of the file with the number `file`.
+pub(crate) fn checksum(file: u64, offset: u64, bytes: &[u8]) -> [u8; 4] {
     let place = crc32c::crc32c_append(crc32c::crc32c(&file.to_le_bytes()), &offset.to_le_bytes());
     crc32c::crc32c_append(place, bytes).to_le_bytes()
 }
 
 /// Appends the stored form of a block that will be at this offset of this file.
-pub(crate) fn pack(plain: &[u8], file: u64, offset: u64, out: &mut Vec<u8>) -> io::Result<()> {
+pub(crate) fn pack(
+    plain: &[u8],
+    file: u64,
+    offset: u64,
+    dictionary: Option<&CDict<'_>>,
+    out: &mut Vec<u8>,
+) -> io::Result<()> {
     let start = out.len();
-    out.resize(start + HEADER_BYTES + zstd::zstd_safe::compress_bound(plain.len()), 0);
-    let frame = COMPRESSOR.with_borrow_mut(|compressor| {
-        compressor.set_compression_level(LEVEL)?;
-        compressor.compress_to_buffer(plain, &mut out[start + HEADER_BYTES..])
-    })?;
+    out.resize(start + HEADER_BYTES + zstd_safe::compress_bound(plain.len()), 0);
+    let room = &mut out[start + HEADER_BYTES..];
+    let compressed = COMPRESSOR.with_borrow_mut(|compressor| match dictionary {
+        Some(prepared) if dictionary::is_short(plain) => {
+            compressor.compress_using_cdict(room, plain, prepared)
+        }
+        _ => compressor.compress(room, plain, LEVEL),
+    });
+    let frame = compressed.map_err(|code| io::Error::other(zstd_safe::get_error_name(code)))?;
     out.truncate(start + HEADER_BYTES + frame);
     let block = &mut out[start..];
     block[4..8].copy_from_slice(&(frame as u32).to_le_bytes());
@@ -90,30 +118,48 @@ pub(crate) fn is_intact(stored: &[u8], file: u64, offset: u64) -> bool {
 }
 
 /// Checks and decompresses a block that was read at `offset` of the file with the number `file`.
-/// `None` if it is damaged, or if its plain length is not `plain_bytes`.
-pub(crate) fn unpack(stored: &[u8], file: u64, offset: u64, plain_bytes: usize) -> Option<Bytes> {
+/// `None` if it is damaged, if its plain length is not `plain_bytes`, or if it needs the
+/// dictionary and that is lost.
+pub(crate) fn unpack(
+    stored: &[u8],
+    file: u64,
+    offset: u64,
+    plain_bytes: usize,
+    dictionary: Option<&Dictionary>,
+) -> Option<Bytes> {
     let (header, frame) = stored.split_at_checked(HEADER_BYTES)?;
     if !is_intact(stored, file, offset) || header[8..] != (plain_bytes as u32).to_le_bytes() {
         return None;
     }
-    let plain = DECOMPRESSOR
-        .with_borrow_mut(|decompressor| decompressor.decompress(frame, plain_bytes))
-        .ok()?;
+    let mut plain = Vec::with_capacity(plain_bytes);
+    DECOMPRESSOR.with_borrow_mut(|decompressor| {
+        match zstd_safe::get_dict_id_from_frame(frame) {
+            Some(_) => decompressor
+                .decompress_using_ddict(&mut plain, frame, &dictionary?.for_reading)
+                .ok(),
+            None => decompressor.decompress(&mut plain, frame).ok(),
+        }
+    })?;
     (plain.len() == plain_bytes).then(|| plain.into())
 }
 
 /// The stored length and the plain form of the block at the start of `bytes`, if an intact one is
 /// there.
-pub(crate) fn recognise(bytes: &[u8], file: u64, offset: u64) -> Option<(usize, Bytes)> {
+pub(crate) fn recognise(
+    bytes: &[u8],
+    file: u64,
+    offset: u64,
+    dictionary: Option<&Dictionary>,
+) -> Option<(usize, Bytes)> {
     let number = |at: usize| Some(u32::from_le_bytes(*bytes.get(at..)?.first_chunk()?));
     // A scan tries every offset of a damaged stretch. The frame's magic number rules out nearly all
     // of them without a checksum.
-    if number(HEADER_BYTES)? != zstd::zstd_safe::MAGICNUMBER {
+    if number(HEADER_BYTES)? != zstd_safe::MAGICNUMBER {
         return None;
     }
     let frame_bytes = number(4)? as usize;
     let plain_bytes = number(8)? as usize;
     let stored = bytes.get(..HEADER_BYTES + frame_bytes)?;
-    let plain = unpack(stored, file, offset, plain_bytes)?;
+    let plain = unpack(stored, file, offset, plain_bytes, dictionary)?;
     Some((stored.len(), plain))
 }

@@ -23,17 +23,20 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 use std::{fmt, io};
 
+use bytes::Bytes;
 use parking_lot::{Condvar, Mutex};
 use synod_core::{Index, mutant};
 use synod_wal::Disk;
 
-use crate::block;
+use crate::block::{self, PlainBlock};
 use crate::cache::Cache;
+use crate::dictionary::Dictionary;
+use crate::header;
 use crate::mutants::Mutant;
 use crate::options::Options;
 use crate::run::{Block, BlockRun, RunLocation};
 use crate::scratch::Scratch;
-use crate::segment::{self, HEADER, Segment, Shared, with_path};
+use crate::segment::{self, Segment, Shared, with_path};
 use crate::volume::Volume;
 
 /// Runs that share one sync when sealing is behind.
@@ -145,11 +148,19 @@ impl Files {
     #[must_use]
     pub fn scratch(directory: &Path) -> Arc<Files> {
         // Few files, because the limit of open ones may be low; they are never reclaimed.
-        let options = Options { are_linked: false, segment_bytes: 1 << 30, ..Options::default() };
+        // The values are read in the order of their revisions, for which long blocks are best.
+        let options = Options {
+            are_linked: false,
+            segment_bytes: 1 << 30,
+            block_bytes: 16 << 10,
+            dictionary_bytes: 0,
+            ..Options::default()
+        };
         Files::new(Arc::new(Scratch(directory.to_owned())), options, BTreeSet::new())
     }
 
     fn new(disk: Arc<dyn Disk>, options: Options, found: BTreeSet<u64>) -> Arc<Files> {
+        assert!(header::has_room_for(options.dictionary_bytes), "a dictionary fits into a header");
         let first_number = found.last().map_or(1, |last| last.saturating_add(1));
         let cache = Cache::new(options.cache_bytes_min, options.cache_bytes);
         Arc::new(Files {
@@ -301,25 +312,25 @@ impl Files {
         if runs.is_empty() {
             return Ok(());
         }
+        let plain_runs: Vec<_> =
+            runs.iter().map(|run| run.plain(self.options.block_bytes)).collect();
         // Rule 2: the segment is put back only if everything succeeds.
-        let segment = match to.take() {
-            Some(segment) => segment,
-            None => self.create()?,
-        };
+        let segment = self.segment_for(&plain_runs, to.take())?;
+        let dictionary = segment.dictionary.as_ref().map(Dictionary::for_writing).transpose()?;
         assert!(
             segment.number >= self.first_number,
             "the files of an earlier process get no more blocks"
         );
         let start = segment.length();
-        let mut bytes = if start == 0 { HEADER.to_vec() } else { Vec::new() };
+        let mut bytes = if start == 0 { segment.header() } else { Vec::new() };
         let mut locations = Vec::new();
         let mut plain_blocks = Vec::new();
-        for run in runs {
+        for run in plain_runs {
             let first = bytes.len();
             let mut blocks = Vec::new();
-            for plain in run.plain() {
+            for plain in run {
                 let offset = start + bytes.len() as u64;
-                block::pack(&plain.bytes, segment.number, offset, &mut bytes)?;
+                block::pack(&plain.bytes, segment.number, offset, dictionary.as_ref(), &mut bytes)?;
                 blocks.push(Block {
                     last: plain.last,
                     end: (bytes.len() - first) as u32,
@@ -345,7 +356,8 @@ impl Files {
 
         if fills_cache {
             for (offset, plain) in &plain_blocks {
-                self.shared.cache.insert((segment.number, *offset), plain);
+                // A slice would keep its neighbours in memory, which the cache does not count.
+                self.shared.cache.insert((segment.number, *offset), &Bytes::copy_from_slice(plain));
             }
         }
         // Rule 1: only now may a snapshot name the runs.
@@ -370,10 +382,30 @@ impl Files {
         self.disk.sync_dir()
     }
 
+    /// Chooses between the `open` segment and a new one for the blocks of these runs. A segment that
+    /// began with long values has no dictionary, so it ends when many short values come.
+    fn segment_for(
+        &self,
+        runs: &[Vec<PlainBlock>],
+        open: Option<Arc<Segment>>,
+    ) -> io::Result<Arc<Segment>> {
+        if let Some(segment) = &open
+            && segment.dictionary.is_some()
+        {
+            return Ok(segment.clone());
+        }
+        let blocks = runs.iter().flatten().map(|block| &block.bytes[..]);
+        match (open, Dictionary::build(blocks, self.options.dictionary_bytes)) {
+            (Some(segment), None) => Ok(segment),
+            (_, dictionary) => self.create(dictionary),
+        }
+    }
+
     /// Creates an empty segment with the next number.
-    fn create(&self) -> io::Result<Arc<Segment>> {
+    fn create(&self, dictionary: Option<Dictionary>) -> io::Result<Arc<Segment>> {
         let number = self.next_number.fetch_add(1, Relaxed);
-        let segment = Arc::new(Segment::create(&*self.disk, number, self.shared.clone())?);
+        let segment =
+            Arc::new(Segment::create(&*self.disk, number, dictionary, self.shared.clone())?);
         let other = self.known.lock().segments.insert(number, Some(segment.clone()));
         assert!(other.is_none(), "the number of a segment is used once");
         Ok(segment)

@@ -1,7 +1,8 @@
 //! The store's long values: compressed, checksummed files behind a bounded cache.
 //!
-//! A value is found by the revision that wrote it. Values are appended in that order to a *block*,
-//! the unit of compression and of reading. Blocks form a *run*, which is *sealed* in the
+//! A value is found by the revision that wrote it. Values are stored in that order in *blocks*,
+//! the units of compression and of reading. A member puts one value into each; in files of release
+//! 0.4 and older, a block has 16 KiB of values. Blocks form a *run*, which is *sealed* in the
 //! background: written to the end of a *segment* file and synced. Until then the log is what makes
 //! its values durable. A snapshot names sealed runs instead of copying them, and a file is deleted
 //! once neither a state in memory nor a snapshot on disk needs it.
@@ -14,15 +15,18 @@
 //! - `repair`: the scrub, and replacing the runs of damaged files; `scan`: finding blocks without a
 //!   table
 //! - `volume`, `space`: free space and the reserve; `reception`: the values of a peer's state
-//! - `block`, `segment`: the format; `scratch`: nameless files for commands that have no data
-//!   directory
+//! - `block`, `header`, `dictionary`, `segment`: the format; `scratch`: nameless files for commands
+//!   that have no data directory
 //!
 //! All access to a member's files goes through [`synod_wal::Disk`], so the simulator injects its
 //! faults here, too.
 
 mod block;
 mod cache;
+mod dictionary;
 mod files;
+pub mod fuzzing;
+mod header;
 pub mod mutants;
 mod options;
 mod reader;

@@ -1,4 +1,4 @@
-//! The options of the files that hold long values. Values are compressed together in a *block*.
+//! The options of the files that hold long values. Values are compressed in *blocks*.
 //! Blocks form a *run*, which is *sealed*: appended to a *segment* file and synced.
 
 /// Sizes, all in bytes, and the form of snapshots. Options may change between restarts: existing
@@ -7,9 +7,12 @@
 pub struct Options {
     /// Shorter values stay in memory, next to their keys.
     pub value_bytes_min: usize,
-    /// A block ends with the value that makes it this long. Longer ones compress better, and take
-    /// longer to read.
+    /// A stored block ends with the value that makes it this long, or 16 KiB if that is less. Longer
+    /// ones compress better, and take longer to read.
     pub block_bytes: usize,
+    /// The size of the dictionary with which a segment's short blocks are compressed: at most
+    /// 29 KiB, or 0 for none.
+    pub dictionary_bytes: usize,
     /// A run ends with the value that makes it this long, before compression.
     pub run_bytes: usize,
     /// A segment ends with the write that makes it this long, after compression.
@@ -29,7 +32,9 @@ impl Default for Options {
     fn default() -> Options {
         Options {
             value_bytes_min: 384,
-            block_bytes: 16 << 10,
+            // Keys are rarely read in the order of their writes, so each value gets its own block.
+            block_bytes: 1,
+            dictionary_bytes: 16 << 10,
             run_bytes: 1 << 20,
             segment_bytes: 32 << 20,
             unsealed_bytes_max: 32 << 20,

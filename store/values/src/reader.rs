@@ -10,11 +10,17 @@ use bytes::Bytes;
 use crate::Rev;
 use crate::block;
 use crate::cache::Key;
+use crate::dictionary;
 use crate::segment::{Segment, damaged, with_path};
 
-/// Bytes that one request may decompress on a thread that must not wait: about a fifth of a
+/// Bytes that one request may decompress on a thread that must not wait: less than a
 /// millisecond.
 const AT_ONCE_BYTES: usize = 128 << 10;
+
+/// The short blocks that one reader adds to the cache. Caching one costs a good part of reading it
+/// again, and a list would only evict what others need. A range that is read often gets there in
+/// several steps.
+const SHORT_BLOCKS_CACHED: usize = 16;
 
 /// Where a value is.
 #[derive(Clone, Debug)]
@@ -46,8 +52,9 @@ impl Stored {
     }
 
     fn unpack(&self, stored: &[u8]) -> Option<Bytes> {
-        self.segment.shared.blocks_read.fetch_add(1, Relaxed);
-        block::unpack(stored, self.segment.number, self.offset, self.plain_bytes as usize)
+        let Segment { number, dictionary, shared, .. } = &*self.segment;
+        shared.blocks_read.fetch_add(1, Relaxed);
+        block::unpack(stored, *number, self.offset, self.plain_bytes as usize, dictionary.as_ref())
     }
 
     /// Reads the plain block, bypassing the cache. Damage marks the segment for a repair.
@@ -74,11 +81,13 @@ pub struct Reader {
     budget: usize,
     /// Whether blocks from the disk are added to the shared cache.
     fills_cache: bool,
+    /// The number of blocks that were decompressed with a dictionary.
+    short_blocks: usize,
     logs_failures: bool,
     /// Whether blocks are looked up in the shared cache.
     uses_cache: bool,
-    /// The block that was read last. Neighbouring revisions share a block, so the next value is
-    /// often in it.
+    /// The block that was read last. In the files of older releases, neighbouring revisions share
+    /// a block, so the next value is often in it.
     last: Option<(Key, Bytes)>,
 }
 
@@ -87,6 +96,7 @@ impl Default for Reader {
         Reader {
             budget: AT_ONCE_BYTES,
             fills_cache: true,
+            short_blocks: 0,
             logs_failures: true,
             uses_cache: true,
             last: None,
@@ -180,7 +190,10 @@ impl Reader {
     /// Remembers a block that was just decompressed for later reads, and returns it.
     fn keep(&mut self, stored: &Stored, plain: Bytes) -> Bytes {
         assert_eq!(plain.len(), stored.plain_bytes as usize, "only a whole block is kept");
-        if self.fills_cache {
+        let is_short = stored.segment.dictionary.is_some() && dictionary::is_short(&plain);
+        self.short_blocks += usize::from(is_short);
+        let is_of_a_list = is_short && self.short_blocks > SHORT_BLOCKS_CACHED;
+        if self.fills_cache && !is_of_a_list {
             stored.segment.shared.cache.insert(stored.key(), &plain);
         }
         self.last = Some((stored.key(), plain.clone()));

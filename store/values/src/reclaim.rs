@@ -21,7 +21,7 @@ use crate::block::ENTRY_BYTES;
 use crate::files::Files;
 use crate::reader::Reader;
 use crate::run::BlockRun;
-use crate::segment::{HEADER, Segment};
+use crate::segment::Segment;
 use crate::values::{OpenRun, Values};
 
 /// The result of one round of reclaiming, for [`Values::replace`].
@@ -157,8 +157,11 @@ impl Values {
             if sealed.segment.is_damaged() {
                 continue;
             }
-            let stored = sealed.segment.length().saturating_sub(HEADER.len() as u64);
-            let usage = usages.entry(sealed.segment.number).or_insert(Usage { kept: 0, stored });
+            let segment = &sealed.segment;
+            let usage = usages.entry(segment.number).or_insert_with(|| Usage {
+                kept: 0,
+                stored: segment.length().saturating_sub(segment.header().len() as u64),
+            });
             usage.kept += sealed.bytes() * kept_bytes / run.bytes.max(1);
         }
         usages

@@ -15,7 +15,7 @@ use synod_core::Index;
 use synod_core::repair::LogNeed;
 
 use crate::run::{BlockRun, RunLocation};
-use crate::segment::{self, HEADER, Segment, damaged, with_path};
+use crate::segment::{self, Segment, damaged, with_path};
 use crate::values::Values;
 use crate::{Files, Place, Rev, block};
 
@@ -203,9 +203,10 @@ fn check<'a>(
     pace: &mut dyn FnMut(usize) -> bool,
 ) -> io::Result<()> {
     let file = files.disk.open_uncached(&segment::name(segment.number))?;
-    let mut bytes = vec![0; HEADER.len()];
+    let header = segment.header();
+    let mut bytes = vec![0; header.len()];
     file.read_at(0, &mut bytes)?;
-    if bytes != HEADER {
+    if bytes != header {
         return Err(damaged("its header is damaged"));
     }
     for run in runs {

@@ -88,9 +88,10 @@ impl BlockRun {
         self.sealed.get()
     }
 
-    /// The blocks that wait for their seal.
-    pub(crate) fn plain(&self) -> Vec<PlainBlock> {
-        self.plain.lock().clone()
+    /// The values that wait for their seal, in blocks of the size in which they will be stored.
+    pub(crate) fn plain(&self, block_bytes: usize) -> Vec<PlainBlock> {
+        let plain = self.plain.lock().clone();
+        plain.iter().flat_map(|block| block.split(block_bytes)).collect()
     }
 
     /// Records where the blocks are durable, and frees their memory.

@@ -2,7 +2,7 @@
 //! blocks. It does not need a snapshot's table of blocks. Repairs, the recovery of a stopped member
 //! and the reception of a peer's state use it to find copies of values.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 use std::io;
 use std::ops::{Range, RangeInclusive};
 use std::sync::Arc;
@@ -10,20 +10,26 @@ use std::sync::Arc;
 use bytes::Bytes;
 use synod_wal::{Disk, RawFile};
 
-use crate::segment::{self, HEADER};
-use crate::{Rev, Values, block};
+use crate::dictionary::Dictionary;
+use crate::{Rev, Values, block, header, segment};
 
 fn segments_on(disk: &dyn Disk) -> io::Result<BTreeSet<u64>> {
     Ok(disk.list()?.iter().filter_map(|entry| segment::number_of(&entry.name)).collect())
 }
 
-/// Passes the place and the plain form of each intact block of a segment to `visit`.
-fn scan(disk: &dyn Disk, number: u64, mut visit: impl FnMut(Range<u64>, &[u8])) -> io::Result<()> {
-    let Some(mut file) = RawFile::open(disk, &segment::name(number))? else { return Ok(()) };
+/// Passes the place and the plain form of each intact block of a segment to `visit`. Returns the
+/// segment's dictionary, if it has an intact one.
+fn scan(
+    disk: &dyn Disk,
+    number: u64,
+    mut visit: impl FnMut(Range<u64>, &[u8]),
+) -> io::Result<Option<Dictionary>> {
+    let Some(mut file) = RawFile::open(disk, &segment::name(number))? else { return Ok(None) };
     let bytes = file.read(0..u64::MAX)?;
-    let mut at = HEADER.len();
+    let dictionary = header::find_dictionary(&bytes, number);
+    let mut at = header::START_BYTES;
     while at < bytes.len() {
-        match block::recognise(&bytes[at..], number, at as u64) {
+        match block::recognise(&bytes[at..], number, at as u64, dictionary.as_ref()) {
             Some((length, plain)) => {
                 visit(at as u64..(at + length) as u64, &plain);
                 at += length;
@@ -32,7 +38,7 @@ fn scan(disk: &dyn Disk, number: u64, mut visit: impl FnMut(Range<u64>, &[u8])) 
             None => at += 1,
         }
     }
-    Ok(())
+    Ok(dictionary)
 }
 
 impl Values {
@@ -101,6 +107,8 @@ pub(crate) struct LoadedBlock {
 #[derive(Clone)]
 pub struct BlockIndex {
     disk: Arc<dyn Disk>,
+    /// The dictionaries by the numbers of their segments.
+    dictionaries: BTreeMap<u64, Arc<Dictionary>>,
     /// The blocks that begin after `position`, the earliest last.
     ahead: Vec<BlockLocation>,
     /// The blocks that cover `position`. Only these are in memory.
@@ -116,16 +124,18 @@ impl BlockIndex {
     /// If the disk fails in a way that does not count as damage. Damaged blocks are skipped.
     pub fn of(disk: Arc<dyn Disk>) -> io::Result<BlockIndex> {
         let mut ahead = Vec::new();
+        let mut dictionaries = BTreeMap::new();
         for number in segments_on(&*disk)? {
-            scan(&*disk, number, |range, plain| {
+            let dictionary = scan(&*disk, number, |range, plain| {
                 let revs = || block::entries(plain).map(|(rev, _)| rev);
                 if let (Some(first), Some(last)) = (revs().min(), revs().max()) {
                     ahead.push(BlockLocation { revs: first..=last, segment: number, range });
                 }
             })?;
+            dictionaries.extend(dictionary.map(|dictionary| (number, Arc::new(dictionary))));
         }
         ahead.sort_by_key(|location| std::cmp::Reverse(*location.revs.start()));
-        Ok(BlockIndex { disk, ahead, open: Vec::new(), position: Rev::default() })
+        Ok(BlockIndex { disk, dictionaries, ahead, open: Vec::new(), position: Rev::default() })
     }
 
     /// Moves forward to a revision, and returns the values that are stored under it. `rev` must not
@@ -153,7 +163,8 @@ impl BlockIndex {
         let name = segment::name(location.segment);
         let Some(mut file) = RawFile::open(&*self.disk, &name)? else { return Ok(None) };
         let stored = file.read(location.range.clone())?;
-        let found = block::recognise(&stored, location.segment, location.range.start);
+        let dictionary = self.dictionaries.get(&location.segment).map(Arc::as_ref);
+        let found = block::recognise(&stored, location.segment, location.range.start, dictionary);
         Ok(found.map(|(_, plain)| plain))
     }
 

@@ -1,9 +1,8 @@
 //! Segments: the files of blocks. One process appends to a segment, and nothing in it is ever
 //! changed.
 //!
-//! A file `values-NUMBER` begins with the magic `SYNODVAL` and the format version (u32,
-//! little-endian); blocks follow. A crash may leave anything after the last synced block, which
-//! nothing refers to.
+//! A file `values-NUMBER` begins with a [`header`]; blocks follow. A crash may leave anything after
+//! the last synced block, which nothing refers to.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::Relaxed};
@@ -12,12 +11,13 @@ use std::{fmt, io};
 
 use parking_lot::Mutex;
 use synod_core::Index;
-use synod_wal::{Disk, DiskFile};
+use synod_wal::{Disk, DiskFile, RawFile};
 
 use crate::cache::Cache;
+use crate::dictionary::Dictionary;
+use crate::header;
 
 pub(crate) const PREFIX: &str = "values-";
-pub(crate) const HEADER: &[u8; 12] = b"SYNODVAL\x01\0\0\0";
 
 pub(crate) fn name(number: u64) -> String {
     format!("{PREFIX}{number:016x}")
@@ -43,6 +43,7 @@ pub(crate) struct Segment {
     pub(crate) number: u64,
     pub(crate) path: String,
     pub(crate) file: Box<dyn DiskFile>,
+    pub(crate) dictionary: Option<Dictionary>,
     /// The bytes that this process has synced, or the file's length when it was opened.
     pub(crate) length: AtomicU64,
     /// Set when a read finds damage, and never cleared: a repair moves the values elsewhere.
@@ -52,34 +53,52 @@ pub(crate) struct Segment {
 
 impl Segment {
     /// Creates an empty segment, whose name is not durable yet.
-    pub(crate) fn create(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
+    pub(crate) fn create(
+        disk: &dyn Disk,
+        number: u64,
+        dictionary: Option<Dictionary>,
+        shared: Arc<Shared>,
+    ) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let file = disk.create(&name(number)).map_err(|error| with_path(&path, &error))?;
         Ok(Segment {
             number,
             path,
             file,
+            dictionary,
             length: AtomicU64::new(0),
             is_damaged: false.into(),
             shared,
         })
     }
 
-    /// Opens the segment of an earlier process, and checks its header.
+    /// Opens the segment of an earlier process. One intact copy of the dictionary is enough: the
+    /// scrub finds damage in the other.
     pub(crate) fn open(disk: &dyn Disk, number: u64, shared: Arc<Shared>) -> io::Result<Segment> {
         let path = disk.path(&name(number));
         let open = || {
             let file = disk.open(&name(number))?;
-            let mut header = [0; HEADER.len()];
-            file.read_at(0, &mut header)?;
-            if header != *HEADER {
-                return Err(damaged("it is damaged, or was written by a newer release"));
-            }
-            Ok((file.length()?, file))
+            let mut start = [0; header::START_BYTES];
+            file.read_at(0, &mut start)?;
+            let dictionary = match &start {
+                header::FORMAT_1 => None,
+                header::FORMAT_2 => {
+                    let lost = || damaged("both copies of its dictionary are damaged");
+                    let mut raw = RawFile::open(disk, &name(number))?.ok_or_else(lost)?;
+                    Some(header::read_dictionary(&mut raw, number)?.ok_or_else(lost)?)
+                }
+                _ => return Err(damaged("it is damaged, or was written by a newer release")),
+            };
+            Ok((file.length()?.into(), file, dictionary))
         };
-        let (length, file) =
+        let (length, file, dictionary) =
             open().map_err(|error| with_path(&path, &media_error_as_damage(error)))?;
-        Ok(Segment { number, path, file, length: length.into(), is_damaged: false.into(), shared })
+        Ok(Segment { number, path, file, dictionary, length, is_damaged: false.into(), shared })
+    }
+
+    /// The bytes with which the file begins, unless it is empty or damaged.
+    pub(crate) fn header(&self) -> Vec<u8> {
+        header::encode(self.number, self.dictionary.as_ref())
     }
 
     pub(crate) fn is_damaged(&self) -> bool {

@@ -13,6 +13,7 @@ use crate::{Files, Options, Reader, Rev, Table, Values};
 const SMALL: Options = Options {
     value_bytes_min: 1,
     block_bytes: 300,
+    dictionary_bytes: 0,
     run_bytes: 1000,
     segment_bytes: 5000,
     unsealed_bytes_max: 4000,
@@ -134,10 +135,15 @@ fn space_comes_back() {
 /// restart.
 #[test]
 fn a_power_cut_at_any_point_loses_nothing() {
+    cut_power_everywhere(SMALL);
+    cut_power_everywhere(Options { block_bytes: 1, dictionary_bytes: 400, ..SMALL });
+}
+
+fn cut_power_everywhere(options: Options) {
     let kept = (1..=150).step_by(3);
     for cut in 0.. {
         let disk = SimDisk::new(cut);
-        let files = open(&disk);
+        let files = Files::open(Arc::new(disk.clone()), options).unwrap();
         // Reads still work, so that the values can be checked before the restart.
         let mut calls = disk.calls();
         disk.on_call(move |call, _| {

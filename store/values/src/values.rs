@@ -15,6 +15,10 @@ use crate::options::Options;
 use crate::reader::Place;
 use crate::run::{BlockRun, find_in};
 
+/// The size of the blocks in memory, which sealing splits. Every copy of a state copies the list of
+/// the open run's blocks, so they must be few.
+const OPEN_BLOCK_BYTES: usize = 16 << 10;
+
 /// Values by the revisions that wrote them. A copy takes some kilobytes, and does not change with
 /// the original.
 ///
@@ -49,14 +53,14 @@ impl OpenRun {
         block::put(&mut self.tail, rev, value);
         self.last = rev;
         self.bytes += block::ENTRY_BYTES + value.len();
-        if self.tail.len() >= options.block_bytes {
+        if self.tail.len() >= OPEN_BLOCK_BYTES {
             self.close_block();
         }
         if self.bytes >= options.run_bytes { self.close() } else { None }
     }
 
     fn close_block(&mut self) {
-        // A copy, because the cache counts lengths and not capacities.
+        // A copy, so that the block has no unused capacity.
         self.blocks.push(PlainBlock { last: self.last, bytes: Bytes::copy_from_slice(&self.tail) });
         self.tail.clear();
     }
@@ -111,6 +115,14 @@ impl Values {
     #[must_use]
     pub fn run_count(&self) -> usize {
         self.runs.len()
+    }
+
+    /// The number of blocks in the segments that have a dictionary. Such blocks are many, so their
+    /// part of a snapshot's table matters.
+    #[must_use]
+    pub fn short_block_count(&self) -> usize {
+        let sealed = self.runs.iter().filter_map(|run| run.sealed());
+        sealed.filter(|run| run.segment.dictionary.is_some()).map(|run| run.blocks.len()).sum()
     }
 
     /// The size of the run that is being filled, whose values a snapshot holds itself.

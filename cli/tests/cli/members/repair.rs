@@ -147,6 +147,38 @@ fn the_scrub_repairs_running_members() {
     }
 }
 
+/// Of three files with a dictionary, one loses a copy of it, and one loses both. The first member
+/// repairs itself while it runs, and the second gets a peer's state.
+#[test]
+fn damaged_dictionaries_are_repaired() {
+    let cluster = Cluster::start(
+        3,
+        &["--snapshot-count=1", "--snapshot-bytes=1500000", "--value-cache-bytes=0"],
+    );
+    let short = |number| value(number)[..4000].to_owned();
+    for number in 0..600 {
+        write(&cluster, &format!("k{number}"), &short(number));
+    }
+    for (at, offsets) in [(1, &[1000][..]), (2, &[1000, 30_000])] {
+        let member = &cluster.members[at];
+        until("a checkpoint", || {
+            files(member, "log-").iter().all(|log| find(log, &short(0)[..32]).is_none())
+        });
+        member.kill();
+        let file = files(member, "values-").into_iter().min().expect("a file");
+        assert_eq!(find(&file, "SYNODVAL\x02"), Some(0));
+        for offset in offsets {
+            overwrite(&file, *offset);
+        }
+        cluster.revive(at);
+        until("the file is replaced", || !file.exists());
+        for number in (0..600).step_by(25) {
+            let read = eventually("a read", || member.client().read(&format!("k{number}")).ok());
+            assert!(read == Some(base64(short(number))), "k{number}");
+        }
+    }
+}
+
 /// Every log is damaged. With one copy of each entry the cluster returns; without, each member
 /// names the lost entry.
 #[test]

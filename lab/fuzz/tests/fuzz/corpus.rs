@@ -5,7 +5,9 @@ use std::path::{Path, PathBuf};
 
 use synod_check::formats::{Format, Reader};
 use synod_core::Rng;
-use synod_fuzz::{Entry, backup, front, http2, importers, library, messages, nodes, storage};
+use synod_fuzz::{
+    Entry, backup, front, http2, importers, library, messages, nodes, storage, values,
+};
 
 /// Mutations of each seed; `just fuzz` runs more.
 const MUTATIONS: u64 = if cfg!(debug_assertions) { 100 } else { 3000 };
@@ -13,10 +15,11 @@ const MUTATIONS: u64 = if cfg!(debug_assertions) { 100 } else { 3000 };
 /// Bytes that are significant in text formats and in variable-length integers.
 const SIGNIFICANT: &[u8] = b"0123456789[]{}()\":,-;#\\\n\t eE.\x00\x7f\x80\xff\x00\x7f\x80\xff";
 
-const STORAGE: [(&str, Entry); 4] = [
+const STORAGE: [(&str, Entry); 5] = [
     ("log", storage::log),
     ("log_edits", storage::log_edits),
     ("snapshot", storage::snapshot),
+    ("value_edits", values::edits),
     ("backup", backup::object),
 ];
 

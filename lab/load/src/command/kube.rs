@@ -54,7 +54,7 @@ pub(super) struct Options {
     /// Incompressible values, as with encryption at rest
     #[arg(long)]
     random: bool,
-    /// Update pods in a scattered order, instead of one group of similar pods after the other
+    /// Create and update objects in random order, instead of the order of their keys
     #[arg(long)]
     scattered: bool,
     /// Print JSON instead of text

@@ -11,9 +11,10 @@ use prost::Message;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 
-use super::plan::{Clock, GRACE, Plan, prefix_end};
+use super::plan::{Clock, GRACE, Plan};
 use crate::compact::Compactions;
 use crate::connection::Connection;
+use crate::objects::prefix_end;
 use crate::wire::{Received, Wants};
 use crate::workload::framed;
 

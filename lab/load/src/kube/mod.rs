@@ -6,7 +6,6 @@
 
 mod costs;
 mod lister;
-mod objects;
 mod plan;
 mod report;
 mod watcher;
@@ -23,16 +22,15 @@ use tokio::task::unconstrained;
 
 use self::costs::Costs;
 use self::lister::Lister;
-use self::objects::Objects;
 pub use self::plan::Plan;
 use self::plan::{Clock, GRACE};
 use self::report::Load;
 pub use self::report::Report;
 use self::watcher::{Events, Watcher};
 use self::writer::{Resource, Writer};
-use crate::cluster::{Cluster, QUOTED_LINES};
+use crate::cluster::{Cluster, QUOTED_LINES, settle};
 use crate::compact::revision;
-use crate::experiments::settle;
+use crate::objects::Objects;
 use crate::units::short;
 
 /// The length of a node's lease object.
@@ -100,18 +98,12 @@ async fn create(
     peaks: &mut Vec<u64>,
     say: &impl Fn(&str),
 ) -> Result<[Resource; 2]> {
-    let resource = |prefix, count, bytes, rate, is_scattered| {
-        Resource::new(Objects::new(prefix, bytes, plan.is_random), count, rate, is_scattered)
+    let resource = |prefix, count, bytes, rate| {
+        Resource::new(Objects::new(prefix, bytes, plan.is_random), count, rate, plan.is_scattered)
     };
-    let mut pods =
-        resource(plan.pods_prefix(), plan.pods, plan.pod_bytes, plan.pod_rate, plan.is_scattered);
-    let mut leases = resource(
-        format!("{}leases/", plan.prefix),
-        plan.nodes,
-        LEASE_BYTES,
-        plan.lease_rate(),
-        false,
-    );
+    let mut pods = resource(plan.pods_prefix(), plan.pods, plan.pod_bytes, plan.pod_rate);
+    let mut leases =
+        resource(format!("{}leases/", plan.prefix), plan.nodes, LEASE_BYTES, plan.lease_rate());
     let mut sampled = Instant::now();
     let mut reported = Instant::now();
     for (resource, name, count) in

@@ -4,12 +4,12 @@ use std::cell::Cell;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use bytes::Bytes;
 use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::ServerAddress;
 
 use crate::connect::call;
+use crate::objects::prefix_end;
 
 /// A node renews its lease this often, in seconds.
 const LEASE_PERIOD: f64 = 10.0;
@@ -43,7 +43,7 @@ pub struct Plan {
     pub compacts: bool,
     /// Whether values are incompressible.
     pub is_random: bool,
-    /// Whether consecutive updates go to unrelated pods, instead of one group after the other.
+    /// Whether objects are written in random order, instead of one group after the other.
     pub is_scattered: bool,
 }
 
@@ -90,11 +90,6 @@ impl Plan {
         let request = pb::DeleteRangeRequest { key, range_end, prev_kv: false };
         call::<()>(self.endpoints[0], Method::DeleteRange, &request).await
     }
-}
-
-/// The end of the range of keys under a prefix that ends with a slash.
-pub(super) fn prefix_end(prefix: &str) -> Bytes {
-    format!("{}0", &prefix[..prefix.len() - 1]).into()
 }
 
 /// What the writer and the lister share.

@@ -13,8 +13,8 @@ use synod_api::Method;
 use synod_api::etcdserverpb as pb;
 use synod_client::ServerAddress;
 
-use super::plan::prefix_end;
 use crate::connection::Connection;
+use crate::objects::prefix_end;
 use crate::plan::DEADLINE;
 use crate::wire::{Received, Wants};
 use crate::workload::framed;

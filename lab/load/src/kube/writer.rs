@@ -13,13 +13,14 @@ use synod_api::etcdserverpb::request_op::Request;
 use synod_api::etcdserverpb::response_op::Response;
 use synod_client::ServerAddress;
 
-use super::objects::Objects;
 use super::plan::{Clock, GRACE};
 use super::watcher::Revisions;
 use crate::connection::Connection;
 use crate::measure::Meter;
+use crate::objects::Objects;
 use crate::pace::Alarm;
 use crate::plan::DEADLINE;
+use crate::shuffle::shuffled;
 use crate::wire::{Received, Wants};
 use crate::workload::{Ask, framed};
 
@@ -34,8 +35,6 @@ const LATE_MAX: Duration = Duration::from_secs(1);
 const CREATING: usize = 64;
 /// Transactions that may be repeated meanwhile: a server whose disk is saturated times out.
 const RETRIES_MAX: usize = 400;
-/// A prime above the number of objects, so that its multiples visit each of them once.
-const STRIDE: u64 = 2_654_435_761;
 
 /// One kind of object.
 pub(super) struct Resource {
@@ -45,8 +44,8 @@ pub(super) struct Resource {
     revisions: Vec<i64>,
     /// Updates per second.
     rate: f64,
-    /// The distance between the objects of two consecutive updates.
-    stride: u64,
+    /// Whether the objects are written in random order.
+    is_scattered: bool,
     /// The number of updates that have been sent.
     started: u64,
     in_flight: usize,
@@ -58,12 +57,11 @@ fn op(request: Request) -> pb::RequestOp {
 
 impl Resource {
     pub(super) fn new(objects: Objects, count: u64, rate: f64, is_scattered: bool) -> Resource {
-        let stride = if is_scattered { STRIDE } else { 1 };
         Resource {
             objects,
             revisions: vec![0; count as usize],
             rate,
-            stride,
+            is_scattered,
             started: 0,
             in_flight: 0,
         }
@@ -77,14 +75,14 @@ impl Resource {
     ) -> Result<()> {
         let count = self.revisions.len();
         let mut connection = Connection::connect(endpoint).await?;
-        let mut ids = 0..count as u64;
+        let mut numbers = 0..count as u64;
         let mut again = Vec::new();
         let mut retries = 0;
         let mut done = 0;
         while done < count {
             while connection.wire.in_flight() < CREATING
                 && connection.wire.has_room()
-                && let Some(id) = again.pop().or_else(|| ids.next())
+                && let Some(id) = again.pop().or_else(|| Some(self.id(numbers.next()?) as u64))
             {
                 // Without a compare, so that it can be repeated.
                 let success = vec![self.put(id, 0).0];
@@ -124,10 +122,12 @@ impl Resource {
         (op(Request::RequestPut(pb::PutRequest { key, value, ..Default::default() })), length)
     }
 
-    /// The object of the update with this number.
+    /// The object of the creation or the update with this number.
     fn id(&self, number: u64) -> usize {
         let count = self.revisions.len() as u64;
-        (number % count * self.stride % count) as usize
+        let position = number % count;
+        let id = if self.is_scattered { shuffled(position, count, 0) } else { position };
+        id as usize
     }
 
     /// When the update with this number is due, if there are any.

@@ -5,6 +5,7 @@ mod backup;
 mod causal;
 mod continuous_backup;
 mod demotions;
+mod dictionaries;
 #[cfg(feature = "mutants")]
 mod mutants;
 mod partitions;

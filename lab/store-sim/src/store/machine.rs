@@ -41,6 +41,16 @@ pub struct SimulatedStore {
     pub(super) exceeded_quota: Option<Bytes>,
 }
 
+/// The formats in which the members of a run write their files of values.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum ValueFormats {
+    /// Only files without a dictionary. They can be tiny, so faults meet many of them.
+    #[default]
+    First,
+    /// Each start of a member draws whether its files get dictionaries.
+    Both,
+}
+
 /// Where a store keeps its values.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Storage {
@@ -49,10 +59,12 @@ enum Storage {
     Batched,
     /// In files, each with its own sync: so many disk calls that faults often hit them.
     Singly,
+    /// In files with a dictionary, each value in its own block.
+    WithDictionary,
 }
 
 impl SimulatedStore {
-    pub(super) fn new(order: Order, start: Start) -> SimulatedStore {
+    pub(super) fn new(order: Order, formats: ValueFormats, start: Start) -> SimulatedStore {
         let mut store =
             if order == Order::Causal { Store::convergent(start.node) } else { Store::default() };
         if start.seed.is_multiple_of(4) {
@@ -61,6 +73,7 @@ impl SimulatedStore {
             store.limit_keys_at_once((start.seed >> 8) as usize % 3);
         }
         let storage = match start.seed % 3 {
+            0 | 2 if !start.is_older && formats == ValueFormats::Both => Storage::WithDictionary,
             1 if !start.is_older => Storage::Batched,
             2 if !start.is_older => Storage::Singly,
             _ => Storage::Memory,
@@ -77,11 +90,18 @@ impl SimulatedStore {
 
     /// Keeps values on this disk, in blocks, runs and files so small that a run has many.
     pub(super) fn attach(&mut self, disk: Arc<dyn Disk>, are_linked: bool) -> io::Result<()> {
-        let (run_bytes, segment_bytes) =
-            if self.storage == Storage::Singly { (1, 128) } else { (256, 1 << 10) };
+        let (run_bytes, segment_bytes) = match self.storage {
+            Storage::Singly => (1, 128),
+            Storage::WithDictionary => (512, 2 << 10),
+            Storage::Memory | Storage::Batched => (256, 1 << 10),
+        };
+        // Zstandard builds no dictionary of less than 256 bytes.
+        let (block_bytes, dictionary_bytes) =
+            if self.storage == Storage::WithDictionary { (1, 256) } else { (64, 0) };
         let options = Options {
             value_bytes_min: if self.storage == Storage::Memory { usize::MAX } else { 1 },
-            block_bytes: 64,
+            block_bytes,
+            dictionary_bytes,
             run_bytes,
             segment_bytes,
             unsealed_bytes_max: 1 << 10,

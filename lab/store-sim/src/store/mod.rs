@@ -29,7 +29,7 @@ use synod_sim::world::Plan;
 
 pub use ask::{Answer, Ask, Pair, SCRAP_KEYS, Said, key_name, key_number};
 use leases::LeaseOracle;
-pub use machine::SimulatedStore;
+pub use machine::{SimulatedStore, ValueFormats};
 use watcher::StoreWatchers;
 use workload::Workload;
 
@@ -45,19 +45,21 @@ pub type Ended = synod_sim::client::Ended<Said>;
 /// The store with its workload, its watchers and its oracles.
 pub struct StoreSubject {
     order: Order,
+    formats: ValueFormats,
     workload: Workload,
     watchers: StoreWatchers,
     leases: LeaseOracle,
 }
 
 impl Subject for StoreSubject {
-    type Config = ();
+    type Config = ValueFormats;
     type Machine = SimulatedStore;
     type Ask = Ask;
 
-    fn new((): &(), plan: &Plan) -> StoreSubject {
+    fn new(formats: &ValueFormats, plan: &Plan) -> StoreSubject {
         StoreSubject {
             order: plan.family.order(),
+            formats: *formats,
             workload: Workload::new(plan),
             watchers: StoreWatchers::new(plan.watchers),
             leases: LeaseOracle::new(plan),
@@ -65,7 +67,7 @@ impl Subject for StoreSubject {
     }
 
     fn machine(&self, start: Start) -> SimulatedStore {
-        SimulatedStore::new(self.order, start)
+        SimulatedStore::new(self.order, self.formats, start)
     }
 
     fn attach(

@@ -11,6 +11,7 @@ use std::collections::VecDeque;
 use std::convert::Infallible;
 use std::pin::Pin;
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
@@ -340,18 +341,10 @@ pub(crate) fn percent_encoded(message: &str) -> Cow<'_, [u8]> {
 }
 
 /// The gRPC encoding of a stream.
-#[derive(Default)]
-pub struct GrpcForm {
-    /// Makes the session token for the trailers.
-    token: Option<Box<dyn Fn() -> HeaderValue + Send>>,
-}
-
-impl GrpcForm {
-    /// Sends a session token in the trailers.
-    #[must_use]
-    pub fn with_token(service: Arc<Service>) -> GrpcForm {
-        GrpcForm { token: Some(Box::new(move || service.token())) }
-    }
+pub(crate) struct GrpcForm {
+    pub(crate) service: Arc<Service>,
+    /// Whether the trailers have a session token.
+    pub(crate) sends_token: bool,
 }
 
 impl Form for GrpcForm {
@@ -360,6 +353,7 @@ impl Form for GrpcForm {
         payload: Payload,
         frames: &mut FrameQueue,
     ) -> Option<oneshot::Receiver<Bytes>> {
+        self.service.metrics().sent_bytes.fetch_add(payload.len() as u64, Relaxed);
         frames.extend(payload.framed().map(Frame::data));
         None
     }
@@ -369,8 +363,8 @@ impl Form for GrpcForm {
             Ok(()) => success(),
             Err(status) => failure(status),
         };
-        if let Some(token) = &self.token {
-            trailers.insert(session::HEADER, token());
+        if self.sends_token {
+            trailers.insert(session::HEADER, self.service.token());
         }
         frames.push_back(Frame::trailers(trailers));
     }

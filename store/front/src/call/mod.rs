@@ -8,10 +8,12 @@
 //! | `completions`, `wakers` | how the node notifies connections and handlers |
 //! | `budget` | the memory that slow clients may hold |
 //! | `origin`, `clients`, `record` | the client of a call, its load, and the request log |
+//! | `durations` | the histogram of request durations |
 
 pub mod budget;
 pub(crate) mod clients;
 pub mod completions;
+pub(crate) mod durations;
 pub mod metadata;
 pub(crate) mod origin;
 pub mod payload;

@@ -24,6 +24,8 @@ pub(crate) struct Record {
     key: SmallVec<[u8; 64]>,
     request_bytes: u32,
     pub(crate) response_bytes: u32,
+    /// Whether the request is a transaction whose operations are all ranges.
+    pub(crate) is_read_only_txn: bool,
 }
 
 /// Logs a record with further fields.
@@ -43,14 +45,22 @@ macro_rules! log {
 
 impl Record {
     pub(crate) fn new(method: Method, origin: Origin) -> Record {
-        Record { method, origin, key: SmallVec::new(), request_bytes: 0, response_bytes: 0 }
+        Record {
+            method,
+            origin,
+            key: SmallVec::new(),
+            request_bytes: 0,
+            response_bytes: 0,
+            is_read_only_txn: false,
+        }
     }
 
-    /// Notes the size and the first key of the request.
+    /// Notes the size, the kind and the first key of the request.
     pub(crate) fn received(&mut self, message: &[u8]) {
         let key = first_key(self.method, message).unwrap_or_default();
         self.key = SmallVec::from_slice(&key[..key.len().min(LOGGED_KEY_BYTES_MAX)]);
         self.request_bytes = message.len() as u32;
+        self.is_read_only_txn = self.method == Method::Txn && has_only_ranges(message);
     }
 
     /// Counts and logs a call that has ended.
@@ -150,15 +160,32 @@ pub(crate) fn begins_with_write(txn: &[u8]) -> bool {
     field(op, REQUEST_PUT).is_some() || field(op, REQUEST_DELETE_RANGE).is_some()
 }
 
+/// Whether all operations of an encoded transaction are ranges.
+fn has_only_ranges(txn: &[u8]) -> bool {
+    const SUCCESS: u32 = 2;
+    const FAILURE: u32 = 3;
+    const REQUEST_RANGE: u32 = 1;
+    [SUCCESS, FAILURE].into_iter().all(|branch| {
+        let mut rest = txn;
+        std::iter::from_fn(|| take_field(&mut rest, branch))
+            .all(|op| field(op, REQUEST_RANGE).is_some())
+    })
+}
+
 /// Finds the first length-delimited field with this number in an encoded protobuf message.
 fn field(mut message: &[u8], wanted: u32) -> Option<&[u8]> {
+    take_field(&mut message, wanted)
+}
+
+/// As [`field`], and advances `message` past the field.
+fn take_field<'a>(message: &mut &'a [u8], wanted: u32) -> Option<&'a [u8]> {
     while !message.is_empty() {
-        let (number, wire) = decode_key(&mut message).ok()?;
+        let (number, wire) = decode_key(message).ok()?;
         if number == wanted && wire == WireType::LengthDelimited {
-            let length = usize::try_from(decode_varint(&mut message).ok()?).ok()?;
-            return message.get(..length);
+            let length = usize::try_from(decode_varint(message).ok()?).ok()?;
+            return message.split_off(..length);
         }
-        skip_field(wire, number, &mut message, DecodeContext::default()).ok()?;
+        skip_field(wire, number, message, DecodeContext::default()).ok()?;
     }
     None
 }

@@ -130,12 +130,10 @@ async fn call(service: &Arc<Service>, mut request: Request<impl Upload>) -> Resp
             let outbox = Outbox::with_connection(connection);
             let timeout = metadata.timeout;
             // A stream's session token must cover its last message, so it is sent in the trailers.
-            let form = if metadata.extensions.wants_token {
-                GrpcForm::with_token(service.clone())
-            } else {
-                GrpcForm::default()
-            };
-            let handler = service.stream(method, metadata, Inbox::new(messages), outbox.clone());
+            let form =
+                GrpcForm { service: service.clone(), sends_token: metadata.extensions.wants_token };
+            let inbox = Inbox::new(StreamRequests { messages, service: service.clone() });
+            let handler = service.stream(method, metadata, inbox, outbox.clone());
             let handler = with_timeout(handler, timeout);
             respond(Body::streaming(method, handler, outbox, Box::new(form), tally))
         }
@@ -287,8 +285,19 @@ impl<T: Upload> MessageReader<T> {
     }
 }
 
-impl<T: Upload> Source for MessageReader<T> {
+/// The requests of a stream, which count as received traffic.
+struct StreamRequests<T> {
+    messages: MessageReader<T>,
+    service: Arc<Service>,
+}
+
+impl<T: Upload> Source for StreamRequests<T> {
     fn next(&mut self) -> Pin<Box<dyn Future<Output = Result<Option<Bytes>, Status>> + Send + '_>> {
-        Box::pin(MessageReader::next(self))
+        Box::pin(async {
+            let message = self.messages.next().await?;
+            let bytes = message.as_ref().map_or(0, Bytes::len);
+            self.service.metrics().received_bytes.fetch_add(bytes as u64, Relaxed);
+            Ok(message)
+        })
     }
 }

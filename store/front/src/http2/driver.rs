@@ -11,6 +11,7 @@
 use std::future::{Future, poll_fn};
 use std::pin::{Pin, pin};
 use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
@@ -390,6 +391,7 @@ impl<'a> Driver<'a> {
             }
         }
         if sent_bytes > 0 {
+            self.front.service.metrics().sent_bytes.fetch_add(sent_bytes, Relaxed);
             self.remote.account().add(Load { sent_bytes, ..Load::default() });
         }
     }

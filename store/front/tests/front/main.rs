@@ -13,6 +13,7 @@ mod gateway;
 mod gzip;
 mod levels;
 mod lines;
+mod metrics;
 mod paths;
 mod users;
 mod waiting;

@@ -166,8 +166,8 @@ impl Store {
     }
 
     /// Completes large deletions and frees compacted versions: one step that reads `budget` keys,
-    /// or moves about a megabyte at most. Returns true if there is more to do. No reply depends on
-    /// it.
+    /// or moves the live records of a few chunks. Returns true if there is more to do. No reply
+    /// depends on it.
     pub fn scrub(&mut self, budget: usize) -> bool {
         if self.is_deleting() {
             // These come first, because no version may be removed or moved during a deletion.

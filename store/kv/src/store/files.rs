@@ -6,7 +6,7 @@ use std::io;
 use std::sync::{Arc, OnceLock};
 
 use synod_core::space::Room;
-use synod_core::{Command, ReadJob, Wire, mutant};
+use synod_core::{Command, Index, ReadJob, Wire, mutant};
 use synod_values::{Files, Pace, Reclaimed, Remainder, Rewritten, Values};
 
 use super::Store;
@@ -19,6 +19,10 @@ use crate::view::View;
 /// Compactions must have removed this much, and twice what a snapshot writes, before they are a
 /// reason for one.
 const STALE_BYTES_MIN: u64 = 32 << 20;
+
+/// A state up to this size is cheaper to send than the log entries that a member keeps in memory
+/// for lagging peers, which take up to 16 MiB.
+const SMALL_STATE_BYTES: u64 = 2 << 20;
 
 /// Bytes of commands between two measurements of the free disk space.
 const UNMEASURED_BYTES_MAX: u64 = 16 << 20;
@@ -43,6 +47,9 @@ pub(super) struct Upkeep {
     pub(super) unmeasured_bytes_left: u64,
     /// Whether to ask the replica for a snapshot, because that would free disk space.
     pub(super) wants_snapshot: bool,
+    /// The position at which compactions last left a small state. The log up to there is not worth
+    /// its memory, and a few small writes a second would take hours to displace it.
+    pub(super) emptied_at: Index,
     pub(super) rounds: Rounds,
 }
 
@@ -184,8 +191,9 @@ impl Store {
     fn estimate_snapshot(&self) {
         let arena = &self.mvcc.view.arena;
         if let Some(files) = arena.values.files() {
-            // A member, with its name and URLs, is estimated as four entries.
+            // A member, with its name and URLs, is estimated as four entries, and a block as half.
             let entries = arena.values.run_count()
+                + arena.values.short_block_count() / 2
                 + self.leases.len()
                 + 4 * self.members.len()
                 + SNAPSHOT_ENTRIES_MIN;
@@ -225,6 +233,9 @@ impl Store {
         if self.upkeep.stale_bytes >= STALE_BYTES_MIN.max(2 * snapshot_bytes) {
             self.upkeep.stale_bytes = 0;
             self.upkeep.wants_snapshot = true;
+            if arena.bytes_held() as u64 + arena.values.bytes() <= SMALL_STATE_BYTES {
+                self.upkeep.emptied_at = self.applied;
+            }
         }
     }
 

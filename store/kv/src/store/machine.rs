@@ -99,6 +99,10 @@ impl Tuning for Store {
         std::mem::take(&mut self.upkeep.wants_snapshot)
     }
 
+    fn obsolete_log(&self) -> Index {
+        self.upkeep.emptied_at
+    }
+
     fn log_need(&self) -> LogNeed {
         // The log may have the last intact copy of a damaged value, so a snapshot must not replace
         // it.

@@ -216,3 +216,21 @@ fn a_whole_snapshot_is_replaced() {
     store.restore(&own).unwrap();
     assert_eq!((store.wants_snapshot(), store.digest()), (false, old.digest()));
 }
+
+/// The log in memory is given up after a large compaction, but only if a snapshot is cheap to send.
+#[test]
+fn an_emptied_store_gives_up_its_log() {
+    for (kept_bytes, obsolete) in [(100, Index(35)), (3 << 20, Index::ZERO)] {
+        let mut store = store_on(&SimDisk::new(0), 10);
+        let write = |bytes| Op::Put(put("a", vec![0; bytes], PutFlags::default()));
+        let mut ops = vec![write(1 << 20); 33];
+        ops.extend([write(kept_bytes), Op::Compact { revision: 35 }]);
+        for (number, op) in (1..).zip(ops) {
+            let id = CommandId { origin: NodeId(1), number };
+            store.apply(Index(number), &Command { id, payload: op.payload() }, Audience::None);
+        }
+        while store.scrub(100) {}
+        tend(&mut store);
+        assert_eq!((store.wants_snapshot(), store.obsolete_log()), (true, obsolete));
+    }
+}

@@ -115,6 +115,10 @@ impl Tuning for SharedMachine {
         self.store.write().wants_snapshot()
     }
 
+    fn obsolete_log(&self) -> Index {
+        self.store.read().obsolete_log()
+    }
+
     fn log_need(&self) -> LogNeed {
         self.store.read().log_need()
     }

@@ -21,7 +21,7 @@ const FIELDS: &str = "apiVersion args capabilities command configMap containerID
     schedulerName startedAt status terminationGracePeriodSeconds tolerationSeconds type uid valueFrom volumes";
 
 /// Generates the objects under one prefix.
-pub(super) struct Objects {
+pub(crate) struct Objects {
     prefix: String,
     bytes: usize,
     is_random: bool,
@@ -32,18 +32,18 @@ pub(super) struct Objects {
 }
 
 impl Objects {
-    pub(super) fn new(prefix: String, bytes: usize, is_random: bool) -> Objects {
+    pub(crate) fn new(prefix: String, bytes: usize, is_random: bool) -> Objects {
         let fields = FIELDS.split_whitespace().collect();
         Objects { prefix, bytes, is_random, fields, group: None, template: Vec::new() }
     }
 
-    pub(super) fn key(&self, id: u64) -> Bytes {
+    pub(crate) fn key(&self, id: u64) -> Bytes {
         format!("{}namespace-{:05}/object-{id:08}", self.prefix, id / NAMESPACE).into()
     }
 
     /// The value that replaces the one of this revision. Its length varies by a few bytes, as that
     /// of real objects does.
-    pub(super) fn value(&mut self, id: u64, revision: i64) -> Bytes {
+    pub(crate) fn value(&mut self, id: u64, revision: i64) -> Bytes {
         let seed = id << 8 ^ self.bytes as u64;
         let mut update = Rng::new(Rng::new(!seed).next_u64() ^ revision as u64);
         let mut out = Vec::with_capacity(self.bytes + 32);
@@ -82,6 +82,11 @@ impl Objects {
         }
         self.template.truncate(length);
     }
+}
+
+/// The end of the range of keys under a prefix that ends with a slash.
+pub(crate) fn prefix_end(prefix: &str) -> Bytes {
+    format!("{}0", &prefix[..prefix.len() - 1]).into()
 }
 
 fn put_hex(out: &mut Vec<u8>, digits: usize, rng: &mut Rng) {
