@@ -208,6 +208,12 @@ groups:
         annotations:
           summary: "{{ $labels.instance }} cannot reach its witness, so it cannot continue without its peer"
           runbook: docs/runbooks.md#synodwitnessunreachable
+      - alert: SynodWitnessFaulty
+        expr: synod_witness_faulty{job=~".*(synod|etcd).*"} == 1
+        labels: {severity: critical}
+        annotations:
+          summary: "The witness of {{ $labels.instance }} is a copy, is read-only, or has lost its object"
+          runbook: docs/runbooks.md#synodwitnessfaulty
       - alert: SynodMemberDecidesAlone
         expr: synod_witness_decides_alone{job=~".*(synod|etcd).*"} == 1
         for: 2m

@@ -160,8 +160,10 @@ impl Level {
     pub const WITNESS: Level = Level(6);
     /// Requests to demote a voter, which came with the witness.
     pub const DEMOTIONS: Level = Level::WITNESS;
+    /// Members write their witness regularly, and test a new witness while they use the old one.
+    pub const WITNESS_PROOFS: Level = Level(7);
     /// This release.
-    pub const CURRENT: Level = Level::WITNESS;
+    pub const CURRENT: Level = Level::WITNESS_PROOFS;
 }
 
 /// The attributes that a member publishes.

@@ -7,7 +7,8 @@ use crate::leases::notice::LeaseMessage;
 use crate::leases::timers::TimerChange;
 use crate::waiters::BarrierPurpose;
 use crate::{
-    Beat, Claim, MemberChange, MemberReply, Report, RunWrite, WitnessNote, WitnessRequest,
+    Beat, Claim, MemberChange, MemberReply, ProofNote, Report, RunWrite, WitnessNote,
+    WitnessRequest,
 };
 
 /// The effects of one call.
@@ -19,7 +20,7 @@ pub(crate) enum Effect {
     SendBeat(NodeId, Beat),
     SendClaim(NodeId, Box<Claim>),
     SendLeaseMessage(NodeId, LeaseMessage),
-    SendWitnessNote(NodeId, Box<WitnessNote>),
+    SendWitnessNote(NodeId, Box<WitnessNote>, Option<ProofNote>),
     AskWitness(Box<WitnessRequest>),
     /// Stores a new [consent](crate::roster::Roster::consent), made from this random number.
     StoreConsent(u64),

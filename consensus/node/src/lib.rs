@@ -104,6 +104,10 @@ pub use started_run::{DirectoryState, RunError, StartedRun, first_command_number
 pub use status::NodeStatus;
 pub use succession::manages_members;
 pub use vacancy::Vacancy;
-pub use witness::carrier::{WitnessAnswer, WitnessOperation, WitnessRequest};
+pub use witness::carrier::{WitnessAnswer, WitnessOperation, WitnessPurpose, WitnessRequest};
+pub use witness::holder::{HolderActivity, HolderWatch};
+pub use witness::record::WitnessRecord;
 pub use witness::rules::WitnessRules;
-pub use witness::status::{WitnessNote, WitnessObstacle, WitnessState, WitnessStatus};
+pub use witness::status::{
+    ProofNote, WitnessFault, WitnessNote, WitnessObstacle, WitnessState, WitnessStatus,
+};

@@ -15,7 +15,7 @@ use synod_replica::Packet;
 
 use crate::claim::Claim;
 use crate::leases::notice::LeaseMessage;
-use crate::{Beat, MachineProgress, WitnessNote};
+use crate::{Beat, MachineProgress, ProofNote, WitnessNote};
 
 /// Peer URLs in a request.
 const URLS_MAX: u64 = 64;
@@ -250,6 +250,9 @@ pub enum Envelope {
     /// The sender's view of the witness; only for peers of
     /// [`Level::WITNESS`](synod_core::Level::WITNESS).
     Witness(Box<WitnessNote>),
+    /// The same with its proof, for peers of
+    /// [`Level::WITNESS_PROOFS`](synod_core::Level::WITNESS_PROOFS).
+    WitnessProof(Box<WitnessNote>, ProofNote),
     /// The progress of the sender's state machine; only for peers that have published
     /// [`MachineProgress::ANNOUNCEMENT`].
     Progress(MachineProgress),
@@ -461,6 +464,11 @@ impl Envelope {
                 out.extend_from_slice(&[7]);
                 note.encode(out);
             }
+            Envelope::WitnessProof(note, proof) => {
+                out.extend_from_slice(&[9]);
+                note.encode(out);
+                proof.encode(out);
+            }
             Envelope::Progress(progress) => {
                 out.extend_from_slice(&[8]);
                 progress.encode(out);
@@ -487,8 +495,9 @@ impl Envelope {
             6 => Wire::decode(from).map(Envelope::Lease),
             7 => Wire::decode(from).map(Envelope::Witness),
             8 => Wire::decode(from).map(Envelope::Progress),
+            9 => Ok(Envelope::WitnessProof(Wire::decode(from)?, Wire::decode(from)?)),
             other => {
-                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 8" })
+                Err(WireError::Invalid { what: "envelope", value: other.into(), allowed: "0 to 9" })
             }
         }
     }
@@ -514,8 +523,9 @@ mod tests {
             peer_urls: peer_urls.clone(),
             is_verified: false,
         };
-        let said: [Envelope; 18] = [
+        let said: [Envelope; 19] = [
             Envelope::Progress(MachineProgress { applied: 300, is_installing: true }),
+            Envelope::WitnessProof(Box::default(), ProofNote::default()),
             Envelope::Request(1, MemberRequest::Join(applicant)),
             Envelope::Request(1, MemberRequest::Scale(peer_urls.clone())),
             change(Edit::Add { id, peer_urls: peer_urls.clone(), is_learner: true }),

@@ -129,6 +129,18 @@ synod_core::thread_mutants! {
     WitnessIgnoresRuns,
     /// A holder that has lost the end of its log is repaired from a peer that lags.
     RepairIgnoresWitness,
+    /// A member claims without knowing that it can hear the witness.
+    WitnessClaimsUnheard,
+    /// A member does not check that the witness has its peer's writes.
+    WitnessTrustsCopy,
+    /// A holder does not write regularly, so it seems lost.
+    WitnessHolderIsSilent,
+    /// A member is forced to continue alone while the holder writes.
+    ForcesBesideHolder,
+    /// A forced member leaves the object open after one error.
+    WitnessStaysOpen,
+    /// A pair gives up its witness before the next witness is tested.
+    WitnessRetiresUntested,
 }
 
 /// The effect of [`Mutant::FounderShortensTimeout`].

@@ -20,6 +20,7 @@ use synod_wal::{Disk, DiskFile};
 
 use crate::mutants::Mutant;
 use crate::runs::{PeerRecord, Runs, Usability};
+use crate::witness::record::{WITNESS_FILE, WitnessRecord};
 
 const RUNS: &str = "runs";
 const PEERS: &str = "peers";
@@ -44,6 +45,7 @@ pub(crate) enum WriteKind {
     Runs,
     /// The file `runs`, with the reason why the member stops.
     Exclusion,
+    Witness,
 }
 
 impl RunWrite {
@@ -58,6 +60,10 @@ impl RunWrite {
     /// A write of the file `peers`. `kind` must be `Peers` or `PeersSynced`.
     pub(crate) fn of_peers(kind: WriteKind, peers: &BTreeMap<NodeId, PeerRecord>) -> RunWrite {
         RunWrite { kind, body: Vec::from_iter(peers.clone()).to_bytes() }
+    }
+
+    pub(crate) fn of_witness(record: &Option<WitnessRecord>) -> RunWrite {
+        RunWrite { kind: WriteKind::Witness, body: record.to_bytes() }
     }
 
     /// Makes the write, and tolerates a failure. No data is lost by that, but the member may detect
@@ -79,6 +85,7 @@ impl RunWrite {
             }
             // The frequent write would flood the log.
             WriteKind::Peers => {}
+            WriteKind::Witness => tracing::warn!(%error, "cannot record the witness's location"),
             _ => tracing::warn!(%error, "cannot record the members' runs"),
         }
         Ok(())
@@ -104,6 +111,7 @@ impl RunWrite {
                 content.resize(length + RESERVE_BYTES, 0);
                 replace(disk, RUNS, &content)
             }
+            WriteKind::Witness => replace(disk, WITNESS_FILE, &content),
         }
     }
 }

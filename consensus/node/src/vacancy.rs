@@ -13,6 +13,7 @@ use crate::roster::Roster;
 // change.
 const FOR_VOTER: &str = "vacancy for voter ";
 const FOR_LEARNER: &str = "vacancy for learner ";
+const FOR_ADDED_VOTER: &str = "vacancy for added voter ";
 /// The key of the peer URLs that the cluster was last scaled to.
 const WANTED: NodeId = NodeId(u64::from_be_bytes(*b"wanted.."));
 
@@ -25,6 +26,9 @@ pub struct Vacancy {
     pub successor: NodeId,
     /// Whether the new member is promoted to a voter once it has caught up.
     pub has_vote: bool,
+    /// Whether a process has applied under the new ID, so that no other process may take it.
+    /// Otherwise an operator has added a voter, which is yet to start.
+    pub is_claimed: bool,
 }
 
 impl Vacancy {
@@ -35,10 +39,16 @@ impl Vacancy {
         if stored.has_started() {
             return None;
         }
-        let voter = stored.name.strip_prefix(FOR_VOTER);
+        let added = stored.name.strip_prefix(FOR_ADDED_VOTER);
+        let voter = stored.name.strip_prefix(FOR_VOTER).or(added);
         let id = voter.or(stored.name.strip_prefix(FOR_LEARNER))?;
         let successor = NodeId(u64::from_str_radix(id, 16).ok()?);
-        Some(Vacancy { peer_urls: stored.peer_urls.clone(), successor, has_vote: voter.is_some() })
+        Some(Vacancy {
+            peer_urls: stored.peer_urls.clone(),
+            successor,
+            has_vote: voter.is_some(),
+            is_claimed: added.is_none(),
+        })
     }
 
     /// The key in the table. It depends only on the address, so that a later vacancy there replaces
@@ -49,7 +59,11 @@ impl Vacancy {
 
     /// The command that stores this vacancy.
     pub(crate) fn store(&self) -> NodeCommand {
-        let prefix = if self.has_vote { FOR_VOTER } else { FOR_LEARNER };
+        let prefix = match (self.has_vote, self.is_claimed) {
+            (true, true) => FOR_VOTER,
+            (true, false) => FOR_ADDED_VOTER,
+            (false, _) => FOR_LEARNER,
+        };
         let name = format!("{prefix}{:x}", self.successor.0);
         entry(self.key(), name, &self.peer_urls)
     }
@@ -123,8 +137,12 @@ mod tests {
         for (has_vote, name) in
             [(true, "vacancy for voter ab0c"), (false, "vacancy for learner ab0c")]
         {
-            let vacancy =
-                Vacancy { peer_urls: vec![URL.to_owned()], successor: NodeId(0xab0c), has_vote };
+            let vacancy = Vacancy {
+                peer_urls: vec![URL.to_owned()],
+                successor: NodeId(0xab0c),
+                has_vote,
+                is_claimed: true,
+            };
             assert_eq!(vacancy.store(), NodeCommand::Publish(key, stored_entry(name)));
             assert_eq!(Vacancy::read(&stored_entry(name)), Some(vacancy));
         }

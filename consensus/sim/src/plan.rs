@@ -109,9 +109,14 @@ impl Plan {
     }
 
     /// The feature level of this run's older release. Beside a witness it is the last release
-    /// without witnesses, which no other rule keeps out of the cluster.
+    /// without witnesses, which no other rule keeps out of the cluster, or the first with them.
     pub(crate) fn older_level(&self) -> Level {
-        if self.witness_delay.is_some() { Level::NAMED } else { Level::UNANNOUNCED }
+        match self.witness_delay {
+            None => Level::UNANNOUNCED,
+            // The delay is random, and saves a draw.
+            Some(delay) if delay.as_micros() % 2 == 0 => Level::NAMED,
+            Some(_) => Level::WITNESS,
+        }
     }
 
     /// Whether operators have accidents with data directories in this run.

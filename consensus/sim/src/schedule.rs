@@ -238,6 +238,9 @@ pub(crate) fn fault(kind: FaultKind, rng: &mut Rng, plan: &Plan) -> Option<Fault
         | FaultKind::WitnessCut
         | FaultKind::WitnessLoss
         | FaultKind::WitnessLate
+        | FaultKind::WitnessDeaf
+        | FaultKind::WitnessNotFound
+        | FaultKind::WitnessReadOnly
         | FaultKind::WitnessDeleted
         | FaultKind::WitnessPutBack
         | FaultKind::WitnessMoved => Some(Fault::Witness { target, lasts, draw }),

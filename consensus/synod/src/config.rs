@@ -166,6 +166,10 @@ impl Config {
     /// change the state.
     ///
     /// It needs one of the cargo features `tls` (the default), `tls-ring` and `tls-aws-lc-rs`.
+    #[cfg_attr(
+        docsrs,
+        doc(cfg(any(feature = "tls", feature = "tls-ring", feature = "tls-aws-lc-rs")))
+    )]
     pub fn tls(
         self,
         certificate: impl Into<PathBuf>,
@@ -265,6 +269,14 @@ impl Config {
     /// cannot reach this node, it can acknowledge commands, and those commands are lost.
     pub fn force_new_cluster(self) -> Config {
         Config { is_forced: true, ..self }
+    }
+
+    /// With a [witness](Config::witness), [`Config::force_new_cluster`] first watches the witness
+    /// for up to 30 s, and fails if the other member still writes to it. This skips that check. If
+    /// the other member runs, both nodes then acknowledge commands.
+    pub fn witness_ignore_holder(mut self) -> Config {
+        self.witness.ignores_holder = true;
+        self
     }
 
     /// How fast the node reads its log and its snapshot to find damage, and the pause between two

@@ -212,6 +212,8 @@ fn is_file_of_node(name: &str) -> bool {
         Some(("log" | "snapshot", number)) => {
             number.len() == 16 && u64::from_str_radix(number, 16).is_ok()
         }
-        _ => [NAME, COPY, "applied", "outline", "runs", "peers", "forced"].contains(&name),
+        _ => {
+            [NAME, COPY, "applied", "outline", "runs", "peers", "forced", "witness"].contains(&name)
+        }
     }
 }

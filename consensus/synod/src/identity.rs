@@ -255,7 +255,12 @@ async fn decide(
             has_other_token: false,
         },
     };
+    let watches_holder = start.forces() && stored.is_some() && !config.witness.ignores_holder;
     let mut inquiry = Inquiry::new(start, process);
+    if watches_holder {
+        let directory = RealDisk::read_only(&config.data_dir).map_err(Error::of_log)?;
+        inquiry.watch_holder(&directory, config.witness.open(protocol).map_err(Error::start)?);
+    }
     let verdict = loop {
         match inquiry.next_step().await {
             Ok(Step::Wait(obstacle)) => {

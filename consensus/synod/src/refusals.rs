@@ -10,7 +10,9 @@ use crate::{Config, Error, ErrorKind};
 /// Says why the node waits.
 pub(crate) fn describe_obstacle(obstacle: Obstacle, survey: &Survey) -> String {
     let text = match obstacle {
-        Obstacle::Listening | Obstacle::SilentPeers(_) => "members have not answered yet",
+        Obstacle::Listening | Obstacle::SilentPeers(_) | Obstacle::Holder => {
+            "members have not answered yet"
+        }
         Obstacle::FirstFounderMissing | Obstacle::FoundersMissing => {
             "with `auto_replace`, a cluster is founded only when all founders run, because a missing \
              one may have the data"
@@ -94,6 +96,12 @@ fn describe_mistake(
              or start without `force_new_cluster`",
             survey.0[peer].0.authority()
         ),
+        Refusal::ForceBesideHolder => {
+            "the other node still writes to the witness, so it is serving; \
+             repair the link and start without `force_new_cluster`, or stop that node permanently. \
+             `witness_ignore_holder` overrides this"
+                .to_owned()
+        }
         Refusal::NobodyToAsk => format!(
             "{directory} has no log, and this node knows no other member; give the address of a \
              running member to `Config::join`, or restore a backup"

@@ -65,6 +65,8 @@ enum Command {
     Resume { member: usize },
     /// Cuts a member off from its peers, and heals all other links.
     Cut { member: usize },
+    /// Cuts the direction from one member to another, and heals all other links.
+    CutOneWay { from: usize, to: usize },
     /// Delays each sync of a running member by so many seconds, until it exits.
     SlowDisk { member: usize, seconds: f64 },
     /// Heals all links.
@@ -225,6 +227,10 @@ impl Session {
             Command::Cut { member } => {
                 self.member(member)?;
                 self.cuttable()?.isolate(member);
+            }
+            Command::CutOneWay { from, to } => {
+                self.member(from.max(to))?;
+                self.cuttable()?.set_cuts([(from, to)]);
             }
             Command::SlowDisk { member, seconds } => {
                 let slow = self.member(member)?.slow_disk(Duration::try_from_secs_f64(seconds)?)?;

@@ -1,8 +1,8 @@
 //! A search of two Raft voters with a witness, on the node's real [`WitnessRules`].
 //!
-//! It leaves out all of the node's timing: either member may read, claim, drop the grant or release
-//! in any state, and only the rules refuse. A swap may land at any later time, and so may its
-//! answer. The search begins with a leader and a registration that both members have applied.
+//! It leaves out all of the node's timing: either member may read, claim, renew, drop the grant or
+//! release in any state, and only the rules refuse. A swap may land at any later time, and so may
+//! its answer. The search begins with a leader and a registration that both members have applied.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -31,6 +31,8 @@ const RETIREMENT: &[u8] = b"retirement";
 pub struct PairBudget {
     /// Claims and releases.
     pub swaps: u8,
+    /// Writes that do not change who may claim.
+    pub renewals: u8,
     /// Swaps, answers of the witness, and acknowledgements of entries that arrive late.
     pub delays: u8,
     /// Expired election timers. A holder that knows no leader needs none.
@@ -53,6 +55,7 @@ impl fmt::Display for PairBudget {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let kinds = [
             (self.swaps, "swap"),
+            (self.renewals, "renewal"),
             (self.delays, "delay"),
             (self.elections, "election"),
             (self.writes, "write"),
@@ -77,7 +80,7 @@ impl fmt::Display for PairBudget {
 #[derive(Clone, Copy, Debug)]
 enum Step {
     ReadWitness(NodeId),
-
+    Renew(NodeId, Arrival),
     Claim(NodeId, Arrival),
     Release(NodeId, Arrival),
     DropGrant(NodeId),
@@ -212,7 +215,11 @@ impl State {
             steps.extend([Step::ReadWitness(id), Step::DropGrant(id)]);
             steps.extend([Step::Restart(id), Step::ToggleDisk(id)]);
             for arrival in [Arrival::AtOnce, Arrival::Late] {
-                steps.extend([Step::Claim(id, arrival), Step::Release(id, arrival)]);
+                steps.extend([
+                    Step::Claim(id, arrival),
+                    Step::Release(id, arrival),
+                    Step::Renew(id, arrival),
+                ]);
             }
         }
         for id in self.cluster.ids() {
@@ -239,10 +246,16 @@ impl State {
         match step {
             Step::ReadWitness(id) => self.read_witness(id),
             Step::Claim(id, arrival) => {
+                spend(&mut self.budget.swaps)?;
                 self.swap(id, arrival, |rules, number, pair| rules.claim(number, pair, &[]))?;
             }
             Step::Release(id, arrival) => {
+                spend(&mut self.budget.swaps)?;
                 self.swap(id, arrival, |rules, number, pair| rules.release(number, pair, &[]))?;
+            }
+            Step::Renew(id, arrival) => {
+                spend(&mut self.budget.renewals)?;
+                self.swap(id, arrival, WitnessRules::renew)?;
             }
             Step::DropGrant(id) => self.cluster.set_grant(id, Grant::Dropped),
             Step::Advance(place) => self.advance(place),
@@ -364,8 +377,7 @@ impl State {
         arrival: Arrival,
         ask: impl FnOnce(&mut WitnessRules, u64, &PairStatus) -> Option<WitnessOperation>,
     ) -> Option<()> {
-        spend(&mut self.budget.swaps)?;
-        let number = u64::from(self.budget.swaps);
+        let number = u64::from(self.budget.swaps + self.budget.renewals);
         let pair = self.usable_pair(from)?;
         let swap = ask(self.rules_of(from), number, &pair)?;
         if arrival == Arrival::Late {

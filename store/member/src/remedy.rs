@@ -66,11 +66,10 @@ pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
         ""
     };
     let learner = learner_flag(settings);
-    let promotion = promotion(settings);
     format!(
         "Otherwise remove it (etcdctl member remove {id}), add it again (etcdctl member add {name} \
          {learner}--peer-urls=...), and start it on an empty directory with \
-         --initial-cluster-state=existing{promotion}{automatic}"
+         --initial-cluster-state=existing{automatic}"
     )
 }
 
@@ -78,26 +77,15 @@ pub(crate) fn replacement(settings: &Settings, id: &str) -> String {
 pub(crate) fn addition(settings: &Settings, urls: &str) -> String {
     let name = &settings.name;
     let learner = learner_flag(settings);
-    let promotion = promotion(settings);
     format!(
         "add it first (etcdctl member add {name} {learner}--peer-urls={urls}), and start it \
-         again{promotion}"
+         again"
     )
 }
 
-/// The last step for a member that must join as a learner although it is meant to vote.
-fn promotion(settings: &Settings) -> &'static str {
-    let is_one_of_pair = settings.witness.url.is_some() && !settings.serving.calls.is_read_replica;
-    if is_one_of_pair { ", then promote it (etcdctl member promote)" } else { "" }
-}
-
-/// The flag `--learner` with a space after it, if `member add` needs it for this member.
-///
-/// A read replica must not get a vote. And if one member of a pair with a witness is added as a
-/// voter, writes stop until it runs.
+/// The flag `--learner` with a space after it, if this member must not get a vote.
 fn learner_flag(settings: &Settings) -> &'static str {
-    let joins_as_learner = settings.serving.calls.is_read_replica || settings.witness.url.is_some();
-    if joins_as_learner { "--learner " } else { "" }
+    if settings.serving.calls.is_read_replica { "--learner " } else { "" }
 }
 
 #[cfg(test)]
@@ -112,17 +100,16 @@ mod tests {
         addition(&Settings::from_values(&values, "etcd").unwrap(), "http://10.0.0.2:2380")
     }
 
-    /// One of a pair joins as a learner and then gets its vote. A read replica stays a learner.
+    /// Only a read replica is added as a learner.
     #[test]
     fn the_advice_to_join_leads_to_the_right_role() {
-        for (flag, is_learner, is_promoted) in [
-            ("--name=voter", false, false),
-            ("--read-replica", true, false),
-            ("--witness-url=http://127.0.0.1:1", true, true),
+        for (flag, is_learner) in [
+            ("--name=voter", false),
+            ("--read-replica", true),
+            ("--witness-url=http://127.0.0.1:1", false),
         ] {
             let advice = addition_with(flag);
             assert_eq!(advice.contains(" --learner "), is_learner, "{advice}");
-            assert_eq!(advice.contains("member promote"), is_promoted, "{advice}");
         }
     }
 }

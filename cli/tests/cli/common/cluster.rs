@@ -5,7 +5,6 @@ use std::path::Path;
 use std::process::ExitStatus;
 use std::sync::Arc;
 
-use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde_json::{Value, json};
 use synod_rig::Program;
 
@@ -29,6 +28,8 @@ pub(crate) fn free_ports(count: usize) -> Vec<u16> {
 #[derive(Clone, Copy)]
 pub(crate) enum Profile {
     Loopback,
+    /// Loopback, with links that can be cut.
+    Relayed,
     /// See [`synod_rig::slow`].
     Slow,
 }
@@ -79,13 +80,13 @@ impl Cluster {
 
     fn create(profile: Profile, program: Program, count: usize) -> Cluster {
         // The tests of one process share this limit, and some open thousands of connections.
-        let maximum = getrlimit(Resource::Nofile).maximum;
-        let _ = setrlimit(Resource::Nofile, Rlimit { current: maximum, maximum });
+        synod_server::descriptors::reserve();
 
         let program = program.without_env("SYNOD_LOG");
         let builder = synod_rig::Cluster::builder(&program, count);
         let builder = match profile {
             Profile::Loopback => builder,
+            Profile::Relayed => builder.relayed(Default::default()),
             Profile::Slow => builder.slow(),
         };
         let rig = builder.prepare().expect("a cluster");

@@ -6,7 +6,7 @@ use super::{LEADER_BASED, call, for_each_protocol, holds, list, put, url};
 use crate::common::{CallError, Cluster, base64, eventually, until};
 
 /// Adds a learner, starts it with this flag, and waits until it has published its client URLs.
-fn add_learner(cluster: &mut Cluster, flag: &str) -> usize {
+pub(super) fn add_learner(cluster: &mut Cluster, flag: &str) -> usize {
     let new = cluster.prepare_member();
     let request = json!({ "peerURLs": [url(cluster, new)], "isLearner": true });
     call(cluster, 0, "add", &request).expect("added");

@@ -134,7 +134,7 @@ fn wiped_founder(profile: Profile) -> String {
         founder.start();
         match profile {
             // The founder listens only for a moment, and on a busy machine no peer may dial in time.
-            Profile::Loopback => error_unless_it_serves(founder),
+            Profile::Loopback | Profile::Relayed => error_unless_it_serves(founder),
             Profile::Slow => {
                 refusal(founder);
                 // A supervisor starts it again at once, before its exit has reached the peer.

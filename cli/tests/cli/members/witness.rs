@@ -1,4 +1,4 @@
-//! Two real members with `synod witness`. `bench/witness` has the buckets and the cut links.
+//! Two real members with `synod witness`. `bench/witness` has the buckets and the older release.
 
 use std::fs;
 use std::process::{Command, Stdio};
@@ -8,7 +8,8 @@ use tempfile::TempDir;
 
 use crate::common::authority::Authority;
 use crate::common::{
-    Client, Cluster, Member, Process, SYNOD, Signal, base64, eventually, free_ports, synod, until,
+    Client, Cluster, Member, Process, Profile, SYNOD, Signal, base64, eventually, free_ports,
+    synod, until,
 };
 
 /// The port and the directory of a `synod witness`.
@@ -135,8 +136,8 @@ fn clients_do_not_depend_on_the_witness() {
     let reads = count("reads");
     let writes = count("writes");
     make_calls();
-    assert_eq!(count("writes"), writes);
-    assert!(count("reads") - reads <= 2.0 + start.elapsed().as_secs_f64(), "only periodic reads");
+    let requests = count("reads") - reads + count("writes") - writes;
+    assert!(requests <= 10.0 + start.elapsed().as_secs_f64(), "only periodic requests");
 
     drop(process);
     await_status(&cluster.members[0], "witness: UNREACHABLE");
@@ -145,6 +146,15 @@ fn clients_do_not_depend_on_the_witness() {
     fs::remove_dir_all(witness.directory.path()).unwrap();
     let _process = witness.start();
     lose(&cluster, 0);
+
+    // The holder could not restart without its object, and says so.
+    for file in fs::read_dir(witness.directory.path()).unwrap().flatten() {
+        if file.path().extension().is_some_and(|extension| extension == "object") {
+            fs::remove_file(file.path()).unwrap();
+        }
+    }
+    await_status(&cluster.members[1], "do not restart it");
+    assert_eq!(cluster.members[1].metric("synod_witness_faulty"), Some(1));
 }
 
 /// In a rolling reboot, the holder stops only when its peer can continue, and until then that peer
@@ -194,7 +204,75 @@ fn the_way_out_is_a_forced_start() {
     assert_eq!(peer.client().read("alone").unwrap(), None);
 }
 
-/// Rolling restarts add, move and remove a witness.
+/// The loser of a cut sees that the holder lives, and is forced only with the override.
+#[test]
+fn a_forced_start_is_refused_beside_the_holder() {
+    let witness = Witness::new();
+    let _process = witness.start();
+    let cluster = Cluster::start_in(Profile::Relayed, 2, &[&witness.flag()]);
+    let loser = &cluster.members[1];
+    lose(&cluster, 1);
+    cluster.rig().isolate(1);
+    loser.start();
+    await_status(loser, "m0 decides alone, and last wrote to the witness");
+    loser.kill();
+    let (status, said) = loser.run_to_the_end("--force-new-cluster");
+    assert!(!status.success() && said.contains("still writes to the witness"), "{said}");
+
+    loser.add_flags(["--witness-ignore-holder"]);
+    loser.start_with("--force-new-cluster");
+    loser.await_log("no longer waiting for them");
+    await_status(&cluster.members[0], "has closed the witness's object");
+}
+
+/// A read replica with the holder's last writes is named, and locks the holder out when it is forced.
+#[test]
+fn a_read_replica_saves_the_holders_writes() {
+    let witness = Witness::new();
+    let _process = witness.start();
+    let mut cluster = Cluster::start(2, &[&witness.flag()]);
+    super::read_replicas::add_learner(&mut cluster, "--read-replica");
+    let [holder, peer, replica] = &cluster.members[..] else { unreachable!() };
+    super::put(&cluster, 1, "both");
+    lose(&cluster, 1);
+    super::holds(&cluster, 2, "alone");
+    holder.kill();
+    peer.start();
+    await_status(peer, "a read replica or learner has newer data");
+    peer.kill();
+    let (_, said) = peer.run_to_the_end("--force-new-cluster");
+    assert!(said.contains(&format!("{} has newer data", replica.peer_url)), "{said}");
+
+    replica.kill();
+    replica.add_flags(["--read-replica=false", "--witness-ignore-holder", "--log-level=info"]);
+    replica.start_with("--force-new-cluster");
+    super::holds(&cluster, 2, "alone");
+    replica.await_log("retiring the witness's registration");
+    replica.kill();
+    holder.start();
+    await_status(holder, "has closed the witness's object");
+}
+
+/// A replacement that is added as a voter stops no write, and gets its vote by itself.
+#[test]
+fn a_replacement_needs_no_promotion() {
+    let witness = Witness::new();
+    let _process = witness.start();
+    let cluster = Cluster::start(2, &[&witness.flag()]);
+    let lost = super::id_of(&cluster, 0, 1);
+    lose(&cluster, 1);
+    super::call(&cluster, 0, "remove", &json!({ "ID": lost })).unwrap();
+    fs::remove_dir_all(&cluster.members[1].data).unwrap();
+    let request = json!({ "peerURLs": [cluster.members[1].peer_url] });
+    let added = super::call(&cluster, 0, "add", &request).unwrap();
+    assert_eq!(added["member"]["isLearner"], true);
+    super::put(&cluster, 0, "meanwhile");
+    cluster.members[1].start_with("--initial-cluster-state=existing");
+    lose(&cluster, 0);
+    super::holds(&cluster, 1, "meanwhile");
+}
+
+/// Rolling restarts add, move and remove a witness. The old witness serves until the new one works.
 #[test]
 fn the_witness_is_added_moved_and_removed() {
     let cluster = Cluster::start(2, &[]);
@@ -210,13 +288,16 @@ fn the_witness_is_added_moved_and_removed() {
     restart_with(&old.flag());
     await_protection(&cluster);
 
-    let _new_process = new.start();
     restart_with(&new.flag());
+    await_status(&cluster.members[0], "fails its test");
+    lose(&cluster, 1);
+    cluster.revive(1);
+
+    let _new_process = new.start();
+    for member in &cluster.members {
+        await_status(member, &format!("(using http://127.0.0.1:{})", new.port));
+    }
     drop(old_process);
-    // The object of the race test, and the witness itself.
-    until("the witness has moved", || {
-        Client::at(new.port).metric("synod_witness_server_objects").unwrap() >= Some(2.0)
-    });
     lose(&cluster, 0);
     cluster.revive(0);
 

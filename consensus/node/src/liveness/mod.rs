@@ -124,6 +124,20 @@ impl Liveness {
         !peer.is_unreachable() && !misses_me
     }
 
+    /// Whether the peer's host has refused a connection, which this member has therefore heard. An
+    /// attempt that times out comes after a silence.
+    pub(crate) fn is_refused_by(&self, id: NodeId) -> bool {
+        self.peers.get(&id).is_some_and(|peer| peer.is_closed() && !peer.is_silent())
+    }
+
+    /// The hint that lets this member campaign although it hears its leader. There is none if the
+    /// leader may have a lease.
+    pub(crate) fn hint_to_depose(&self) -> Option<Hint> {
+        let Leadership { leader, term } = self.leadership?;
+        let has_no_lease = self.peers.get(&leader)?.leads_without_leases(term);
+        has_no_lease.then_some(Hint::LeaderLost { leader, term })
+    }
+
     /// When the next check is due.
     pub(crate) fn deadline(&self, view: &View) -> Option<Time> {
         detects_failures(view).then_some(self.check_at)

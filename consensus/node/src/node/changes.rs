@@ -330,6 +330,10 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             self.commit_step(now, first, command);
             return Ok(Progress::Waiting);
         }
+        if let Some(vacancy) = self.defer_second_vote(&mut first.change) {
+            self.commit_step(now, first, vacancy.store());
+            return Ok(Progress::Waiting);
+        }
         let Some(change) = first.change.edit.change() else {
             return Ok(Progress::Ended(MemberReply::Changed));
         };

@@ -218,9 +218,8 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Envelope::Beat(beat) => {
                 self.drive(now, |parts, view, out| parts.liveness.on_beat(view, from, beat, out));
             }
-            Envelope::Witness(note) => {
-                self.drive(now, |parts, view, _| parts.witness.on_note(view, from, *note));
-            }
+            Envelope::Witness(note) => self.on_witness_note(now, from, *note, Default::default()),
+            Envelope::WitnessProof(note, proof) => self.on_witness_note(now, from, *note, proof),
             Envelope::Packet(packet) => {
                 if matches!(packet, Packet::Repair(_)) {
                     self.prepare_for_repair_message(now);

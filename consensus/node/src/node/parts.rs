@@ -96,7 +96,10 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             Effect::SendLeaseMessage(to, message) => {
                 host.post(to, Envelope::Lease(Box::new(message)))
             }
-            Effect::SendWitnessNote(to, note) => host.post(to, Envelope::Witness(note)),
+            Effect::SendWitnessNote(to, note, None) => host.post(to, Envelope::Witness(note)),
+            Effect::SendWitnessNote(to, note, Some(proof)) => {
+                host.post(to, Envelope::WitnessProof(note, proof))
+            }
             Effect::AskWitness(request) => host.ask_witness(*request),
             Effect::StoreConsent(random) => {
                 self.roster.store_consent(random);

@@ -1,15 +1,28 @@
 //! Drives the [witness](crate::witness), and keeps membership changes and repairs within its rules.
 
-use synod_core::{Change, Command, Level, Managed as _, NodeCommand, Time};
+use synod_core::{Change, Command, Level, Managed as _, NodeCommand, NodeId, Time};
 
 use super::Node;
 use crate::witness::WitnessClient;
-use crate::{Application, Decline, Host, Report, WitnessAnswer, WitnessRules};
+use crate::{
+    Application, Decline, Edit, Host, MEMBERS_MAX, MemberChange, ProofNote, Report, Vacancy,
+    WitnessAnswer, WitnessNote, WitnessRules,
+};
 
 impl<M: Application, H: Host<M>> Node<M, H> {
     /// Processes the answer to a request of [`Host::ask_witness`].
     pub fn witness_answer(&mut self, now: Time, number: u64, answer: WitnessAnswer) {
         self.parts.witness.on_answer(now, number, answer);
+    }
+
+    pub(super) fn on_witness_note(
+        &mut self,
+        now: Time,
+        from: NodeId,
+        note: WitnessNote,
+        proof: ProofNote,
+    ) {
+        self.drive(now, |parts, view, _| parts.witness.on_note(view, from, note, proof));
     }
 
     /// Takes the next step with the witness, if one is due.
@@ -45,6 +58,26 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             }
             parts.witness.make_way();
             Ok(false)
+        })
+    }
+
+    /// Makes the addition of a pair's second voter the addition of a learner, and returns the
+    /// vacancy by which the leader promotes that learner. A voter would stop all writes until it
+    /// runs, because no witness is registered for it yet.
+    pub(super) fn defer_second_vote(&self, change: &mut MemberChange) -> Option<Vacancy> {
+        let Edit::Add { id, peer_urls, is_learner } = &mut change.edit else { return None };
+        let wants_pair =
+            self.settings.witness.is_some() && self.roster.latest().is_only_voter(self.id());
+        if *is_learner || !wants_pair {
+            return None;
+        }
+        *is_learner = true;
+        change.learners_max = MEMBERS_MAX;
+        Some(Vacancy {
+            peer_urls: peer_urls.clone(),
+            successor: *id,
+            has_vote: true,
+            is_claimed: false,
         })
     }
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::{NodeId, mutant};
 
 use crate::mutants::Mutant;
-use crate::{Caller, Decline, PeerReport};
+use crate::{Caller, Decline, HolderWatch, PeerReport};
 
 /// How long a start waits for a peer that neither answers nor is certainly absent. It then logs a
 /// warning, and continues as if that peer were down.
@@ -28,6 +28,9 @@ pub struct Evidence {
     pub has_earlier_backup: Option<bool>,
     /// The leader's reply, if the last step was `Apply`.
     pub reply: Option<Reply>,
+    /// What the witness has shown, on a clock that begins with the start. `None` if the directory
+    /// records no witness, or the operator overrides the check.
+    pub holder: Option<HolderWatch>,
 }
 
 /// Another process, and its latest answer.

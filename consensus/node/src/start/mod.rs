@@ -158,7 +158,8 @@ impl Start {
     /// Whether a request to force a new cluster is new. A request that the last start had too was
     /// probably left in the configuration. After a power cut no peer runs that could object, and
     /// forcing again would drop the members that were added since, with their writes.
-    fn forces(&self) -> bool {
+    #[must_use]
+    pub fn forces(&self) -> bool {
         let is_left_over = matches!(self.contents, Contents::Member { was_forced: true, .. });
         mutant!(ForcesAgain => let is_left_over = false);
         self.request.force != Force::No && !is_left_over
@@ -170,11 +171,21 @@ impl Start {
             return Err(Refusal::ForceUnsupported);
         }
         let peers = Panel::listed(evidence);
-        match peers.find(|view| self.is_own_cluster(view)) {
-            Some((peer, _)) => Err(Refusal::ForceBesidePeer(peer)),
-            None if peers.awaits_answer() => wait_before("continuing alone"),
-            None => Ok(Step::Force),
+        if let Some((peer, _)) = peers.find(|view| self.is_own_cluster(view)) {
+            return Err(Refusal::ForceBesidePeer(peer));
         }
+        if let Some(holder) = &evidence.holder {
+            let is_serving = holder.has_seen_write();
+            mutant!(ForcesBesideHolder => let is_serving = false);
+            if is_serving {
+                return Err(Refusal::ForceBesideHolder);
+            }
+            // The wait has an end, because the witness may be lost together with the holder.
+            if !holder.has_seen_silence() && evidence.waited < SILENT_PEER_MAX {
+                return Ok(Step::Wait(Obstacle::Holder));
+            }
+        }
+        if peers.awaits_answer() { wait_before("continuing alone") } else { Ok(Step::Force) }
     }
 
     /// Lets a member without its state machine's files run, if a peer can send a copy. If all

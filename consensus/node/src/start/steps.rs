@@ -53,6 +53,8 @@ pub enum Obstacle {
     Listening,
     /// Peers are silent. The text completes "waiting for peers before".
     SilentPeers(&'static str),
+    /// The witness has yet to show that the other member of the pair has stopped.
+    Holder,
     /// The founder for which the others wait does not run.
     FirstFounderMissing,
     /// Not all founders have agreed to create the cluster.
@@ -103,6 +105,8 @@ pub enum Refusal {
     ForceUnsupported,
     /// This peer runs, and would continue without the forced member.
     ForceBesidePeer(usize),
+    /// The other member of the pair still writes to the witness, so it serves.
+    ForceBesideHolder,
     /// The process must join, but knows no other member.
     NobodyToAsk,
     /// This peer is a member of etcd.

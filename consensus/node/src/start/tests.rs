@@ -5,7 +5,7 @@ use std::time::Duration;
 use synod_core::NodeId;
 
 use super::*;
-use crate::{Decline, LoneFounder};
+use crate::{Decline, HolderWatch, LoneFounder};
 
 const CLUSTER: u64 = 7;
 const ME: NodeId = NodeId(1);
@@ -206,6 +206,16 @@ const TABLE: &str = "
     empty      | url                | stranger!         | Ok(Restore(OwnChoice
     empty      | url                | empty gone        | Ok(Wait(FoundersMissing
     empty      | url                | silent has-run    | Ok(SkipRestore";
+
+/// A forced start waits for a witness that does not answer, but not for ever.
+#[test]
+fn a_lost_witness_only_delays_a_forced_start() {
+    let mut start = Start::new(contents("member"), StateFiles::New, request(["force"]));
+    let mut evidence = Evidence { holder: Some(HolderWatch::new(ME, 1)), ..evidence(["absent"]) };
+    assert_eq!(start.decide(&evidence), Ok(Step::Force));
+    evidence.waited = SILENT_PEER_MAX / 2;
+    assert_eq!(start.decide(&evidence), Ok(Step::Wait(Obstacle::Holder)));
+}
 
 /// Each rule has a row.
 #[test]

@@ -106,13 +106,18 @@ impl Succession {
         let vacancy = if let Some(open) = open {
             // The holder may be an earlier successor that is still a learner. Only the vacancy
             // knows whether the address had a vote.
-            Vacancy { successor: id, ..open }
+            Vacancy { successor: id, is_claimed: true, ..open }
         } else if let Some(old) = holder {
             let has_vote = roster.in_force().is_voter(old);
-            Vacancy { peer_urls: roster.addresses(old).to_vec(), successor: id, has_vote }
+            Vacancy {
+                peer_urls: roster.addresses(old).to_vec(),
+                successor: id,
+                has_vote,
+                is_claimed: true,
+            }
         } else {
             scaling::check_newcomer(view, &peer_urls)?;
-            Vacancy { peer_urls, successor: id, has_vote: true }
+            Vacancy { peer_urls, successor: id, has_vote: true, is_claimed: true }
         };
         // This check is the last, because its refusal says that nothing else is missing.
         if !is_verified {

@@ -16,6 +16,17 @@ pub struct WitnessRequest {
     pub id: u64,
     /// What to do.
     pub operation: WitnessOperation,
+    /// Whether the object is the witness already.
+    pub purpose: WitnessPurpose,
+}
+
+/// What a request is for. A pair tests a new object while it uses the registered object.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum WitnessPurpose {
+    /// The use of the registered object.
+    Use,
+    /// The test and the creation of a new object.
+    Setup,
 }
 
 impl WitnessRequest {

@@ -2,17 +2,20 @@
 
 use synod_core::Time;
 
-use super::carrier::{WitnessAnswer, WitnessOperation, WitnessRequest};
+use super::carrier::{WitnessAnswer, WitnessOperation, WitnessPurpose, WitnessRequest};
 use crate::effects::{Effect, Effects};
 use crate::view::View;
 
 /// How many election timeouts the test of a carrier may take.
 pub(super) const TEST_ELECTIONS: u32 = 60;
 
-/// A member's requests for the carrier. Only the last request is waited for.
-#[derive(Default)]
+/// A member's requests for one purpose. Only the last request is waited for.
 pub(super) struct Channel {
+    purpose: WitnessPurpose,
+    /// One purpose has the even numbers, and the other has the odd numbers.
     last_number: u64,
+    /// The last request that the carrier has answered in time.
+    last_answered: u64,
     in_flight: Option<SentRequest>,
     /// The answers since the last check, with their requests' numbers.
     answers: Vec<(u64, WitnessAnswer)>,
@@ -26,8 +29,24 @@ struct SentRequest {
 }
 
 impl Channel {
+    pub(super) fn new(purpose: WitnessPurpose) -> Channel {
+        Channel {
+            purpose,
+            last_number: purpose as u64,
+            last_answered: 0,
+            in_flight: None,
+            answers: Vec::new(),
+            failed_at: None,
+        }
+    }
+
     pub(super) fn next_number(&self) -> u64 {
-        self.last_number + 1
+        self.last_number + 2
+    }
+
+    /// Whether the carrier has answered the request `number`, or a later request.
+    pub(super) fn has_answer_since(&self, number: u64) -> bool {
+        self.last_answered >= number
     }
 
     /// Sends a request under [`Channel::next_number`].
@@ -46,16 +65,29 @@ impl Channel {
             overdue_at = fails_at;
         }
         self.in_flight = Some(SentRequest { overdue_at, fails_at });
-        self.last_number += 1;
+        self.last_number = self.next_number();
         let location = location.to_owned();
-        let request = WitnessRequest { number: self.last_number, location, id, operation };
+        let request = WitnessRequest {
+            number: self.last_number,
+            location,
+            id,
+            operation,
+            purpose: self.purpose,
+        };
         out.push(Effect::AskWitness(Box::new(request)));
+    }
+
+    pub(super) fn has_sent(&self, number: u64) -> bool {
+        number % 2 == self.purpose as u64 && number <= self.last_number
     }
 
     pub(super) fn on_answer(&mut self, now: Time, number: u64, answer: WitnessAnswer) {
         if number == self.last_number && self.in_flight.is_some() {
             self.in_flight = None;
             self.failed_at = (answer == WitnessAnswer::Failed).then_some(now);
+            if !self.has_failed() {
+                self.last_answered = number;
+            }
         }
         self.answers.push((number, answer));
     }
@@ -74,7 +106,8 @@ impl Channel {
         self.failed_at = None;
     }
 
-    pub(super) fn may_read(&self, view: &View) -> bool {
+    /// Whether a request that is not urgent may be sent now.
+    pub(super) fn is_free(&self, view: &View) -> bool {
         let pause = view.settings.election_timeout / 2;
         self.in_flight.is_none() && self.failed_at.is_none_or(|at| view.now.since(at) >= pause)
     }

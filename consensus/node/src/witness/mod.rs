@@ -10,73 +10,99 @@
 //! |---|---|
 //! | `rules` | which step is safe; read this first |
 //! | `timing` | which step is wanted |
-//! | `registration`, `setup` | which object is the witness, and how it becomes that |
+//! | `renewals`, `holder` | the regular writes, which show that the witness works and that the holder lives |
+//! | `registered` | which request is sent for the registered object |
+//! | `registration`, `record`, `setup` | which object is the witness, and how it becomes that |
 //! | `object`, `carrier`, `channel` | the object, and the requests for it |
-//! | `status` | what operators and the peer are told |
+//! | `status`, `reports` | what operators and the peer are told |
 //!
 //! This file calls them. `docs/reference/witness.md` has the argument for safety.
 
 pub(crate) mod carrier;
 mod channel;
+pub(crate) mod holder;
 mod object;
+pub(crate) mod record;
+mod registered;
 pub(crate) mod registration;
+mod renewals;
+mod reports;
 pub(crate) mod rules;
 mod setup;
 pub(crate) mod status;
+#[cfg(test)]
+mod tests;
 mod timing;
 
 use synod_core::{Grant, Level, NodeCommand, NodeId, PairStatus, Rng, Time, mutant};
 
-use self::carrier::WitnessAnswer;
+use self::carrier::{WitnessAnswer, WitnessPurpose};
 use self::channel::Channel;
-use self::object::Claimants;
-use self::registration::{RETIREMENT, Registrant, Registration, WITNESS_KEY};
+use self::record::WitnessRecord;
+use self::registered::{Goal, Registered};
+use self::registration::{RETIREMENT, Registrant, WITNESS_KEY};
 use self::rules::WitnessRules;
 use self::setup::{Candidates, Setup};
-use self::status::{TestOutcome, WitnessNote, WitnessObstacle, WitnessState, WitnessStatus};
-use self::timing::PeerWatch;
-use crate::Report;
+use self::status::{ProofNote, WitnessFault, WitnessNote, WitnessObstacle, WitnessStatus};
+use crate::RunWrite;
 use crate::effects::{Effect, Effects};
 use crate::history::HistoryGuard;
 use crate::liveness::Liveness;
 use crate::mutants::Mutant;
 use crate::view::View;
 
-/// A member reads the object after this many election timeouts, to know its version for a claim
-/// and to notice an outage.
-const POLL_ELECTIONS: u32 = 2;
+/// For how many election timeouts a member tries to close an object that its settings no longer
+/// name. That carrier may be gone permanently.
+const CLOSING_ELECTIONS: u32 = 600;
 
 /// A member's use of the witness.
-#[derive(Default)]
 pub(crate) struct WitnessClient {
     /// The source of IDs. It is seeded from the run at its first use.
     rng: Option<Rng>,
+    /// The requests for the registered object.
     channel: Channel,
+    setup_channel: Channel,
     setup: Setup,
     registered: Option<Registered>,
     status: WitnessStatus,
     /// The last note that this member has sent, and when it is repeated.
     own_note: WitnessNote,
+    own_proof: ProofNote,
     note_at: Time,
     /// The peer's last note, which is replaced by an empty note at `peer_note_until`.
     peer_note: WitnessNote,
+    peer_proof: ProofNote,
     peer_note_until: Time,
     /// Whether a queued membership change waits for the retirement.
     blocks_change: bool,
     check_at: Time,
 }
 
-/// What a member keeps for the registration that it has applied.
-struct Registered {
-    registration: Registration,
-    rules: WitnessRules,
-    watch: PeerWatch,
-    read_at: Time,
-    /// The earliest time for the next claim. A follower loses the grant with each message of its
-    /// leader, and must not flood the carrier.
-    claim_at: Time,
-    /// Whether this member has written to the log since both members applied the registration.
-    is_anchored: bool,
+impl Default for WitnessClient {
+    fn default() -> WitnessClient {
+        WitnessClient {
+            rng: None,
+            channel: Channel::new(WitnessPurpose::Use),
+            setup_channel: Channel::new(WitnessPurpose::Setup),
+            setup: Setup::default(),
+            registered: None,
+            status: WitnessStatus::default(),
+            own_note: WitnessNote::default(),
+            own_proof: ProofNote::default(),
+            note_at: Time::ZERO,
+            peer_note: WitnessNote::default(),
+            peer_proof: ProofNote::default(),
+            peer_note_until: Time::ZERO,
+            blocks_change: false,
+            check_at: Time::ZERO,
+        }
+    }
+}
+
+/// Whether both members renew the object, and can test its successor while they use it. Release 0.4
+/// does neither.
+fn exchanges_proofs(view: &View, peer: NodeId) -> bool {
+    view.roster.level_of(peer).min(Some(view.settings.level)) >= Some(Level::WITNESS_PROOFS)
 }
 
 /// What one check reads.
@@ -105,21 +131,29 @@ impl WitnessClient {
     }
 
     pub(crate) fn on_answer(&mut self, now: Time, number: u64, answer: WitnessAnswer) {
-        self.channel.on_answer(now, number, answer);
+        let is_for_setup = self.setup_channel.has_sent(number);
+        let channel = if is_for_setup { &mut self.setup_channel } else { &mut self.channel };
+        channel.on_answer(now, number, answer);
         self.check_soon();
     }
 
-    pub(crate) fn on_note(&mut self, view: &View, from: NodeId, note: WitnessNote) {
+    pub(crate) fn on_note(
+        &mut self,
+        view: &View,
+        from: NodeId,
+        note: WitnessNote,
+        proof: ProofNote,
+    ) {
         if !view.roster.latest().is_voter(from) {
             return;
         }
-        // The peer has written the object. With the old version, a claim would need three requests.
         if let Some(registered) = &mut self.registered
-            && note.counter > registered.rules.counter()
+            && note.registration == Some(registered.registration.id)
         {
-            registered.read_at = view.now;
+            registered.on_note(view, from, &note, proof);
         }
         self.peer_note = note;
+        self.peer_proof = proof;
         self.peer_note_until = view.now + view.settings.election_timeout * 2;
         self.check_soon();
     }
@@ -157,15 +191,16 @@ impl WitnessClient {
         let reaches_peer = pair.is_some_and(|pair| liveness.reaches(view, pair.peer));
         if !reaches_peer || view.now >= self.peer_note_until {
             self.peer_note = WitnessNote::default();
+            self.peer_proof = ProofNote::default();
         }
         self.blocks_change &= view.is_reorganizing;
 
         let had_grant = pair.is_some_and(|pair| pair.has_grant);
-        let mut has_grant = self.take_answers(view, had_grant);
+        let mut has_grant = self.take_answers(view, had_grant, out);
         let usable = self.usable_pair(&around, pair);
         let mut wants_grant = false;
         if let (Some(registered), Ok(pair)) = (&mut self.registered, &usable) {
-            wants_grant = registered.watch.wants_grant(view, liveness, pair);
+            wants_grant = registered.watch.wants_grant(view, liveness, &self.channel, pair);
             let claim_at = registered.watch.deadline(view.now);
             self.check_at = claim_at.map_or(self.check_at, |at| at.min(self.check_at));
         }
@@ -174,57 +209,46 @@ impl WitnessClient {
         has_grant &= keeps_grant;
 
         if has_grant != had_grant {
+            // A deaf leader still sends, and its next message would end the grant.
+            if has_grant {
+                out.extend(liveness.hint_to_depose().map(Effect::Hint));
+            }
             // The next step depends on what the protocol then does, so it needs another check.
             out.push(Effect::SetGrant(if has_grant { Grant::Held } else { Grant::Dropped }));
             self.check_soon();
         } else if self.registered.is_none() {
             self.set_up(&around, pair, out);
         } else if !wants_grant && self.is_retirement_due(view, pair) {
-            tracing::info!("retiring the witness's registration");
-            out.push(Effect::AppendEntry(vec![RETIREMENT]));
+            self.retire(view, out);
         } else {
-            let wish = if wants_grant { Grant::Held } else { Grant::Dropped };
-            self.send_request(&around, usable.ok(), wish, out);
+            self.use_object(&around, usable.ok(), wants_grant, out);
         }
-
         self.anchor(view, out);
-
-        let note = self.note(view, usable);
-        let mut status = self.summarize(view, usable, &note);
-        status.decides_alone = has_grant;
-        status.delays_stop &= reaches_peer;
-        if status.state != self.status.state {
-            log_state(status.state);
-            self.report_lost_writes(&around, out);
-        }
-        self.status = status;
-        self.send_note(view, pair, note, out);
+        self.report(&around, usable, has_grant, out);
     }
 
     /// Follows the applied registration, and passes on the answers. Returns whether the rules leave
     /// this member with the grant.
-    fn take_answers(&mut self, view: &View, mut has_grant: bool) -> bool {
+    fn take_answers(&mut self, view: &View, mut has_grant: bool, out: &mut Effects) -> bool {
         let applied = view.replica.registration();
         if applied.as_ref() != self.registered.as_ref().map(|known| &known.registration) {
             has_grant = false;
             self.channel.reset();
+            self.setup_channel.reset();
             self.setup = Setup::default();
             self.own_note = WitnessNote::default();
-            self.registered = applied.map(|registration| Registered {
-                rules: WitnessRules::new(view.me, registration.id),
-                registration,
-                watch: PeerWatch::default(),
-                read_at: Time::ZERO,
-                claim_at: Time::ZERO,
-                is_anchored: false,
-            });
+            self.own_proof = ProofNote::default();
+            let record = applied.as_ref().map(|applied| WitnessRecord::of(applied, view.me));
+            out.push(Effect::Record(RunWrite::of_witness(&record)));
+            self.registered = applied.map(|registration| Registered::new(view, registration));
+        }
+        for (number, answer) in self.setup_channel.take_answers(view.now) {
+            self.setup.on_answer(number, &answer);
         }
         for (number, answer) in self.channel.take_answers(view.now) {
-            let Some(registered) = &mut self.registered else {
-                self.setup.on_answer(number, &answer);
-                continue;
-            };
-            if let Some(grant) = registered.rules.on_answer(number, answer) {
+            if let Some(registered) = &mut self.registered
+                && let Some(grant) = registered.on_answer(view, number, answer)
+            {
                 has_grant = grant == Grant::Held;
             }
         }
@@ -259,8 +283,7 @@ impl WitnessClient {
     }
 
     fn setup_obstacle(&self) -> WitnessObstacle {
-        let tests = [self.setup.test(), self.peer_note.test];
-        if tests.iter().any(|test| matches!(test, Some((_, TestOutcome::Refused)))) {
+        if self.setup.was_refused() {
             WitnessObstacle::Refused
         } else if self.peer_note.offer.is_none() {
             WitnessObstacle::PeerUnconfigured
@@ -273,10 +296,8 @@ impl WitnessClient {
     fn set_up(&mut self, around: &Surroundings, pair: Option<PairStatus>, out: &mut Effects) {
         let Surroundings { view, history, .. } = around;
         let (Some(pair), Some(location)) = (pair, &view.settings.witness) else { return };
-        // A race shows only sometimes, so a carrier that has failed once gets no second chance.
-        let is_refused = self.setup_obstacle() == WitnessObstacle::Refused;
         let is_peer_older = view.roster.level_of(pair.peer) < Some(Level::WITNESS);
-        if is_refused || is_peer_older || !history.is_in_good_standing(view) {
+        if is_peer_older || !history.is_in_good_standing(view) {
             return;
         }
         let own_run = history.own_record();
@@ -297,7 +318,7 @@ impl WitnessClient {
         ];
         let runs = history.records_of_pair(view.me, pair.peer);
         let candidates = Candidates { pair, members, runs, peer_note: &self.peer_note };
-        self.setup.advance(view, candidates, &mut self.channel, rng, out);
+        self.setup.advance(view, candidates, &mut self.setup_channel, rng, out);
     }
 
     /// Appends an empty command once both members have applied the registration. The applied index
@@ -320,179 +341,67 @@ impl WitnessClient {
             return false;
         }
         let Some(pair) = pair else { return !self.should_close(view) };
-        let own = &self.own_note;
-        let peer = &self.peer_note;
-        // The old witness serves until both members have been restarted with the new setting.
-        let peer_agrees = peer.registration == own.registration
-            && (peer.rejects || (peer.has_moved && own.has_moved));
-        let is_wanted = self.blocks_change || own.rejects || peer_agrees;
+        let peer_rejects =
+            self.peer_note.registration == self.own_note.registration && self.peer_note.rejects;
+        let is_wanted = self.blocks_change || self.own_note.rejects || peer_rejects;
         is_wanted && WitnessRules::may_register_or_retire(&pair)
     }
 
-    /// Whether this member has become the only voter, and should still try to close the object.
-    /// After a forced start, that keeps a holder that was thought lost from claiming again.
-    fn should_close(&self, view: &View) -> bool {
-        let Some(Registered { registration, rules, .. }) = &self.registered else { return false };
-        view.roster.in_force().is_only_voter(view.me)
-            && registration.member(view.me).is_some()
-            && !rules.is_invalid()
-            && !self.channel.has_failed()
-    }
-
-    /// Sends the write that leads to `wish` if the rules allow it, or else a read if one is due.
-    fn send_request(
-        &mut self,
-        Surroundings { view, history, liveness }: &Surroundings,
-        usable: Option<PairStatus>,
-        wish: Grant,
-        out: &mut Effects,
-    ) {
-        let should_close = view.leads() && view.is_only_voter() && self.should_close(view);
-        let Some(registered) = &mut self.registered else { return };
-        let Some(own) = registered.registration.member(view.me) else { return };
-        let rules = &mut registered.rules;
-        let number = self.channel.next_number();
-        let mut operation = None;
-        match (usable, wish) {
-            (Some(pair), Grant::Held) if view.now >= registered.claim_at => {
-                operation = rules.claim(number, &pair, &[(view.me, history.own_record())]);
-                if operation.is_some() {
-                    registered.claim_at = view.now + view.settings.heartbeat;
-                }
-            }
-            (Some(pair), Grant::Dropped) if liveness.reaches(view, pair.peer) => {
-                let runs = history.records_of_pair(view.me, pair.peer);
-                operation = rules.release(number, &pair, &runs);
-            }
-            (None, _) if should_close => operation = rules.close(number),
-            _ => {}
-        }
-        let is_read_due =
-            rules.needs_read() || self.channel.has_failed() || view.now >= registered.read_at;
-        if operation.is_none() && is_read_due && self.channel.may_read(view) {
-            operation = Some(rules.read(number));
-        }
-        if let Some(operation) = operation {
-            registered.read_at = view.now + view.settings.election_timeout * POLL_ELECTIONS;
-            self.channel.send(view, &own.location, registered.registration.id, operation, out);
-        }
-    }
-}
-
-/// What the peer and the operator are told.
-impl WitnessClient {
-    fn state(&self, view: &View, usable: Result<PairStatus, WitnessObstacle>) -> WitnessState {
-        let (Some(Registered { rules, .. }), Ok(pair)) = (&self.registered, usable) else {
-            let has_witness = self.registered.is_some() || view.settings.witness.is_some();
-            return match usable {
-                Err(obstacle) if has_witness => WitnessState::Unused(obstacle),
-                _ => WitnessState::Unconfigured,
-            };
-        };
-        match rules.newest().map(|object| object.claimants) {
-            _ if pair.has_grant => WitnessState::Alone(view.me),
-            _ if rules.is_invalid() => WitnessState::Unused(WitnessObstacle::Invalid),
-            Some(Claimants::Both) => WitnessState::Both,
-            Some(Claimants::Alone(holder)) => WitnessState::Alone(holder),
-            Some(Claimants::Nobody) | None => WitnessState::Unused(WitnessObstacle::Unread),
-        }
-    }
-
-    /// Raises the alert of a rollback if this member was the holder in a run that its directory
-    /// lacks. Its peer may never have seen that run, so only the witness can show the loss.
-    fn report_lost_writes(&self, around: &Surroundings, out: &mut Effects) {
-        if let Some(Registered { rules, .. }) = &self.registered
-            && rules.names_me()
-            && rules.own_run().is_some_and(|record| around.history.lacks(record))
-        {
-            tracing::error!(
-                "this member has decided alone with a newer copy of its data directory; writes since this copy are missing"
+    fn retire(&self, view: &View, out: &mut Effects) {
+        if self.is_left_open(view) {
+            tracing::warn!(
+                "cannot close the witness's object; the other member could still decide alone, so keep it off"
             );
-            out.push(Effect::Report(Report::RolledBack));
         }
+        tracing::info!("retiring the witness's registration");
+        out.push(Effect::AppendEntry(vec![RETIREMENT]));
     }
 
-    fn note(&self, view: &View, usable: Result<PairStatus, WitnessObstacle>) -> WitnessNote {
-        let configured = view.settings.witness.as_ref();
-        let Some(Registered { registration, rules, .. }) = &self.registered else {
-            let offer = view.roster.consent().zip(configured.map(|text| text.clone().into()));
-            return WitnessNote { offer, test: self.setup.test(), ..WitnessNote::default() };
-        };
-        let state = self.state(view, usable);
-        let has_moved = registration.member(view.me).map(|own| &own.location) != configured;
-        let is_useless = matches!(
-            state,
-            WitnessState::Unused(WitnessObstacle::Invalid | WitnessObstacle::OlderPeer)
-        );
-        WitnessNote {
-            registration: Some(registration.id),
-            counter: rules.counter(),
-            is_ready: state == WitnessState::Both
-                && !rules.needs_read()
-                && self.channel.is_reachable(view.now),
-            has_moved,
-            rejects: is_useless || (has_moved && self.channel.has_failed()),
-            ..WitnessNote::default()
-        }
+    /// Whether this member has become the only voter, and the object is not closed yet. After a
+    /// forced start, a holder that was thought lost could claim it again.
+    fn is_left_open(&self, view: &View) -> bool {
+        let Some(Registered { rules, .. }) = &self.registered else { return false };
+        view.roster.in_force().is_only_voter(view.me) && rules.fault() != Some(WitnessFault::Closed)
     }
 
-    fn summarize(
-        &self,
-        view: &View,
-        usable: Result<PairStatus, WitnessObstacle>,
-        own: &WitnessNote,
-    ) -> WitnessStatus {
-        let state = self.state(view, usable);
-        let peer = &self.peer_note;
-        let sees_same_object = peer.registration == own.registration && peer.counter == own.counter;
-        let is_ending = self.blocks_change || (own.has_moved && peer.has_moved);
-        let is_peer_ready = peer.is_ready && sees_same_object && !is_ending;
-        let delays_stop = match state {
-            WitnessState::Both => !is_peer_ready,
-            WitnessState::Alone(holder) => holder == view.me,
-            WitnessState::Unused(WitnessObstacle::Preparing | WitnessObstacle::Invalid) => true,
-            WitnessState::Unused(WitnessObstacle::Unread) => !peer.is_ready,
-            WitnessState::Unused(_) | WitnessState::Unconfigured => false,
-        };
-        WitnessStatus {
-            state,
-            is_reachable: state != WitnessState::Unconfigured
-                && self.channel.is_reachable(view.now),
-            can_lose_member: own.is_ready && is_peer_ready,
-            decides_alone: false,
-            delays_stop,
-        }
+    /// Whether this member should keep trying to close the object. Errors may pass, so it gives up
+    /// only for a reason: the registration keeps a second voter out, or the carrier is unwanted.
+    fn should_close(&self, view: &View) -> bool {
+        let Some(registered) = &self.registered else { return false };
+        let is_failing = self.channel.has_failed() || registered.fault().is_some();
+        let patience = view.settings.election_timeout * CLOSING_ELECTIONS;
+        let is_unwanted = registered.has_moved(view) && view.now.since(registered.since) > patience;
+        let may_give_up = self.blocks_change || is_unwanted;
+        mutant!(WitnessStaysOpen => let may_give_up = true);
+        self.is_left_open(view) && !(is_failing && may_give_up)
     }
 
-    fn send_note(
+    /// Sends the next request for the registered object, and tests its successor if one is wanted.
+    fn use_object(
         &mut self,
-        view: &View,
-        pair: Option<PairStatus>,
-        note: WitnessNote,
+        around: &Surroundings,
+        usable: Option<PairStatus>,
+        wants_grant: bool,
         out: &mut Effects,
     ) {
-        if let Some(PairStatus { peer, .. }) = pair
-            && view.roster.level_of(peer) >= Some(Level::WITNESS)
-            && (note != self.own_note || view.now >= self.note_at)
-        {
-            self.note_at = view.now + view.settings.election_timeout / 2;
-            out.push(Effect::SendWitnessNote(peer, Box::new(note.clone())));
+        let view = around.view;
+        let goal = match usable {
+            Some(pair) if wants_grant => Goal::Hold(pair),
+            Some(pair) => Goal::Share(pair),
+            None if view.leads() && view.is_only_voter() && self.should_close(view) => Goal::Close,
+            None => Goal::Watch,
+        };
+        if let Some(registered) = &mut self.registered {
+            registered.send_request(around, goal, &mut self.channel, out);
         }
-        self.own_note = note;
+        match goal {
+            Goal::Share(pair) if self.is_successor_wanted() => self.set_up(around, Some(pair), out),
+            _ => self.setup.abandon(),
+        }
     }
-}
 
-fn log_state(state: WitnessState) {
-    match state {
-        WitnessState::Unconfigured => tracing::info!("the witness was removed"),
-        WitnessState::Both => tracing::info!("the witness allows either member to continue alone"),
-        WitnessState::Alone(holder) => tracing::warn!(
-            %holder,
-            "the witness allows only one member to continue alone; it may have the only copy of new writes"
-        ),
-        WitnessState::Unused(reason @ (WitnessObstacle::Refused | WitnessObstacle::Invalid)) => {
-            tracing::error!(%reason, "the witness is not in use");
-        }
-        WitnessState::Unused(reason) => tracing::info!(%reason, "the witness is not in use"),
+    fn is_successor_wanted(&self) -> bool {
+        let is_same = self.peer_note.registration == self.own_note.registration;
+        self.own_proof.wants_successor || (is_same && self.peer_proof.wants_successor)
     }
 }

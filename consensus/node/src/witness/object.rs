@@ -1,13 +1,18 @@
 //! The content of a witness's object.
 
+use std::collections::BTreeMap;
+
 use bytes::{BufMut as _, Bytes, BytesMut};
 use synod_core::wire::{Reader, bounded};
 use synod_core::{NodeId, Wire as _, wire_enum, wire_struct};
 
-use crate::runs::PeerRecord;
+use crate::runs::{PeerRecord, PromisedPosition, RunId};
 
 /// The first bytes of an object, with the version of its format.
 const MAGIC: &[u8] = b"synod witness 1\n";
+/// The key under which each stamp is stored among the runs. Release 0.4 rejects an object with
+/// further fields, but keeps the runs of members that it does not know.
+const STAMP_KEY: NodeId = NodeId(u64::from_be_bytes(*b"written."));
 
 /// The object. It holds none of the cluster's data.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
@@ -19,6 +24,17 @@ pub(super) struct WitnessObject {
     pub(super) claimants: Claimants,
     /// The last known run of each member. A data directory that lacks its run is an older copy.
     pub(super) runs: Vec<(NodeId, PeerRecord)>,
+    /// Each member's *stamp*: the counter of its last write. Two copies of the object may count to
+    /// the same number, but each copy lacks the stamps of the member that uses the other copy.
+    pub(super) stamps: BTreeMap<NodeId, u64>,
+}
+
+/// The object as it is stored.
+struct StoredObject {
+    id: u64,
+    counter: u64,
+    claimants: Claimants,
+    runs: Vec<(NodeId, PeerRecord)>,
 }
 
 /// Who may claim the grant.
@@ -30,14 +46,27 @@ pub(super) enum Claimants {
     Nobody,
 }
 
-wire_struct!(WitnessObject { id, counter in bounded, claimants, runs });
+wire_struct!(StoredObject { id, counter in bounded, claimants, runs });
 wire_enum!(Claimants { 0 Both, 1 Alone(holder), 2 Nobody });
 
 impl WitnessObject {
+    /// An object without runs or stamps.
+    pub(super) fn new(id: u64, counter: u64, claimants: Claimants) -> WitnessObject {
+        WitnessObject { id, counter, claimants, runs: Vec::new(), stamps: BTreeMap::new() }
+    }
+
     /// Encodes the object, followed by a checksum.
     pub(super) fn seal(&self) -> Bytes {
+        let WitnessObject { id, counter, claimants, mut runs, stamps } = self.clone();
+        for (member, stamp) in stamps {
+            let run = RunId { number: stamp, process: member.0 };
+            runs.push((
+                STAMP_KEY,
+                PeerRecord { directory: 0, run, promise: PromisedPosition::default() },
+            ));
+        }
         let mut out = BytesMut::from(MAGIC);
-        self.encode(&mut out);
+        StoredObject { id, counter, claimants, runs }.encode(&mut out);
         let checksum = crc32c::crc32c(&out);
         out.put_u32_le(checksum);
         out.freeze()
@@ -50,9 +79,28 @@ impl WitnessObject {
             return None;
         }
         let mut reader = Reader::new(bytes.slice_ref(content.strip_prefix(MAGIC)?));
-        let object = WitnessObject::decode(&mut reader).ok()?;
+        let stored = StoredObject::decode(&mut reader).ok()?;
         reader.finish().ok()?;
+        let mut object = WitnessObject::new(stored.id, stored.counter, stored.claimants);
+        for (key, record) in stored.runs {
+            if key == STAMP_KEY {
+                object.stamps.insert(NodeId(record.run.process), record.run.number);
+            } else {
+                object.runs.push((key, record));
+            }
+        }
         Some(object)
+    }
+
+    /// Zero if the member has not written, or its release has no stamps.
+    pub(super) fn stamp_of(&self, member: NodeId) -> u64 {
+        self.stamps.get(&member).copied().unwrap_or(0)
+    }
+
+    /// Whether this object can be `earlier`, or a successor of it.
+    pub(super) fn includes(&self, earlier: &WitnessObject) -> bool {
+        self.counter >= earlier.counter
+            && earlier.stamps.iter().all(|(member, stamp)| self.stamp_of(*member) >= *stamp)
     }
 
     pub(super) fn run_of(&self, member: NodeId) -> Option<&PeerRecord> {
@@ -68,7 +116,7 @@ mod tests {
     #[test]
     fn only_an_intact_object_is_read() {
         let claimants = Claimants::Alone(NodeId(2));
-        let object = WitnessObject { id: 7, counter: 3, claimants, runs: Vec::new() };
+        let object = WitnessObject::new(7, 3, claimants);
         let bytes = object.seal();
         assert!(bytes.starts_with(b"synod witness 1\n\x07\x03\x01\x02\x00"), "{bytes:?}");
         assert_eq!(WitnessObject::open(&bytes), Some(object));
@@ -78,5 +126,17 @@ mod tests {
             assert_eq!(WitnessObject::open(&damaged.into()), None);
             assert_eq!(WitnessObject::open(&bytes.slice(..at)), None);
         }
+    }
+
+    /// A stamp is stored as a run, so the format is still that of release 0.4.
+    #[test]
+    fn stamps_are_stored_as_runs() {
+        let mut object = WitnessObject::new(7, 3, Claimants::Both);
+        object.stamps.insert(NodeId(2), 3);
+        let bytes = object.seal();
+        let stored = StoredObject::decode_all(bytes.slice(MAGIC.len()..bytes.len() - 4)).unwrap();
+        assert_eq!(stored.runs[0].0, NodeId(0x7772_6974_7465_6e2e));
+        assert_eq!(stored.runs[0].1.run, RunId { number: 3, process: 2 });
+        assert_eq!(WitnessObject::open(&bytes), Some(object));
     }
 }

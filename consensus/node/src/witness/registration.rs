@@ -67,6 +67,12 @@ impl Registration {
         vec![RETIREMENT, NodeCommand::Publish(WITNESS_KEY, entry)]
     }
 
+    /// Where this member finds the object. A learner can be forced to continue alone too, and then
+    /// uses the location of a voter.
+    pub(super) fn location_for(&self, id: NodeId) -> &str {
+        &self.member(id).unwrap_or(&self.members[0]).location
+    }
+
     pub(super) fn member(&self, id: NodeId) -> Option<&Registrant> {
         self.members.iter().find(|member| member.id == id)
     }

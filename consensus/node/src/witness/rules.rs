@@ -7,13 +7,16 @@
 //!    flight can change that.
 //! 2. While the object says `Both`, both members have every committed entry on disk.
 //! 3. While any member can have the grant, every quorum includes that member.
+//!
+//! They hold only for one object. A read that lacks a known write has found a *copy*: a clone of
+//! the carrier, or an older state that was put back. The member then claims no more.
 
 use bytes::Bytes;
 use synod_core::{Change, Grant, Members, NodeId, PairRole, PairStatus, mutant};
 
 use super::carrier::{WitnessAnswer, WitnessOperation};
 use super::object::{Claimants, WitnessObject};
-use super::status::{WitnessObstacle, WitnessState};
+use super::status::{WitnessFault, WitnessObstacle, WitnessState};
 use crate::mutants::Mutant;
 use crate::runs::PeerRecord;
 
@@ -27,6 +30,28 @@ pub struct WitnessRules {
     newest: Option<WitnessObject>,
     stored: Stored,
     awaited: Option<AwaitedRequest>,
+    /// This member's last write, unless it is known to have succeeded.
+    unconfirmed: Option<WitnessObject>,
+    /// The most that the peer has reported to have seen.
+    reported: Sighting,
+    /// Whether either member has found a copy. That lasts, because the next request may reach the
+    /// original again.
+    knows_copy: bool,
+}
+
+/// The state of the object that a member has seen.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub(super) struct Sighting {
+    pub(super) counter: u64,
+    /// That member's own stamp.
+    pub(super) stamp: u64,
+    pub(super) member: NodeId,
+}
+
+impl Sighting {
+    fn is_in(&self, object: &WitnessObject) -> bool {
+        object.counter >= self.counter && object.stamp_of(self.member) >= self.stamp
+    }
 }
 
 /// What the carrier had at its last answer.
@@ -36,7 +61,7 @@ enum Stored {
     Unknown,
     /// The carrier had `newest`, under this version.
     Newest(Bytes),
-    /// An older copy was put back, and has this version.
+    /// The carrier had a copy that lacks a write, under this version.
     Older(Bytes),
     /// The object is missing, damaged or foreign.
     Invalid,
@@ -45,8 +70,8 @@ enum Stored {
 #[derive(Clone, Debug, Hash)]
 struct AwaitedRequest {
     number: u64,
-    /// `None` for a read.
-    written: Option<WitnessObject>,
+    /// For a read, what the peer had reported when it was sent. `None` for a write.
+    must_find: Option<Sighting>,
 }
 
 /// The rules for the object.
@@ -54,14 +79,23 @@ impl WitnessRules {
     /// The rules of the member `me`, which has applied the registration of the object `id`.
     #[must_use]
     pub fn new(me: NodeId, id: u64) -> WitnessRules {
-        WitnessRules { me, id, newest: None, stored: Stored::Unknown, awaited: None }
+        WitnessRules {
+            me,
+            id,
+            newest: None,
+            stored: Stored::Unknown,
+            awaited: None,
+            unconfirmed: None,
+            reported: Sighting::default(),
+            knows_copy: false,
+        }
     }
 
     /// Creates the object `id`, before it is registered. This must be sent only once for an ID: a
     /// second request could land after a deletion, and say `Both` while there is a holder.
     #[must_use]
     pub fn creation(id: u64, runs: Vec<(NodeId, PeerRecord)>) -> WitnessOperation {
-        let object = WitnessObject { id, counter: 1, claimants: Claimants::Both, runs };
+        let object = WitnessObject { runs, ..WitnessObject::new(id, 1, Claimants::Both) };
         WitnessOperation::Swap { expected: None, bytes: object.seal() }
     }
 
@@ -77,7 +111,7 @@ impl WitnessRules {
 
     /// Reads the object.
     pub fn read(&mut self, number: u64) -> WitnessOperation {
-        self.awaited = Some(AwaitedRequest { number, written: None });
+        self.awaited = Some(AwaitedRequest { number, must_find: Some(self.reported) });
         WitnessOperation::Read
     }
 
@@ -89,13 +123,25 @@ impl WitnessRules {
         runs: &[(NodeId, PeerRecord)],
     ) -> Option<WitnessOperation> {
         let alone = Claimants::Alone(self.me);
-        let is_allowed = if pair.has_grant {
-            // An older copy may say `Both`, so the holder overwrites it before the peer finds it.
-            matches!(self.stored, Stored::Older(_))
+        let is_open = self.claimants() == Some(Claimants::Both) || self.claimants() == Some(alone);
+        if is_open && !pair.has_grant && !self.knows_copy {
+            self.swap(number, alone, runs)
         } else {
-            self.claimants() == Some(Claimants::Both) || self.claimants() == Some(alone)
-        };
-        if is_allowed { self.swap(number, alone, runs) } else { None }
+            None
+        }
+    }
+
+    /// Writes the object without changing who may claim. That shows that this member can write, and
+    /// as the holder, that it lives.
+    pub fn renew(&mut self, number: u64, pair: &PairStatus) -> Option<WitnessOperation> {
+        let claimants = if pair.has_grant { Claimants::Alone(self.me) } else { Claimants::Both };
+        // An older copy may say `Both`, so the holder overwrites it before the peer finds it.
+        let overwrites_copy = pair.has_grant && matches!(self.stored, Stored::Older(_));
+        if overwrites_copy || self.claimants() == Some(claimants) {
+            self.swap(number, claimants, &[])
+        } else {
+            None
+        }
     }
 
     /// Writes `Both`, if that is safe. A leader also does so to record a member's new run.
@@ -128,6 +174,17 @@ impl WitnessRules {
         self.swap(number, Claimants::Nobody, &[])
     }
 
+    /// Notes what the peer has seen. Every read from now on must find at least that.
+    pub(super) fn on_report(&mut self, sighting: Sighting) {
+        mutant!(WitnessTrustsCopy => return);
+        self.reported = self.reported.max(sighting);
+    }
+
+    /// Notes that the peer uses a copy, or has found one.
+    pub(super) fn on_copy(&mut self) {
+        self.knows_copy = true;
+    }
+
     /// Processes an answer, and returns what becomes of the grant, if that changes. The caller may
     /// pass on [`Grant::Held`] only if [`WitnessRules::usable`] still holds.
     pub fn on_answer(&mut self, number: u64, answer: WitnessAnswer) -> Option<Grant> {
@@ -136,15 +193,18 @@ impl WitnessRules {
             mutant!(WitnessTakesLateAnswer => return grant_if_written(&answer));
             return None;
         };
-        match (request.written, answer) {
-            (Some(object), WitnessAnswer::Written { version }) => {
+        match (request.must_find, answer) {
+            (None, WitnessAnswer::Written { version }) => {
+                let object = self.unconfirmed.take().expect("the awaited write is the last one");
                 let is_claim = object.claimants == Claimants::Alone(self.me);
                 self.newest = Some(object);
                 self.stored = Stored::Newest(version);
-                is_claim.then_some(Grant::Held)
+                (is_claim && !self.knows_copy).then_some(Grant::Held)
             }
-            (None, WitnessAnswer::Found { version, bytes }) => self.on_found(version, &bytes),
-            (None, WitnessAnswer::Missing) => {
+            (Some(must_find), WitnessAnswer::Found { version, bytes }) => {
+                self.on_found(version, &bytes, must_find)
+            }
+            (Some(_), WitnessAnswer::Missing) => {
                 // A holder keeps its grant, because a missing object grants the peer nothing.
                 self.stored = Stored::Invalid;
                 None
@@ -155,19 +215,25 @@ impl WitnessRules {
 
     /// Notes what a read has found. A read never grants: a release of this member may still be in
     /// flight, and only a write makes that release fail.
-    fn on_found(&mut self, version: Bytes, bytes: &Bytes) -> Option<Grant> {
+    fn on_found(&mut self, version: Bytes, bytes: &Bytes, must_find: Sighting) -> Option<Grant> {
         let Some(object) = WitnessObject::open(bytes).filter(|object| object.id == self.id) else {
             self.stored = Stored::Invalid;
             return None;
         };
-        if object.counter < self.counter() {
+        self.knows_copy |= !must_find.is_in(&object);
+        if let Some(newest) = self.newest.as_ref().filter(|newest| !object.includes(newest)) {
+            self.knows_copy = true;
             self.stored = Stored::Older(version);
-            return None;
+            // If somebody has claimed the copy since, overwriting it would leave two holders.
+            let is_written_since = object.counter >= newest.counter || !newest.includes(&object);
+            let is_claimed = matches!(object.claimants, Claimants::Alone(_));
+            return (is_written_since && is_claimed).then_some(Grant::Dropped);
         }
         // Only an accident lets another process write beside a holder. Closing the object grants
         // nothing, and must not stop a holder: a copy of a member may have been forced as a test.
-        let is_overtaken =
-            self.newest.as_ref() != Some(&object) && object.claimants != Claimants::Nobody;
+        let is_own =
+            [&self.newest, &self.unconfirmed].into_iter().flatten().any(|own| *own == object);
+        let is_overtaken = !is_own && object.claimants != Claimants::Nobody;
         self.newest = Some(object);
         self.stored = Stored::Newest(version);
         mutant!(WitnessGrantsOnRead => if self.names_me() { return Some(Grant::Held) });
@@ -184,19 +250,22 @@ impl WitnessRules {
         let mut object = self.newest.clone().expect("a version comes with an object");
         object.claimants = claimants;
         object.counter += 1;
+        object.stamps.insert(self.me, object.counter);
         object.runs.retain(|(id, _)| runs.iter().all(|(replaced, _)| replaced != id));
         object.runs.extend_from_slice(runs);
         mutant!(WitnessRepeatsBytes => object = WitnessObject { claimants, ..self.newest.clone()? });
         let swap = WitnessOperation::Swap { expected: Some(version.clone()), bytes: object.seal() };
         self.stored = Stored::Unknown;
-        self.awaited = Some(AwaitedRequest { number, written: Some(object) });
+        self.awaited = Some(AwaitedRequest { number, must_find: None });
+        self.unconfirmed = Some(object);
         Some(swap)
     }
 
     /// Who may claim; `None` unless the carrier is known to have the newest object.
     fn claimants(&self) -> Option<Claimants> {
         let object = self.newest.as_ref()?;
-        matches!(self.stored, Stored::Newest(_)).then_some(object.claimants)
+        let is_current = matches!(self.stored, Stored::Newest(_)) && !self.needs_read();
+        is_current.then_some(object.claimants)
     }
 
     fn lacks_any_of(&self, runs: &[(NodeId, PeerRecord)]) -> bool {
@@ -223,15 +292,35 @@ impl WitnessRules {
         self.newest.as_ref().map_or(0, |object| object.counter)
     }
 
-    /// Whether this member does not know what the carrier has.
-    pub(super) fn needs_read(&self) -> bool {
-        self.stored == Stored::Unknown
+    /// The newest stamp of this member; zero if there is none.
+    pub(super) fn stamp_of(&self, member: NodeId) -> u64 {
+        self.newest.as_ref().map_or(0, |object| object.stamp_of(member))
     }
 
-    /// Whether the stored object grants nothing to anybody.
-    pub(super) fn is_invalid(&self) -> bool {
-        matches!(self.stored, Stored::Older(_) | Stored::Invalid)
-            || self.claimants() == Some(Claimants::Nobody)
+    /// Whether this member does not know what the carrier has.
+    pub(super) fn needs_read(&self) -> bool {
+        match (&self.stored, &self.newest) {
+            (Stored::Unknown, _) => true,
+            (Stored::Newest(_), Some(newest)) => !self.knows_copy && !self.reported.is_in(newest),
+            _ => false,
+        }
+    }
+
+    /// Whether a claim of this member may have landed since its last read.
+    pub(super) fn may_have_claimed(&self) -> bool {
+        let last_write = self.unconfirmed.as_ref().map(|object| object.claimants);
+        self.stored == Stored::Unknown && last_write == Some(Claimants::Alone(self.me))
+    }
+
+    /// Why the stored object grants nothing to anybody, if that is so.
+    pub(super) fn fault(&self) -> Option<WitnessFault> {
+        if self.newest.as_ref().is_some_and(|object| object.claimants == Claimants::Nobody) {
+            Some(WitnessFault::Closed)
+        } else if self.knows_copy {
+            Some(WitnessFault::Copied)
+        } else {
+            (self.stored == Stored::Invalid).then_some(WitnessFault::Missing)
+        }
     }
 }
 
@@ -275,56 +364,4 @@ impl WitnessRules {
 /// Takes any successful write for a claim. Only a mutant does that.
 fn grant_if_written(answer: &WitnessAnswer) -> Option<Grant> {
     matches!(answer, WitnessAnswer::Written { .. }).then_some(Grant::Held)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::fixture::{A, B};
-
-    const PAIR: PairStatus = PairStatus { peer: B, has_grant: false, role: PairRole::Leaderless };
-
-    fn read(
-        rules: &mut WitnessRules,
-        id: u64,
-        counter: u64,
-        claimants: Claimants,
-    ) -> Option<Grant> {
-        let bytes = WitnessObject { id, counter, claimants, runs: Vec::new() }.seal();
-        rules.read(0);
-        rules.on_answer(0, WitnessAnswer::Found { version: bytes.clone(), bytes })
-    }
-
-    /// The rules of A, which has the grant of object 7 at counter 6.
-    fn holder() -> WitnessRules {
-        let mut rules = WitnessRules::new(A, 7);
-        read(&mut rules, 7, 5, Claimants::Both);
-        rules.claim(1, &PAIR, &[]).unwrap();
-        let written = WitnessAnswer::Written { version: Bytes::new() };
-        assert_eq!(rules.on_answer(1, written), Some(Grant::Held));
-        rules
-    }
-
-    /// A foreign, older or closed object allows no new grant, but does not stop a holder.
-    #[test]
-    fn an_invalid_object_grants_nothing() {
-        for (id, counter, claimants) in
-            [(8, 9, Claimants::Both), (7, 5, Claimants::Both), (7, 7, Claimants::Nobody)]
-        {
-            let mut rules = holder();
-            assert_eq!(read(&mut rules, id, counter, claimants), None);
-            assert_eq!(rules.claim(2, &PAIR, &[]), None);
-            assert!(rules.is_invalid());
-        }
-    }
-
-    /// A holder overwrites an older copy, and yields to a clone of itself that has claimed.
-    #[test]
-    fn a_holder_limits_accidents() {
-        let mut rules = holder();
-        read(&mut rules, 7, 5, Claimants::Both);
-        assert!(rules.claim(2, &PairStatus { has_grant: true, ..PAIR }, &[]).is_some());
-        assert_eq!(read(&mut holder(), 7, 6, Claimants::Alone(A)), None);
-        assert_eq!(read(&mut holder(), 7, 7, Claimants::Alone(A)), Some(Grant::Dropped));
-    }
 }

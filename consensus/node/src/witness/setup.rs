@@ -1,7 +1,10 @@
 //! From two configured members to a registration.
 //!
 //! The leader draws an ID, and both members test the carrier under it. Then the leader creates the
-//! object, and appends the registration. Any failure starts over with a new ID.
+//! object, and appends the registration. Any failure starts over with a new ID. An earlier
+//! registration stays in use until then, so a failure costs nothing.
+
+use std::collections::BTreeSet;
 
 use synod_core::{NodeId, PairRole, PairStatus, Rng, Time};
 
@@ -14,12 +17,24 @@ use crate::effects::{Effect, Effects};
 use crate::runs::PeerRecord;
 use crate::view::View;
 
+/// A refused carrier is tested again after this many election timeouts.
+const RETEST_ELECTIONS: u32 = 15;
+/// How often further refusals double the pause before a witness is tested again.
+const RETEST_DOUBLINGS_MAX: u32 = 8;
+/// A race shows only in some tests, so a carrier that is tested often enough would pass in the end.
+/// Each refusal therefore adds this many tests that it must pass in a row.
+const PASSES_PER_REFUSAL: u32 = 2;
+
 /// The progress towards a registration.
 #[derive(Default)]
 pub(super) struct Setup {
     attempt: Option<Attempt>,
     /// The earliest time for the leader's next attempt.
     retry_at: Time,
+    /// The IDs under which either member has refused the carrier.
+    refused: BTreeSet<u64>,
+    /// The tests that the carrier has passed since its last refusal.
+    passes: u32,
 }
 
 struct Attempt {
@@ -60,6 +75,20 @@ impl Setup {
         }
     }
 
+    pub(super) fn was_refused(&self) -> bool {
+        !self.refused.is_empty()
+    }
+
+    /// Whether the carrier has passed, so that a registration is about to be appended.
+    pub(super) fn is_finishing(&self) -> bool {
+        self.attempt.is_some() && self.test().is_none()
+    }
+
+    /// Ends the attempt, because no new object is wanted any more.
+    pub(super) fn abandon(&mut self) {
+        self.attempt = None;
+    }
+
     pub(super) fn on_answer(&mut self, number: u64, answer: &WitnessAnswer) {
         let Some(attempt) = self.attempt.as_mut().filter(|attempt| attempt.request == number)
         else {
@@ -84,6 +113,7 @@ impl Setup {
         rng: &mut Rng,
         out: &mut Effects,
     ) {
+        self.note_refusals(view, candidates.peer_note);
         let is_outdated = |attempt: &Attempt| {
             attempt.term != view.status.term || attempt.members != candidates.members
         };
@@ -108,6 +138,17 @@ impl Setup {
                 if view.now >= self.retry_at {
                     self.begin(view, rng.next_u64(), candidates, channel, out);
                 }
+            }
+        }
+    }
+
+    fn note_refusals(&mut self, view: &View, peer_note: &WitnessNote) {
+        for (id, outcome) in [self.test(), peer_note.test].into_iter().flatten() {
+            let doublings = RETEST_DOUBLINGS_MAX.min(self.refused.len() as u32);
+            if outcome == TestOutcome::Refused && self.refused.insert(id) {
+                self.passes = 0;
+                self.retry_at =
+                    view.now + view.settings.election_timeout * (RETEST_ELECTIONS << doublings);
             }
         }
     }
@@ -149,7 +190,15 @@ impl Setup {
             && !view.is_reorganizing
             && !view.roster.is_changing();
 
-        if have_both_passed {
+        if self.refused.contains(&id) {
+            // The attempt stays in this member's notes meanwhile, so that the peer learns of it.
+            if view.now >= self.retry_at {
+                self.abandon();
+            }
+        } else if have_both_passed && self.passes < self.refused.len() as u32 * PASSES_PER_REFUSAL {
+            self.passes += 1;
+            self.abandon();
+        } else if have_both_passed {
             attempt.stage = Stage::Creating;
             attempt.request = channel.next_number();
             let creation = WitnessRules::creation(id, candidates.runs);
@@ -165,6 +214,6 @@ impl Setup {
 
     fn pause(&mut self, view: &View) {
         self.attempt = None;
-        self.retry_at = view.now + view.settings.election_timeout * 2;
+        self.retry_at = self.retry_at.max(view.now + view.settings.election_timeout * 2);
     }
 }

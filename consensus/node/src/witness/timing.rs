@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use synod_core::{Index, PairRole, PairStatus, Time, mutant};
 
+use super::channel::Channel;
 use crate::liveness::Liveness;
 use crate::mutants::Mutant;
 use crate::view::View;
@@ -12,8 +13,8 @@ use crate::view::View;
 /// Watches whether the peer of a pair does its part.
 #[derive(Default)]
 pub(super) struct PeerWatch {
-    /// When this member claims because it cannot reach the peer; `None` while it can.
-    claim_at: Option<Time>,
+    /// `None` while the peer does its part, and while this member has the grant.
+    suspicion: Option<Suspicion>,
     /// Since when this member has waited for a leader, or as leader for the peer to get past an
     /// index.
     waiting: Option<(Time, Option<Index>)>,
@@ -21,10 +22,27 @@ pub(super) struct PeerWatch {
     goal: Option<(Time, Index)>,
 }
 
+/// The progress from a missing peer to a claim.
+struct Suspicion {
+    /// The number of the first request for the carrier since the peer was missed.
+    first_request: u64,
+    /// `None` until this member knows that it can hear.
+    claim_at: Option<Time>,
+}
+
 impl PeerWatch {
     /// When time alone will make this member claim, if that is still ahead.
     pub(super) fn deadline(&self, now: Time) -> Option<Time> {
-        self.claim_at.filter(|at| *at > now)
+        self.suspicion.as_ref()?.claim_at.filter(|at| *at > now)
+    }
+
+    /// Whether this member misses its peer, and has not asked the carrier anything since.
+    pub(super) fn needs_probe(&self, channel: &Channel) -> bool {
+        self.suspicion.as_ref().is_some_and(|since| !channel.has_sent(since.first_request))
+    }
+
+    pub(super) fn suspects_peer(&self) -> bool {
+        self.suspicion.is_some()
     }
 
     /// Whether this member should claim the grant, or keep it.
@@ -32,31 +50,31 @@ impl PeerWatch {
         &mut self,
         view: &View,
         liveness: &Liveness,
+        channel: &Channel,
         pair: &PairStatus,
     ) -> bool {
-        let is_lost = self.is_peer_lost(view, liveness, pair);
+        let is_lost = !liveness.reaches(view, pair.peer);
         if pair.has_grant {
             self.waiting = None;
-            return self.claim_at.is_some() || !self.keeps_up(view, pair);
+            self.suspicion = None;
+            return is_lost || !self.keeps_up(view, pair);
         }
         self.goal = None;
-        let is_stalled = self.is_stalled(view, pair);
-        is_lost || is_stalled
-    }
-
-    fn is_peer_lost(&mut self, view: &View, liveness: &Liveness, pair: &PairStatus) -> bool {
-        if liveness.reaches(view, pair.peer) {
-            self.claim_at = None;
+        if !self.is_stalled(view, pair) && !is_lost {
+            self.suspicion = None;
             return false;
         }
-        // If only the link is cut, the leader should win, which saves an election. Both notice a
-        // closed connection at once, but a silence up to a heartbeat apart.
-        let delay = match pair.role {
-            PairRole::Leader { .. } => Duration::ZERO,
-            _ if view.is_connected(pair.peer) => view.settings.heartbeat * 2,
-            _ => view.settings.heartbeat,
-        };
-        *self.claim_at.get_or_insert(view.now + delay) <= view.now
+        let first_request = channel.next_number();
+        let suspicion = self.suspicion.get_or_insert(Suspicion { first_request, claim_at: None });
+        // The peer also seems silent to a member that can send and not receive. That member's claim
+        // would succeed without its knowledge, and lock the healthy peer out.
+        let can_hear = channel.has_answer_since(suspicion.first_request)
+            || (liveness.is_refused_by(pair.peer) && channel.is_reachable(view.now));
+        mutant!(WitnessClaimsUnheard => let can_hear = true);
+        if can_hear && suspicion.claim_at.is_none() {
+            suspicion.claim_at = Some(view.now + claim_delay(view, pair));
+        }
+        suspicion.claim_at.is_some_and(|at| at <= view.now)
     }
 
     /// Whether the peer seems alive, but has long held up an election or the commits. Its disk may
@@ -90,5 +108,15 @@ impl PeerWatch {
         }
         let (_, goal) = *self.goal.get_or_insert((view.now, needed));
         matched >= goal
+    }
+}
+
+/// If only the link is cut, the leader should win, which saves an election. Both members notice a
+/// closed connection at once, but a silence up to a heartbeat apart.
+fn claim_delay(view: &View, pair: &PairStatus) -> Duration {
+    match pair.role {
+        PairRole::Leader { .. } => Duration::ZERO,
+        _ if view.is_connected(pair.peer) => view.settings.heartbeat * 2,
+        _ => view.settings.heartbeat,
     }
 }

@@ -31,7 +31,7 @@
 //!    collects the effects of a flush, and `effects` checks and executes them.
 //! 3. Its surroundings: `sending` and `connections` are the network, `disks` and `storage` the
 //!    disk, `callers` and `watchers` the clients. `witness` is the witness of a pair, and
-//!    `witness_trials` has its trials.
+//!    `witness_trials` and `witness_proofs` have its trials.
 //! 4. Faults: `nemesis` injects them, and `words` describes them. `decay` and `read_errors` damage
 //!    files; `requests`, `applicants` and `releases` change members; `accidents`, `reverts` and
 //!    `memory_copies` bring old state back; `lies` is for Byzantine replicas.
@@ -82,6 +82,7 @@ mod trials;
 mod volume_snapshots;
 mod watchers;
 mod witness;
+mod witness_proofs;
 mod witness_trials;
 mod words;
 
@@ -300,11 +301,11 @@ enum Calling {
     Probing,
 }
 
-impl<S: Subject<Config = ()>> World<S> {
+impl<S: Subject<Config: Default>> World<S> {
     /// Creates a simulation at time zero.
     #[must_use]
     pub fn new(seed: u64, plan: Plan, recorder: Recorder) -> Self {
-        World::with_config(&(), seed, plan, recorder)
+        World::with_config(&S::Config::default(), seed, plan, recorder)
     }
 }
 

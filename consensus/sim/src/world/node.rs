@@ -122,6 +122,8 @@ pub(crate) struct PendingStart {
     pub(super) answers_at: Vec<Time>,
     /// Whether an unrelated cluster dials the process.
     pub(super) has_stranger: bool,
+    /// What a forced start has read in the witness.
+    pub(super) holder: Option<synod_node::HolderWatch>,
 }
 
 /// How a machine joins the cluster.

@@ -194,6 +194,7 @@ impl<S: Subject> World<S> {
             self.events.push(began + self.plan.election / 50, Event::Start { node: *id });
         }
         self.break_the_rest(core);
+        self.break_way_to_witness(core);
 
         self.calling = Calling::Probing;
         self.plan.think = self.plan.answer / 10;

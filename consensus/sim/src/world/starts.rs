@@ -13,7 +13,7 @@ use synod_node::start::{
 };
 use synod_node::{
     Application, Caller, Credentials, DialledUrl, DirectoryState, ForcedRecovery, Greeting,
-    LoneFounder,
+    HolderWatch, LoneFounder, WitnessRecord,
 };
 
 use super::node::{JoinMethod, PendingStart};
@@ -75,7 +75,7 @@ impl<S: Subject> World<S> {
             Some(pending) => pending,
             None => self.begin_start(id, contents),
         };
-        let evidence = self.gather_evidence(id, &pending);
+        let evidence = self.gather_evidence(id, &mut pending);
         let decision = pending.start.decide(&evidence);
         // A founder that waits for all other founders would ask until the end of the run.
         if matches!(decision, Ok(Step::Wait(_))) && evidence.waited < SILENT_PEER_MAX * 2 {
@@ -110,6 +110,7 @@ impl<S: Subject> World<S> {
             began: self.now,
             answers_at: answers_at.collect(),
             has_stranger: self.rng.chance(0.5),
+            holder: None,
         }
     }
 
@@ -120,12 +121,22 @@ impl<S: Subject> World<S> {
             && self.paused(peer).is_none()
     }
 
-    fn gather_evidence(&mut self, id: NodeId, pending: &PendingStart) -> Evidence {
-        let limit = self.plan.election * SILENT_ELECTIONS;
+    fn gather_evidence(&mut self, id: NodeId, pending: &mut PendingStart) -> Evidence {
+        let witness =
+            pending.start.forces().then(|| WitnessRecord::read(&self.node(id).disk)).flatten();
+        // A holder writes at the pace of its election timeout, which on a server is a second.
+        let elections =
+            if witness.is_some() { SILENT_PEER_MAX.as_secs() as u32 } else { SILENT_ELECTIONS };
+        let limit = self.plan.election * elections;
         let scaled = self.now.since(pending.began).as_nanos() * SILENT_PEER_MAX.as_millis();
         let waited = Duration::from_millis((scaled / limit.as_nanos()) as u64);
         let has_listened = waited >= pending.start.listens_for();
         let mut evidence = Evidence { waited, has_listened, ..Evidence::default() };
+        if let Some(request) = witness.map(|record| record.request()) {
+            let watch = pending.holder.get_or_insert(HolderWatch::new(id, request.id));
+            watch.on_answer(Time::ZERO + waited, &self.answer_of_carrier(id, request));
+            evidence.holder = Some(watch.clone());
+        }
         if pending.has_stranger {
             evidence.callers.push(stranger(id, true));
         }

@@ -10,7 +10,8 @@ use std::time::Duration;
 use bytes::Bytes;
 use synod_core::{NodeId, Time};
 use synod_node::{
-    WitnessAnswer, WitnessOperation, WitnessRequest, WitnessRules, WitnessState, WitnessStatus,
+    WitnessAnswer, WitnessOperation, WitnessPurpose, WitnessRequest, WitnessRules, WitnessState,
+    WitnessStatus,
 };
 
 use super::{Event, World};
@@ -19,23 +20,29 @@ use crate::subject::Subject;
 use crate::trace::{FaultDuration, TraceKind};
 
 /// The settings through which an operator moves: two carriers, and no witness.
-const LOCATIONS: [Option<&str>; 3] = [Some("east"), Some("west"), None];
+pub(super) const LOCATIONS: [Option<&str>; 3] = [Some("east"), Some("west"), None];
 
 /// All carriers of a run.
 #[derive(Default)]
 pub(super) struct Carriers {
     objects: BTreeMap<u64, StoredObject>,
-    /// The location at which the first member has tested under each ID.
-    tests: BTreeMap<u64, String>,
+    /// A member that reaches a clone of the carriers, and the objects of that clone.
+    clone: Option<(NodeId, BTreeMap<u64, StoredObject>)>,
+    /// A location at which nothing answers.
+    pub(super) mistyped: Option<&'static str>,
+    /// Whether the next test wrongly finds the carrier unsafe.
+    pub(super) refuses_once: bool,
+    /// Where the first member has tested under each ID: the location, and whether at its clone.
+    tests: BTreeMap<u64, (String, bool)>,
     /// The object that each member has last read or swapped.
-    used: BTreeMap<NodeId, u64>,
+    pub(super) used: BTreeMap<NodeId, u64>,
     /// When each fault of a member's way to the carriers ends.
     faults: BTreeMap<(NodeId, FaultKind), Time>,
     /// How often the setting of each member has changed.
     pub(super) moves: BTreeMap<NodeId, usize>,
 }
 
-#[derive(Default)]
+#[derive(Clone, Default)]
 struct StoredObject {
     content: Option<Bytes>,
     /// All contents that were written, oldest first.
@@ -51,10 +58,21 @@ pub(super) enum Step {
 impl Carriers {
     pub(super) fn heal(&mut self) {
         self.faults.clear();
+        self.clone = None;
+        self.mistyped = None;
     }
 
-    fn apply(&mut self, request: WitnessRequest) -> WitnessAnswer {
-        let object = self.objects.entry(request.id).or_default();
+    /// From now on, this member's requests go to a clone of the carriers.
+    pub(super) fn clone_for(&mut self, id: NodeId) {
+        self.clone = Some((id, self.objects.clone()));
+    }
+
+    fn apply(&mut self, from: NodeId, request: WitnessRequest) -> WitnessAnswer {
+        let (objects, is_clone) = match &mut self.clone {
+            Some((user, objects)) if *user == from => (objects, true),
+            _ => (&mut self.objects, false),
+        };
+        let object = objects.entry(request.id).or_default();
         match request.operation {
             WitnessOperation::Read => match object.content.clone() {
                 Some(bytes) => WitnessAnswer::Found { version: bytes.clone(), bytes },
@@ -66,9 +84,13 @@ impl Carriers {
                 WitnessAnswer::Written { version: bytes }
             }
             WitnessOperation::Swap { .. } => WitnessAnswer::Conflict,
+            WitnessOperation::Verify { .. } if self.refuses_once => {
+                self.refuses_once = false;
+                WitnessAnswer::Refused
+            }
             WitnessOperation::Verify { .. } => {
-                let first = self.tests.entry(request.id).or_insert(request.location.clone());
-                if *first == request.location {
+                let place = (request.location, is_clone);
+                if *self.tests.entry(request.id).or_insert(place.clone()) == place {
                     WitnessAnswer::Verified
                 } else {
                     WitnessAnswer::Failed
@@ -106,7 +128,9 @@ impl<S: Subject> World<S> {
 
     pub(super) fn send_to_witness(&mut self, node: NodeId, request: WitnessRequest) {
         let life = self.node(node).life;
-        self.carriers.used.insert(node, request.id);
+        if request.purpose == WitnessPurpose::Use {
+            self.carriers.used.insert(node, request.id);
+        }
         let is_cut = self.has_witness_fault(node, FaultKind::WitnessCut);
         let delay = self.draw_witness_delay(node, &request.operation);
         // A proxy may report a failure, and pass the request on all the same.
@@ -144,6 +168,47 @@ impl<S: Subject> World<S> {
         }
     }
 
+    /// Performs a request that has arrived, unless something in front of the carrier answers it.
+    pub(super) fn answer_of_carrier(
+        &mut self,
+        from: NodeId,
+        request: WitnessRequest,
+    ) -> WitnessAnswer {
+        let is_hidden = self.has_witness_fault(from, FaultKind::WitnessNotFound);
+        let is_read_only = self.has_witness_fault(from, FaultKind::WitnessReadOnly);
+        match request.operation {
+            _ if self.carriers.mistyped == Some(&request.location) => WitnessAnswer::Failed,
+            WitnessOperation::Read if is_hidden => WitnessAnswer::Missing,
+            // S3's clients take a missing object for a failed condition.
+            WitnessOperation::Swap { .. } if is_hidden => WitnessAnswer::Conflict,
+            WitnessOperation::Swap { .. } | WitnessOperation::Verify { .. }
+                if is_hidden || is_read_only =>
+            {
+                WitnessAnswer::Failed
+            }
+            _ => self.carriers.apply(from, request),
+        }
+    }
+
+    /// In half of the runs, breaks one direction between a member and the witness for the whole
+    /// liveness phase. Two connected members must not need their witness, except for a repair.
+    pub(super) fn break_way_to_witness(&mut self, core: &[NodeId]) {
+        let is_damaged = self.nodes.iter().any(|node| node.is_decayed);
+        if self.plan.witness_delay.is_none() || is_damaged || self.rng.chance(0.5) {
+            return;
+        }
+        let id = core[self.rng.below(core.len() as u64) as usize];
+        let kind =
+            if self.rng.chance(0.5) { FaultKind::WitnessDeaf } else { FaultKind::WitnessCut };
+        self.break_witness(id, kind);
+    }
+
+    /// Begins a fault of a member's way to the witness, which lasts until the carriers are healed.
+    pub fn break_witness(&mut self, id: NodeId, kind: FaultKind) {
+        self.carriers.faults.insert((id, kind), Time(u64::MAX));
+        self.recorder.note(self.now, Some(id), || TraceKind::Fault(kind.story().to_owned()));
+    }
+
     pub(super) fn step_witness(&mut self, step: Step) {
         match step {
             Step::Request { node, life, request } => {
@@ -151,7 +216,13 @@ impl<S: Subject> World<S> {
                 let object = request.id;
                 let is_test = matches!(request.operation, WitnessOperation::Verify { .. });
                 let delay = self.draw_witness_delay(node, &request.operation);
-                let mut answer = self.carriers.apply(request);
+                // A renewal releases nothing, even if it renews an older copy that was put back.
+                let was_open = matches!(
+                    &request.operation,
+                    WitnessOperation::Swap { expected: Some(before), .. }
+                        if WitnessRules::state_in(before) == WitnessState::Both
+                );
+                let mut answer = self.answer_of_carrier(node, request);
                 if let WitnessAnswer::Written { version } = &answer {
                     self.recorder.note(self.now, Some(node), || {
                         let state = WitnessRules::state_in(version);
@@ -162,11 +233,13 @@ impl<S: Subject> World<S> {
                     for id in self.voters() {
                         self.judge_grant(id);
                     }
-                    if WitnessRules::state_in(version) == WitnessState::Both {
+                    if WitnessRules::state_in(version) == WitnessState::Both && !was_open {
                         self.judge_release(object);
                     }
                 }
-                if self.has_witness_fault(node, FaultKind::WitnessLoss) && self.rng.chance(0.5) {
+                let is_lost =
+                    self.has_witness_fault(node, FaultKind::WitnessLoss) && self.rng.chance(0.5);
+                if is_lost || self.has_witness_fault(node, FaultKind::WitnessDeaf) {
                     // A test consists of many requests, and the host times each of them out.
                     if !is_test {
                         return;

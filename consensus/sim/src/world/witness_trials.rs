@@ -18,7 +18,7 @@ use crate::subject::Subject;
 use crate::trace::TraceKind;
 
 const CONTINUES: &str = "one member of a pair continues";
-const RECOVERS: &str = "a pair can lose a member again";
+pub(super) const RECOVERS: &str = "a pair can lose a member again";
 
 impl<S: Subject> World<S> {
     /// Takes one voter down in whatever state the faults have left, and heals the rest. If the
@@ -60,19 +60,27 @@ impl<S: Subject> World<S> {
     pub(super) fn run_witness_trials(&mut self) -> Option<()> {
         let [first, second] = self.form_pair()?;
         self.lose_and_regain(first, second)?;
-        match self.rng.below(11) {
+        match self.rng.below(20) {
             0 => self.put_witness_back(second, first),
             1 => self.put_holder_back(second, first),
             2 => self.put_peer_back(second, first),
             3 => self.destroy_holders_log(second, first),
             4 => self.replace_peer(second, first),
             5..8 => self.lose_peer_during_release(second, first),
-            _ => self.change_voters_behind_cut([first, second]),
+            8..11 => self.change_voters_behind_cut([first, second]),
+            11 => self.add_second_voter(second, first),
+            12 | 13 => self.clone_witness([first, second]),
+            14 => self.make_witness_read_only(first),
+            15 => self.hide_object(second, first),
+            16 => self.move_to_mistyped_location([first, second]),
+            17 => self.delete_holders_object(second, first),
+            _ => self.force_loser([first, second]),
         }
     }
 
     /// Gives all members one witness, and removes all voters but two, which it returns.
     fn form_pair(&mut self) -> Option<[NodeId; 2]> {
+        self.carriers.heal();
         // Requests from the time of the faults may still change the voters or the witness.
         let is_late = |event: &Event<S>| matches!(event, Event::Witness(_) | Event::Arrive { .. });
         self.run_until(self.events.last_at(is_late).unwrap_or(self.now));
@@ -94,7 +102,7 @@ impl<S: Subject> World<S> {
     }
 
     fn lose_and_regain(&mut self, survivor: NodeId, lost: NodeId) -> Option<()> {
-        match self.rng.below(3) {
+        match self.rng.below(5) {
             0 => {
                 self.note_trial("one member is down, and then the holder loses power");
                 self.take_down(lost);
@@ -119,14 +127,27 @@ impl<S: Subject> World<S> {
                     ));
                 }
             }
+            2 => {
+                self.note_trial("one member sends, and receives nothing");
+                self.break_witness(lost, FaultKind::WitnessDeaf);
+                self.part_one_way(survivor, lost);
+                self.expect_write(survivor)?;
+            }
+            3 => {
+                self.note_trial("one member receives, and sends nothing");
+                self.break_witness(lost, FaultKind::WitnessCut);
+                self.part_one_way(lost, survivor);
+                self.expect_write(survivor)?;
+            }
             _ => {
                 self.note_trial("the link is cut");
                 self.part(survivor, lost);
                 let holder = self.expect_holder([survivor, lost])?;
                 self.expect_write(holder)?;
-                self.heal_links();
             }
         }
+        self.heal_links();
+        self.carriers.heal();
         self.expect_regrowth()
     }
 
@@ -225,6 +246,26 @@ impl<S: Subject> World<S> {
         self.expect_regrowth()
     }
 
+    /// An operator replaces the peer by a voter, not by a learner. Writes continue until it runs.
+    fn add_second_voter(&mut self, holder: NodeId, peer: NodeId) -> Option<()> {
+        self.note_trial("the holder's peer is removed, and a voter is added");
+        self.take_down(peer);
+        self.expect(CONTINUES, |world| {
+            world.ask_leaders(&change(Edit::Remove(peer)));
+            world.voters() == [holder]
+        })?;
+        let addition = self.addition(None, false, u64::MAX);
+        let added = addition.member();
+        self.part(holder, added);
+        self.expect(CONTINUES, |world| {
+            world.ask_leaders(&change(addition.clone()));
+            world.ledger.members().is_some_and(|members| members.contains(added))
+        })?;
+        self.expect_write(holder)?;
+        self.heal_links();
+        self.expect_regrowth()
+    }
+
     /// Changes the voters, and cuts the follower off just before or after the retirement. The
     /// follower must not decide beside the new voters.
     fn change_voters_behind_cut(&mut self, pair: [NodeId; 2]) -> Option<()> {
@@ -258,7 +299,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Gives the oracles something to judge, at members that may have to refuse.
-    fn keep_writing(&mut self, members: &[NodeId]) {
+    pub(super) fn keep_writing(&mut self, members: &[NodeId]) {
         for _ in 0..8 {
             for id in members {
                 self.submit(*id);
@@ -267,16 +308,16 @@ impl<S: Subject> World<S> {
         }
     }
 
-    fn can_lose_member(&self) -> bool {
+    pub(super) fn can_lose_member(&self) -> bool {
         self.voters().iter().all(|id| self.witness_status(*id).can_lose_member)
     }
 
-    fn expect_regrowth(&mut self) -> Option<()> {
+    pub(super) fn expect_regrowth(&mut self) -> Option<()> {
         self.expect(RECOVERS, |world| world.can_lose_member())
     }
 
     /// Waits until both members know which of them decides alone, and returns that member.
-    fn expect_holder(&mut self, pair: [NodeId; 2]) -> Option<NodeId> {
+    pub(super) fn expect_holder(&mut self, pair: [NodeId; 2]) -> Option<NodeId> {
         let holder = |world: &Self| match pair.map(|id| world.witness_status(id).state) {
             [WitnessState::Alone(one), WitnessState::Alone(other)] if one == other => Some(one),
             _ => None,
@@ -286,7 +327,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Waits until this member has committed a write by itself.
-    fn expect_write(&mut self, at: NodeId) -> Option<()> {
+    pub(super) fn expect_write(&mut self, at: NodeId) -> Option<()> {
         let mut decided = None;
         self.expect(CONTINUES, |world| {
             if world.witness_status(at).decides_alone || world.voters() == [at] {
@@ -298,7 +339,7 @@ impl<S: Subject> World<S> {
     }
 
     /// Runs until `is_done`, and reports a violation of `property` if that takes too long.
-    fn expect(
+    pub(super) fn expect(
         &mut self,
         property: &'static str,
         mut is_done: impl FnMut(&mut Self) -> bool,
@@ -320,7 +361,7 @@ impl<S: Subject> World<S> {
         None
     }
 
-    fn note_trial(&mut self, what: &str) {
+    pub(super) fn note_trial(&mut self, what: &str) {
         self.recorder.note(self.now, None, || TraceKind::Fault(format!("trial: {what}")));
     }
 }

@@ -55,7 +55,7 @@ impl<W: Send + 'static> Engine<W> {
             signals: watch::Sender::default(),
             counters: Counters::default(),
             disk: Arc::default(),
-            witness_outcome: Mutex::default(),
+            witness_outcomes: Mutex::default(),
             must_exit: Default::default(),
             is_stopping: false.into(),
         }))

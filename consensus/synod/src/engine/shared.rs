@@ -23,11 +23,19 @@ pub(super) struct Shared<W> {
     pub(super) signals: watch::Sender<Signals>,
     pub(super) counters: Counters,
     pub(super) disk: Arc<DiskNumbers>,
-    pub(super) witness_outcome: Mutex<WitnessOutcome>,
+    pub(super) witness_outcomes: Mutex<WitnessOutcomes>,
     /// Whether a planned stop has begun, after its wait for the peer.
     pub(super) is_stopping: AtomicBool,
     /// Whether the engine was asked to stop. Unlike the inbox, this still works after a failure.
     pub(super) must_exit: AtomicBool,
+}
+
+/// The outcomes by the kind of request, so that a read does not hide why writes or tests fail.
+#[derive(Default)]
+pub(super) struct WitnessOutcomes {
+    pub(super) read: WitnessOutcome,
+    pub(super) write: WitnessOutcome,
+    pub(super) setup: WitnessOutcome,
 }
 
 /// The outcome of the newest request to the witness that has ended.

@@ -3,13 +3,13 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 
-use synod_node::{WitnessAnswer, WitnessOperation, WitnessRequest};
+use synod_node::{WitnessAnswer, WitnessOperation, WitnessPurpose, WitnessRequest};
 
 use super::inbox::Event;
 use super::shared::Shared;
-use crate::witness::race::{self, Lane, RaceError};
-use crate::witness::store::in_time;
-use crate::witness::{Store, Stores, SwapOutcome};
+use crate::witness::Stores;
+use crate::witness::race::RaceError;
+use crate::witness::request::perform;
 
 /// Starts a request. Its answer arrives in the inbox.
 pub(super) fn send<W: Send + 'static>(
@@ -30,10 +30,7 @@ pub(super) fn send<W: Send + 'static>(
         WitnessOperation::Verify { .. } => {}
     }
     tokio::spawn(async move {
-        let outcome = match store {
-            Ok(store) => perform(&*store, &request).await,
-            Err(error) => Err(error.into()),
-        };
+        let outcome = perform(store, &request).await;
         record(&shared, &request, outcome.as_ref().err());
         let answer = match outcome {
             Ok(answer) => answer,
@@ -45,34 +42,16 @@ pub(super) fn send<W: Send + 'static>(
     });
 }
 
-async fn perform(store: &dyn Store, request: &WitnessRequest) -> Result<WitnessAnswer, RaceError> {
-    let name = request.object_name();
-    Ok(match &request.operation {
-        WitnessOperation::Read => match in_time(store.read(&name)).await? {
-            Some(object) => {
-                WitnessAnswer::Found { version: object.version.into(), bytes: object.bytes.into() }
-            }
-            None => WitnessAnswer::Missing,
-        },
-        WitnessOperation::Swap { expected, bytes } => {
-            let expected = expected.as_deref().map(String::from_utf8_lossy);
-            match in_time(store.swap(&name, expected.as_deref(), bytes.to_vec())).await? {
-                SwapOutcome::Written(version) => WitnessAnswer::Written { version: version.into() },
-                SwapOutcome::Conflict => WitnessAnswer::Conflict,
-            }
-        }
-        WitnessOperation::Verify { is_first } => {
-            race::run(store, &name, if *is_first { Lane::First } else { Lane::Second }).await?;
-            WitnessAnswer::Verified
-        }
-    })
-}
-
 /// Keeps a request's error for the status, and logs the start and the end of an outage.
 fn record<W>(shared: &Shared<W>, request: &WitnessRequest, error: Option<&RaceError>) {
     shared.counters.witness_failures.fetch_add(error.is_some().into(), Relaxed);
     let url = &request.location;
-    let mut last = shared.witness_outcome.lock();
+    let mut outcomes = shared.witness_outcomes.lock();
+    let (kind, last) = match (request.purpose, &request.operation) {
+        (WitnessPurpose::Setup, _) => ("test", &mut outcomes.setup),
+        (WitnessPurpose::Use, WitnessOperation::Read) => ("read", &mut outcomes.read),
+        (WitnessPurpose::Use, _) => ("write", &mut outcomes.write),
+    };
     // A request that times out must not hide the outcome of a later one.
     if request.number < last.number {
         return;
@@ -81,8 +60,10 @@ fn record<W>(shared: &Shared<W>, request: &WitnessRequest, error: Option<&RaceEr
         (Some(error @ RaceError::Refused(_)), _) => {
             tracing::error!(url, %error, "refusing the witness")
         }
-        (Some(error), None) => tracing::warn!(url, %error, "a request to the witness has failed"),
-        (None, Some(_)) => tracing::info!(url, "the witness answers again"),
+        (Some(error), None) => {
+            tracing::warn!(url, kind, %error, "a request to the witness has failed")
+        }
+        (None, Some(_)) => tracing::info!(url, kind, "the witness answers again"),
         _ => {}
     }
     last.number = request.number;

@@ -11,15 +11,17 @@ use synod_node::start::{
     Answer, ClusterView, Decision, Evidence, Listing, Obstacle, Peer, Refusal, Reply,
     SILENT_PEER_MAX, Source, Start, Step,
 };
-use synod_node::{Applicant, Decline, MemberReply, MemberRequest};
+use synod_node::{Applicant, Decline, MemberReply, MemberRequest, WitnessRecord};
 use tokio::time::{Instant, sleep};
 
 use super::alias;
+use super::holder::HolderReader;
 use super::page::{ListedMember, Page};
 use super::question::{Outcome, REPORT, RETRY};
 use super::remote::{self, Occupant, RequestError};
 use super::survey::{Question, Survey, Surveyor, other_members};
 use crate::engine::ArrivalPort;
+use crate::witness::Stores;
 
 /// The first log line about a wait comes after this time.
 const FIRST_REPORT: Duration = Duration::from_secs(1);
@@ -79,6 +81,7 @@ pub struct Inquiry<'a> {
     report_at: Option<Instant>,
     /// The step that silent peers have delayed at the last decision.
     delayed_step: Option<&'static str>,
+    holder: Option<HolderReader>,
 }
 
 impl<'a> Inquiry<'a> {
@@ -107,7 +110,15 @@ impl<'a> Inquiry<'a> {
             began: Instant::now(),
             report_at: None,
             delayed_step: None,
+            holder: None,
         }
+    }
+
+    /// For a forced start: also reads the witness that the directory records, if there is one.
+    pub fn watch_holder(&mut self, directory: &dyn synod_wal::Disk, stores: Stores) {
+        let me = self.start.request().identity.id;
+        let record = WitnessRecord::read(directory);
+        self.holder = record.map(|record| HolderReader::start(me, &record, stores));
     }
 
     /// Runs until the host has something to do. That is never `Step::Apply`. A `Step::Wait` is
@@ -126,7 +137,10 @@ impl<'a> Inquiry<'a> {
             let has_applied = self.evidence.reply.take().is_some();
             self.log(&decision);
             let Ok(Step::Wait(obstacle)) = decision else { return decision };
-            let is_for_host = !matches!(obstacle, Obstacle::Listening | Obstacle::SilentPeers(_));
+            let is_for_host = !matches!(
+                obstacle,
+                Obstacle::Listening | Obstacle::SilentPeers(_) | Obstacle::Holder
+            );
             if is_for_host && self.is_report_due() {
                 return Ok(Step::Wait(obstacle));
             }
@@ -202,6 +216,8 @@ impl<'a> Inquiry<'a> {
         self.evidence.waited = self.began.elapsed();
         self.evidence.has_listened = self.listening.is_none();
         self.evidence.callers = self.process.port.map(ArrivalPort::callers).unwrap_or_default();
+        self.evidence.holder =
+            self.holder.as_ref().map(|reader| reader.findings.lock().watch.clone());
         self.evidence.peers.clear();
         self.peers.clear();
         self.survey.0.clear();
@@ -328,6 +344,14 @@ impl<'a> Inquiry<'a> {
             }
         }
         match decision {
+            Ok(Step::Wait(Obstacle::Holder)) if self.is_report_due() => {
+                self.warn_of_holder("watching whether the other member still writes to the witness, before continuing alone");
+            }
+            Ok(Step::Force)
+                if self.evidence.holder.as_ref().is_some_and(|watch| !watch.has_seen_silence()) =>
+            {
+                self.warn_of_holder("cannot read the witness's object, so the other member may still serve; continuing alone");
+            }
             Ok(Step::Enter { id, .. }) if *id == self.start.request().applicant => {
                 let waited_ms = self.began.elapsed().as_millis() as u64;
                 tracing::info!(member_id = %id, waited_ms, "admitted to the cluster under a new ID");
@@ -347,6 +371,12 @@ impl<'a> Inquiry<'a> {
             }
             _ => {}
         }
+    }
+
+    fn warn_of_holder(&self, message: &str) {
+        let Some(reader) = &self.holder else { return };
+        let error = reader.findings.lock().last_error.clone();
+        tracing::warn!(url = reader.location, error, "{message}");
     }
 
     /// The peers that have been asked in vain for at least this long, each with the failed step.

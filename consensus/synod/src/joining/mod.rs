@@ -15,6 +15,7 @@
 
 pub mod admission;
 mod alias;
+mod holder;
 pub mod inquiry;
 pub mod log_owner;
 pub mod page;

@@ -42,7 +42,7 @@ impl ListedMember {
             name: stored.map(|stored| stored.name.clone()).unwrap_or_default(),
             urls,
             started: stored.is_some_and(MemberAttributes::has_started),
-            is_claimed: vacancies.any(|vacancy| vacancy.successor == id),
+            is_claimed: vacancies.any(|vacancy| vacancy.successor == id && vacancy.is_claimed),
         }
     }
 
@@ -84,6 +84,8 @@ pub struct Page {
     /// The ID of the answering member's history, which distinguishes clusters with the same cluster
     /// ID. `None` before the first leader, from older releases, and from the library.
     pub history: Option<u64>,
+    /// The index that the answering member has applied; zero from older releases.
+    pub applied: u64,
     /// The member whose URLs resolve like those of the process that has asked. That process looks
     /// it up, so it is not part of the body.
     pub alias: Option<NodeId>,
@@ -101,6 +103,7 @@ impl Page {
             "replaying": self.is_replaying,
             "restored": self.is_restored,
             "history": self.history.map(|identity| format!("{identity:x}")),
+            "applied": self.applied,
         });
         format!("{page}\n")
     }
@@ -152,6 +155,7 @@ pub fn parse(body: &str) -> Option<Page> {
         is_replaying: value["replaying"] == true,
         is_restored: value["restored"] == true,
         history: hex(&value["history"]),
+        applied: value["applied"].as_u64().unwrap_or(0),
         alias: None,
     })
 }

@@ -52,7 +52,7 @@ pub struct Member {
 pub struct WitnessStatus {
     /// Whether either member could continue without the other now.
     pub can_lose_member: bool,
-    /// The member that decides alone, and so has the only copy of new commands.
+    /// The only member that may decide alone. It may have the only copy of new commands.
     pub holder: Option<u64>,
     /// Whether this member's last request to the witness has succeeded.
     pub is_reachable: bool,

@@ -78,6 +78,7 @@ impl PeerPages {
             is_replaying: self.is_restart && !engine.signals().borrow().is_open,
             is_restored: self.is_restored,
             history: None,
+            applied: engine.status().applied,
             alias: None,
         }
     }

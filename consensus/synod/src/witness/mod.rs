@@ -10,6 +10,7 @@ mod bucket;
 mod client;
 pub(crate) mod options;
 pub(crate) mod race;
+pub(crate) mod request;
 pub(crate) mod store;
 mod stores;
 

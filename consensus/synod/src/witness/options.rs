@@ -17,6 +17,7 @@ pub(crate) struct WitnessOptions {
     pub(crate) stores: Stores,
     pub(crate) tls: Option<PeerTls>,
     pub(crate) stop_timeout: Option<Duration>,
+    pub(crate) ignores_holder: bool,
 }
 
 impl WitnessOptions {

@@ -37,6 +37,7 @@ const POLL_EVERY: Duration = Duration::from_millis(50);
 const IDLE_ROUNDS_MAX: u32 = 4;
 /// The pause after a round without a winner. Google allows one write a second to an object.
 const IDLE_PAUSE: Duration = Duration::from_millis(1100);
+const DISAPPEARED: &str = "the object of the race test has disappeared";
 
 /// Which of the two members this is. The first one creates the object.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -102,13 +103,24 @@ impl Racer<'_> {
             }
         }
         for expected in [outdated.as_deref(), None] {
-            // An error, such as throttling, is no violation.
-            let outcome = in_time(self.store.swap(self.name, expected, vec![0; 3])).await;
-            if let Ok(SwapOutcome::Written(_)) = outcome {
+            if !self.accepts_write(expected).await {
+                continue;
+            }
+            // The first member deletes the object if its own test fails, and this write may have
+            // recreated it. That happens only once.
+            if self.accepts_write(expected).await {
                 return Err(RaceError::Refused("it accepted a write whose condition was false"));
             }
+            let _ = in_time(self.store.delete(self.name)).await;
+            return Err(failed(DISAPPEARED));
         }
         Ok(())
+    }
+
+    /// Whether a write with this condition succeeds. An error, such as throttling, is no success.
+    async fn accepts_write(&self, expected: Option<&str>) -> bool {
+        let outcome = in_time(self.store.swap(self.name, expected, vec![0; 3])).await;
+        matches!(outcome, Ok(SwapOutcome::Written(_)))
     }
 
     /// Waits until the first member has written, and then the second.
@@ -168,7 +180,7 @@ impl Racer<'_> {
         let object = match in_time(self.store.read(self.name)).await? {
             Some(object) => object,
             None if self.wins == [0; 2] => return Ok(()),
-            None => return Err(failed("the object of the race test has disappeared")),
+            None => return Err(failed(DISAPPEARED)),
         };
         match object.bytes[..] {
             [first, second, _] if first >= self.wins[0] && second >= self.wins[1] => {

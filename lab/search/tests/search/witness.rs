@@ -21,11 +21,12 @@ fn assert_pass(searches: &[(&str, &'static str, PairBudget)]) {
     }
 }
 
-/// The rules pass two small searches.
+/// The rules pass three small searches.
 #[test]
 fn the_rules_pass_small_searches() {
     assert_pass(&[
         ("late swaps", PLAIN, PairBudget { swaps: 3, delays: 1, writes: 1, ..none() }),
+        ("renewals", PLAIN, PairBudget { swaps: 2, renewals: 1, writes: 1, ..none() }),
         ("changes", PLAIN, PairBudget { swaps: 1, writes: 1, changes: 2, ..none() }),
     ]);
 }
@@ -44,6 +45,7 @@ fn the_rules_pass_all_searches() {
         ("late claims and changes", PLAIN, PairBudget { swaps: 1, changes: 2, delays: 1, ..base }),
         ("elections", PLAIN, PairBudget { swaps: 3, elections: 1, ..base }),
         ("late swaps", PLAIN, PairBudget { swaps: 4, delays: 1, ..base }),
+        ("late renewals", PLAIN, PairBudget { swaps: 3, renewals: 1, delays: 1, ..base }),
     ]);
 }
 

@@ -78,6 +78,8 @@ const AIMS: &[Aim] = &[
             ),
             ("node", "witness-ignores-runs repair-ignores-witness"),
             ("node", "witness-grants-on-read witness-takes-late-answer"),
+            ("node", "witness-claims-unheard witness-trusts-copy witness-retires-untested"),
+            ("node", "witness-holder-is-silent forces-beside-holder witness-stays-open"),
         ],
     },
     Aim {

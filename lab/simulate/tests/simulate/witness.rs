@@ -80,7 +80,7 @@ fn assert_writes_within(world: &mut World<StoreSubject>, at: NodeId, millis: u64
 }
 
 /// In simulated time, writes resume within 0.5 s of either member's death, and within 1 s of a
-/// pause. If only the link is cut, the leader continues.
+/// pause, or of becoming deaf or mute. If only the link is cut, the leader continues.
 #[test]
 fn writes_resume_quickly() {
     for seed in 0..seeds(20) {
@@ -92,11 +92,33 @@ fn writes_resume_quickly() {
             let (mut world, pair) = idle_pair(seed);
             world.stand_still(pair[lost], Duration::from_secs(5));
             assert_writes_within(&mut world, pair[1 - lost], 1000);
+
+            for (from, fault) in [(1 - lost, FaultKind::WitnessDeaf), (lost, FaultKind::WitnessCut)]
+            {
+                let (mut world, pair) = idle_pair(seed);
+                world.part_one_way(pair[from], pair[1 - from]);
+                world.break_witness(pair[lost], fault);
+                assert_writes_within(&mut world, pair[1 - lost], 1000);
+            }
         }
         let (mut world, [leader, follower]) = idle_pair(seed);
         world.part(leader, follower);
         assert_writes_within(&mut world, leader, 1000);
         assert!(!world.witness_status(follower).decides_alone);
+    }
+}
+
+/// The renewals of a healthy pair never interrupt its `OK`.
+#[test]
+fn a_healthy_pair_stays_protected() {
+    for seed in 0..seeds(3) {
+        let (mut world, pair) = idle_pair(seed);
+        for _ in 0..4000 {
+            world.run_for(Duration::from_millis(20));
+            for status in pair.map(|id| world.witness_status(id)) {
+                assert!(status.can_lose_member && !status.delays_stop, "seed {seed}: {status:?}");
+            }
+        }
     }
 }
 

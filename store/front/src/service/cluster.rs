@@ -92,6 +92,9 @@ impl Service {
         if is_learner || other_voters > 1 {
             self.read_barrier_if_any().await?;
         }
+        // The second voter of a pair with a witness is a learner until it has caught up.
+        let is_learner = is_learner
+            || self.members().iter().any(|member| member.id == id.0 && member.is_learner);
         let member = pb::Member { id: id.0, peer_urls, is_learner, ..Default::default() };
         let header = Some(self.header(0).message());
         Ok(Payload::encode(&pb::MemberAddResponse {

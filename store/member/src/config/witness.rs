@@ -26,19 +26,29 @@ pub struct WitnessOptions {
     pub stores: Stores,
     /// How long a planned stop waits until the peer can continue alone.
     pub stop_timeout: Duration,
+    /// Whether a forced start skips its check that the holder has stopped.
+    pub ignores_holder: bool,
 }
 
 impl WitnessOptions {
     pub(super) fn read(
         values: &Values,
         protocol: &ServedProtocol,
+        remarks: &mut Vec<String>,
     ) -> Result<WitnessOptions, ConfigError> {
         let security = Arc::new(read_tls(values)?);
         let mut stores = Stores { security, opener: Some(open_bucket), ..Stores::default() };
         let stop_timeout = values.duration("witness-stop-timeout")?;
+        let ignores_holder = values.boolean("witness-ignore-holder")?;
+        if ignores_holder && !values.boolean("force-new-cluster")? {
+            remarks.push(
+                "--witness-ignore-holder has no effect without --force-new-cluster; remove it"
+                    .to_owned(),
+            );
+        }
         let url = values.get("witness-url").trim();
         if url.is_empty() {
-            return Ok(WitnessOptions { url: None, stores, stop_timeout });
+            return Ok(WitnessOptions { url: None, stores, stop_timeout, ignores_holder });
         }
         if protocol.row.name != "raft" {
             return Err(ConfigError::new(format!(
@@ -47,7 +57,7 @@ impl WitnessOptions {
             )));
         }
         stores.open(url).map_err(|why| ConfigError::new(format!("--witness-url: {why}")))?;
-        Ok(WitnessOptions { url: Some(url.to_owned()), stores, stop_timeout })
+        Ok(WitnessOptions { url: Some(url.to_owned()), stores, stop_timeout, ignores_holder })
     }
 }
 

@@ -88,6 +88,7 @@ impl Handle {
             is_replaying: join_handler.is_replaying(self),
             is_restored: join_handler.is_restored(),
             history,
+            applied: self.engine().status().applied,
             alias: None,
         };
         page.to_json()

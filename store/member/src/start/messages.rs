@@ -1,5 +1,6 @@
 //! The store's words for why a start waits, or is refused.
 
+use synod::engine::AppliedFile;
 use synod::joining::inquiry::Inquiry;
 use synod::joining::question::Outcome;
 use synod::joining::remote::{Occupant, RequestError};
@@ -62,9 +63,15 @@ pub(super) fn describe_refusal(
         ),
         Refusal::ForceBesidePeer(peer) => format!(
             "--force-new-cluster: another member of this cluster is running at {} and would \
-             continue without this one: stop the others permanently first, or start without this flag",
-            survey.0[peer].0
+             continue without this one: stop the others permanently first, or start without this flag{}",
+            survey.0[peer].0,
+            newer_data(settings, survey).unwrap_or_default()
         ),
+        Refusal::ForceBesideHolder => "--force-new-cluster: the other member still writes to the \
+             witness, so it is serving: repair the link and start without this flag, or stop that \
+             member permanently first. --witness-ignore-holder overrides this, and two clusters \
+             then accept writes"
+            .to_owned(),
         Refusal::NobodyToAsk if settings.auto_replace => format!(
             "--auto-replace: {directory} has no usable data, and --initial-cluster lists no other \
              member to copy it from: list the running members, or restore a backup"
@@ -101,6 +108,25 @@ pub(super) fn describe_refusal(
         other => format!("the start is refused ({other:?}): {}", survey.summary()),
     };
     MemberError::Join(text)
+}
+
+/// A sentence on the peer that has applied the most, if that is more than this member has. After
+/// the loss of a holder, a read replica may have its last writes.
+fn newer_data(settings: &Settings, survey: &Survey) -> Option<String> {
+    let paths = Paths::of(&settings.data_dir);
+    let cluster = Membership::read(&paths).ok()??.cluster;
+    let own = AppliedFile::read(&paths.state, u64::MAX).0;
+    let members = survey.0.iter().filter_map(|(address, outcome)| match outcome {
+        Outcome::Answer(Occupant::Member(page)) if page.cluster == cluster => {
+            Some((page.applied, address))
+        }
+        _ => None,
+    });
+    let (applied, address) = members.max().filter(|(applied, _)| *applied > own)?;
+    Some(format!(
+        ". The member at {address} has newer data (index {applied}, and {own} here): force that \
+         member instead, even if it is a read replica"
+    ))
 }
 
 /// Says why the process waits.
@@ -141,7 +167,9 @@ pub(super) fn log_wait(settings: &Settings, start: &Start, obstacle: Obstacle, s
              --initial-cluster run with the same list and token and an empty data directory, \
              because any other one may have the data: start the missing members"
         }
-        Obstacle::Listening | Obstacle::SilentPeers(_) => "members have not answered yet",
+        Obstacle::Listening | Obstacle::SilentPeers(_) | Obstacle::Holder => {
+            "members have not answered yet"
+        }
         Obstacle::NoMemberAnswers => {
             "no member with data answers: start them, and check --initial-cluster and the peer \
              certificates. If all have lost their data, restore a backup"

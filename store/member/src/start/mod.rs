@@ -121,7 +121,11 @@ impl Starter<'_> {
             topic: Topic::Cluster,
             compare: &|page| inputs::compare(settings, page),
         };
-        let inquiry = Inquiry::new(start.clone(), process);
+        let mut inquiry = Inquiry::new(start.clone(), process);
+        if start.forces() && start.has_member() && !settings.witness.ignores_holder {
+            let directory = synod_wal::RealDisk::read_only(&identity.paths.state)?;
+            inquiry.watch_holder(&directory, settings.witness.stores.clone());
+        }
         let conclusion = self.take_steps(inquiry, &start, contents, &restored_state).await?;
         if let Some(port) = port {
             port.close().await;
