@@ -11,7 +11,7 @@ permissions:
 jobs:
   ci:
     runs-on: ubuntu-latest
-    timeout-minutes: 60
+    timeout-minutes: 150
     # .ci/run installs Debian's packages, and its tests mount a tmpfs and listen on ::1.
     container:
       image: rust:1.95-bookworm
@@ -30,4 +30,10 @@ jobs:
           init-shell: none
       # The checkout belongs to another user than the container's.
       - run: git config --global --add safe.directory "$PWD"
+      - run: rustup target add aarch64-apple-darwin
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-on-failure: true
+      # The cache keeps only Cargo's files, so the tools of an earlier run would be incomplete.
+      - run: rm -rf target/tools
       - run: .ci/run

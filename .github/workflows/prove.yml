@@ -28,7 +28,9 @@ jobs:
         with:
           # The upgrades build earlier commits.
           fetch-depth: 0
-      - run: python3 -m prove $PARTS
+      - run: |
+          read -ra parts <<<"$PARTS"
+          python3 -m prove "${parts[@]}"
       - if: always()
         uses: actions/upload-artifact@v4
         with:

@@ -102,10 +102,11 @@ row lock-wall-clock violation 90 10 lock --nemesis clock
 row lock-monotonic valid 100 5 lock --nemesis clock --time-limit 12 --recovery-time 2 -- monotonic
 row raft-local-read violation 100 10 raft --nemesis partition local-read
 row raft-correct valid 90 10 raft --nemesis partition --time-limit 20
-row etcd-no-fsync violation 90 10 etcd "${power[@]}" --key-count 10 -- --unsafe-no-fsync
+# A power loss may spare the unsynced data of a majority, so the rows that expect a loss run long enough for several.
+row etcd-no-fsync violation 90 10 etcd "${power[@]}" --time-limit 15 --key-count 10 -- --unsafe-no-fsync
 row etcd-all-faults valid 100 50 etcd "${all[@]}"
 row redis-sentinel violation 90 10 redis --nemesis partition --time-limit 30 --nemesis-interval 4 --rate 20
-row nats-default violation 90 10 nats "${power[@]}" --recovery-time 15
+row nats-default violation 90 10 nats "${power[@]}" --time-limit 30 --recovery-time 15
 # After a loss of power NATS may stay unavailable, and then the run has no verdict.
 row nats-always valid 80 10 nats "${power[@]}" --recovery-time 20 -- always
 # The mutant may notice its own loss, and repair it or refuse to serve. Then the line in its log is the finding, not the history.

@@ -6,7 +6,7 @@ use std::io::{Read, Write};
 use std::os::unix::ffi::OsStrExt;
 use std::process::{Command, Output, Stdio};
 
-use rustix::pty::{OpenptFlags, grantpt, openpt, ptsname, unlockpt};
+use rustix::pty::{grantpt, ptsname, unlockpt};
 use serde_json::{Value, json};
 
 use crate::common::{
@@ -296,8 +296,7 @@ fn transactions_on_a_terminal() {
     let cluster = Cluster::start(1, &[]);
     let shell = Shell::of(&cluster);
     shell.says(&["put", "k", "v\x1b[2J"]);
-    let master =
-        openpt(OpenptFlags::RDWR | OpenptFlags::NOCTTY | OpenptFlags::CLOEXEC).expect("a terminal");
+    let master = crate::common::open_terminal();
     grantpt(&master).and_then(|()| unlockpt(&master)).expect("a terminal");
     let name = ptsname(&master, Vec::new()).expect("a name").into_string().expect("a path");
     let other = || File::options().read(true).write(true).open(&name).expect("the other end");

@@ -5,8 +5,12 @@
 //! shares, such as the environment or the current directory, and uses no fixed port. `common` has
 //! the clusters, clients and processes.
 
+// Only the tests that need Linux use some helpers.
+#![cfg_attr(not(target_os = "linux"), allow(dead_code, unused_imports))]
+
 mod common;
 
+#[cfg(target_os = "linux")]
 mod abuse;
 mod as_etcdctl;
 #[cfg(feature = "lab")]
@@ -14,7 +18,7 @@ mod attack;
 mod auth;
 mod bad_day;
 mod bad_input;
-#[cfg(feature = "lab")]
+#[cfg(all(feature = "lab", target_os = "linux"))]
 mod bench;
 #[cfg(target_os = "linux")]
 mod blocking;
@@ -39,6 +43,8 @@ mod levels;
 mod manual;
 mod members;
 mod migrate;
+#[cfg(not(target_os = "linux"))]
+mod needs_linux;
 #[cfg(feature = "lab")]
 mod newcomer;
 mod packages;
@@ -61,7 +67,7 @@ mod survivors;
 mod tenants;
 #[cfg(all(feature = "lab", target_os = "linux"))]
 mod test_client;
-#[cfg(feature = "lab")]
+#[cfg(all(feature = "lab", target_os = "linux"))]
 mod test_cluster;
 #[cfg(all(feature = "lab", target_os = "linux"))]
 mod test_coverage;

@@ -17,6 +17,7 @@ fn packages() -> PathBuf {
 
 /// The dashboard and the alert rules read metrics that a member serves.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
 fn dashboards_and_alerts_read_metrics_that_exist() {
     let cluster = Cluster::start(1, &[]);
     let page = cluster.members[0].client().page("/metrics").expect("metrics");
@@ -66,7 +67,7 @@ fn the_packaged_configuration_starts_a_member() {
 fn more_replicas_do_not_create_a_second_cluster() {
     let chart = fs::read_to_string(packages().join("helm/synod/templates/members.yaml"))
         .expect("the chart");
-    assert!(chart.contains("- --initial-cluster-founder={{ .Release.Name }}-0\n"));
+    assert!(chart.contains("- --initial-cluster-founder={{ include \"synod.fullname\" . }}-0\n"));
     let probe = chart
         .split("startupProbe:")
         .nth(1)
@@ -176,4 +177,30 @@ fn the_chart_scales_by_replicas_alone() {
     cluster.members[4].start();
     cluster.members[4].await_log("does not want a member");
     upgrade(&cluster, 3);
+}
+
+/// An override renames every object and address, so that nothing collides with a parent chart.
+/// Without an override, a release keeps its names.
+#[test]
+fn the_chart_takes_other_names() {
+    if !installed_or_skip("helm", "version") {
+        return;
+    }
+    for (value, name) in
+        [("replicas=3", "shop"), ("nameOverride=etcd", "shop-etcd"), ("fullnameOverride=kv", "kv")]
+    {
+        let mut helm = Command::new("helm");
+        helm.args(["template", "shop", "--namespace=default", "--set", value]);
+        let (status, text) = ended(helm.arg(packages().join("helm/synod")));
+        assert!(status.success(), "{text}");
+        let names: BTreeSet<String> = text
+            .lines()
+            .filter_map(|line| line.strip_prefix("  name: "))
+            .map(|name| name.replace('"', ""))
+            .collect();
+        assert_eq!(names, ["", "-members", "-scale"].map(|end| format!("{name}{end}")).into());
+        let domain = format!(".{name}-members.default.svc");
+        assert_eq!(text.matches(&domain).count(), text.matches(".svc").count(), "{text}");
+        assert!(text.contains(&format!("--also-ask=http://{name}-3{domain}")), "{text}");
+    }
 }

@@ -313,6 +313,7 @@ fn failures_shrink_and_replay() {
 /// After Ctrl-C no descendant is left. After SIGKILL none is left that stayed in its node's process
 /// group.
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
 fn no_process_outlives_the_run() {
     let is_running = |pid: &i32| {
         fs::read_to_string(format!("/proc/{pid}/stat")).is_ok_and(|stat| !stat.contains(") Z"))

@@ -13,6 +13,7 @@
 //! | [`threads`] | starting and joining threads without a panic or an endless wait |
 //! | [`Histogram`], [`Throttle`], [`priority`] | latency metrics, rate-limited logging, and thread priority |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 mod address;

@@ -2,7 +2,7 @@
 //!
 //! You implement [`StateMachine`], or [`DiskStateMachine`] for a state in files. A [`Node`] adds a
 //! crash-safe log, connections to its peers with optional TLS, snapshots, membership changes,
-//! linearizable reads and exactly-once proposals.
+//! linearizable reads and exactly-once proposals. The [`guide`] leads through them.
 //!
 //! ```
 //! use serde::{Deserialize, Serialize};
@@ -53,6 +53,7 @@
 //! Later releases stay compatible with the items of this module and of `sim`. [`protocol`] and
 //! [`engine`] are lower layers, which may change with a minor version.
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 mod backup;
@@ -64,6 +65,9 @@ pub mod engine;
 mod error;
 mod error_sources;
 mod failures;
+// Its code blocks are excerpts, which the tests of `examples/own-port` compile.
+#[cfg(all(doc, not(doctest)))]
+pub mod guide;
 mod identity;
 #[doc(hidden)]
 pub mod joining;

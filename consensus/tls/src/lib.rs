@@ -23,6 +23,7 @@
 //! | [`pipe`] | a connection that several threads write to |
 //! | [`handshake`] | handshakes, on a thread of their own |
 
+#![cfg_attr(docsrs, feature(doc_cfg))]
 #![cfg_attr(test, allow(clippy::disallowed_methods, reason = "tests may block"))]
 
 pub mod choices;

@@ -288,6 +288,16 @@ impl Disk for RealDisk {
         Ok(Box::new(RealFile { file, is_direct: is_direct.into() }))
     }
 
+    /// macOS has no `O_DIRECT`. `F_NOCACHE` needs no alignment and keeps these reads out of the
+    /// cache, but a page that is cached already is still read from there.
+    #[cfg(target_os = "macos")]
+    fn open_uncached(&self, name: &str) -> io::Result<Box<dyn DiskFile>> {
+        let file = self.open_file(name)?;
+        // If the file system refuses, the reads are merely cached.
+        let _ = rustix::fs::fcntl_nocache(&file, true);
+        Ok(Box::new(RealFile { file, is_direct: false.into() }))
+    }
+
     fn rename(&self, from: &str, to: &str) -> io::Result<()> {
         self.check_writable()?;
         fs::rename(self.place(from), self.place(to))

@@ -65,6 +65,9 @@ pub(crate) const SECTOR_BYTES: usize = 512;
 
 /// The size of a page. A mark, the empty batch that proves the previous batch durable, is written
 /// at the next page boundary: a fault that destroys the last batch should not destroy its proof.
+///
+/// This is part of the format, so it does not follow the machine's page size, which may be 16 or
+/// 64 KiB on arm64. Direct I/O needs only the alignment of the disk's blocks.
 pub(crate) const PAGE_BYTES: usize = 4096;
 
 /// The largest number of a segment or a record. No log gets that far, so a larger number is damage,

@@ -125,6 +125,7 @@ impl Network {
 
 /// Fails early where no connection could be attributed to a member.
 fn check_proc() -> Result<()> {
+    ensure!(cfg!(target_os = "linux"), "--cluster needs Linux");
     let listener = std::net::TcpListener::bind(ANY_PORT).context("cannot listen on 127.0.0.1")?;
     let stream = std::net::TcpStream::connect(listener.local_addr()?)
         .context("cannot connect to 127.0.0.1")?;
@@ -242,7 +243,7 @@ async fn write_chunks(
     to.shutdown().await
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use std::io::{Read, Write};
     use std::net::{Shutdown, TcpListener, TcpStream};
@@ -289,6 +290,7 @@ mod tests {
 
     /// A cut holds back the data of one direction only, and healing delivers it.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn a_cut_holds_back_one_direction() {
         let network = network(Latency::default());
         network.set_cuts([(0, 1)].into());
@@ -304,6 +306,7 @@ mod tests {
 
     /// A member that is cut off does not learn that a connection was closed.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn a_cut_holds_back_the_end_of_a_connection() {
         let network = network(Latency::default());
         network.set_cuts([(0, 1), (1, 0)].into());
@@ -319,6 +322,7 @@ mod tests {
 
     /// Data between members that are not cut off arrives late, and in order.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn other_links_are_only_delayed() {
         let network = network(Latency {
             delay: Duration::from_millis(150),
@@ -340,6 +344,7 @@ mod tests {
 
     /// A process that is not a member cannot reach a member through its relay.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn other_processes_are_refused() {
         let network = Network::new(Latency::default()).expect("a network");
         let (mut caller, mut callee) = connect(&network);

@@ -22,6 +22,9 @@ pub struct Usage {
 pub fn usage(pids: &[u32]) -> Result<Usage, String> {
     let mut all = Usage::default();
     for pid in pids {
+        if !cfg!(target_os = "linux") {
+            return Err("measuring the CPU time and memory of a process needs Linux".to_owned());
+        }
         let read = |file: &str| {
             fs::read_to_string(format!("/proc/{pid}/{file}"))
                 .map_err(|error| format!("cannot read /proc/{pid}/{file}: {error}"))
@@ -75,12 +78,13 @@ pub fn forget_peak(pid: u32) -> Result<(), String> {
         .map_err(|error| format!("cannot reset the peak memory of process {pid}: {error}"))
 }
 
-#[cfg(all(test, target_os = "linux"))]
+#[cfg(test)]
 mod tests {
     use super::*;
 
     /// After a reset, the peak equals the resident memory.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn a_peak_can_be_forgotten() {
         let own = std::process::id();
         drop(std::hint::black_box(vec![1u8; 64 << 20]));
@@ -92,6 +96,7 @@ mod tests {
 
     /// This process has some usage; a missing process is an error.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn this_process() {
         let own = usage(&[std::process::id()]).unwrap();
         assert!(own.resident > 1 << 20 && own.resident_peak >= own.resident);

@@ -5,6 +5,18 @@ autoReplace: true
 # new: pods create the cluster if none of them has data. existing: they only join.
 clusterState: new
 
+# The objects are named after the release. Under a parent chart, set one of these two.
+# Never change them for an existing release: other names mean other volumes, and so an empty cluster.
+nameOverride: ""  # Gives RELEASE-NAME.
+fullnameOverride: ""
+# For all objects and pods.
+commonLabels: {}
+
+auth:
+  # A secret with the password of the user root. With it, no member ever serves a client without a login.
+  rootPasswordSecret: ""
+  rootPasswordKey: password
+
 image:
   repository: synod
   tag: ""  # The chart's appVersion.
@@ -27,7 +39,7 @@ resources:
 tls:
   # For clients, who need a certificate of the same authority.
   clientSecret: ""
-  # For members among themselves. Must name *.RELEASE-members.NAMESPACE.svc.cluster.local.
+  # For members among themselves. Must name *.NAME-members.NAMESPACE.svc.cluster.local, where NAME is the StatefulSet's.
   peerSecret: ""
 
 # With `replicas: 2`, a witness lets either member continue alone (docs/witness.md).

@@ -1,5 +1,6 @@
 //! A member's flags, which `serve` takes, and the commands that create a data directory take, too.
 
+use std::env::VarError;
 use std::ffi::OsString;
 
 use synod_front::values::ConfigError;
@@ -13,6 +14,12 @@ pub const DIRECTORY_SUFFIX: &str = "synod";
 /// # Errors
 /// If a flag is unknown or lacks its value.
 pub fn read(arguments: &[String]) -> Result<Invocation, ConfigError> {
+    // Ignoring one of these like any other unreadable variable would leave the store open.
+    for name in ["ETCD_ROOT_PASSWORD", "ETCD_ROOT_PASSWORD_FILE"] {
+        if let Err(VarError::NotUnicode(_)) = std::env::var(name) {
+            return Err(ConfigError::new(format!("{name} is not UTF-8")));
+        }
+    }
     config::parse(arguments, std::env::vars_os().filter_map(text))
 }
 

@@ -183,6 +183,7 @@ statuses! {
     unhealthy Unavailable "etcdserver: unhealthy cluster";
     answer_too_large ResourceExhausted "grpc: trying to send message larger than max (2147483647)";
     login_failed InvalidArgument "etcdserver: authentication failed, invalid user ID or password";
+    auth_required FailedPrecondition "synod: authentication cannot be disabled with --root-password or --root-password-file";
     permission_not_given InvalidArgument "etcdserver: permission not given";
     watch_canceled Canceled "etcdserver: watch canceled";
 }

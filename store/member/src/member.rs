@@ -37,7 +37,7 @@ use crate::node::decoding::Decoding;
 use crate::node::machine::SharedMachine;
 use crate::node::service::{StoreService, known_peers};
 use crate::node::space::{self, Sealer};
-use crate::node::{Handle, corruption, housekeeping, scrub, value_repair};
+use crate::node::{Handle, corruption, housekeeping, root_user, scrub, value_repair};
 use crate::open::{OpenedStorage, continue_alone, distrust_state, open, options_of};
 use crate::protocol;
 use crate::replace::{self, join_handler::JoinHandler};
@@ -317,8 +317,8 @@ async fn serve(
     has_run.set(true);
 
     // 7. Serve clients, and start the background tasks.
-    let (check_passed, checked) = watch::channel(!settings.upkeep.corruption.at_start);
-    let initial_check = check_for_corruption(settings, &node, &security, &check_passed);
+    let (check_passed, checked) = watch::channel(false);
+    let initial_check = admit_clients(settings, &node, &security, check_passed);
     let tracer = start_tracer(settings)?;
     let mut serving = serve_clients(settings, &node, &checked, tracer.clone(), client_ports);
     let mut tasks = start_tasks(settings, &node, client_port, ready);
@@ -493,18 +493,28 @@ fn peer_pages(node: Handle, join_handler: JoinHandler) -> engine::Pages {
     Box::new(move |path, query| node.page(&join_handler, path, query))
 }
 
-/// Runs `--initial-corrupt-check`, if it is set, and then lets clients in through `passed`. Returns
-/// only if the check fails.
-async fn check_for_corruption(
+/// Lets clients in through `passed`, once the node is open, and `--initial-corrupt-check` and
+/// `--root-password` are satisfied. Returns only if the check for corruption fails.
+async fn admit_clients(
     settings: &Settings,
     node: &Handle,
     security: &PeerSecurity,
-    passed: &watch::Sender<bool>,
+    passed: watch::Sender<bool>,
 ) -> Result<(), String> {
-    if settings.upkeep.corruption.at_start && node.opened().await {
-        corruption::check_first(node, security).await?;
+    // Clients have to wait until the state is no older than before the restart.
+    if node.opened().await {
+        if settings.upkeep.corruption.at_start {
+            corruption::check_first(node, security).await?;
+        }
+        // A restart invalidates login tokens, including those that the replay of the log has just
+        // recreated.
+        node.store().write().tokens_mut().clear();
+        if let Some(password) = &settings.root_password {
+            let cost = settings.serving.calls.auth.bcrypt_cost;
+            root_user::ensure_authentication(node, password, cost).await;
+        }
+        passed.send_replace(true);
     }
-    passed.send_replace(true);
     std::future::pending().await
 }
 
@@ -578,8 +588,7 @@ fn attributes(settings: &Settings, membership: &Membership, client_port: u16) ->
     }
 }
 
-/// Starts one task for each port. Client ports are served once the node is open and `checked` is
-/// true.
+/// Starts one task for each port. Client ports are served once `checked` is true.
 fn serve_clients(
     settings: &Settings,
     node: &Handle,
@@ -625,18 +634,10 @@ fn serve_clients(
             let front = front.clone();
             let mut checked = checked.clone();
             serving.spawn(async move {
-                // Metrics are available during the start. Clients have to wait until the state is
-                // no older than before the restart.
-                if scope != Scope::Metrics {
-                    let may_serve =
-                        node.opened().await && checked.wait_for(|checked| *checked).await.is_ok();
-                    if !may_serve {
-                        return;
-                    }
+                // Metrics are available during the start. The wait fails if the member stops.
+                if scope != Scope::Metrics && checked.wait_for(|checked| *checked).await.is_err() {
+                    return;
                 }
-                // A restart invalidates login tokens, including those that the replay of the log
-                // has just recreated.
-                node.store().write().tokens_mut().clear();
                 synod_front::listener::serve_listener(front, listener, node.stopping()).await;
             });
         }

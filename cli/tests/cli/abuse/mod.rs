@@ -10,7 +10,6 @@
 mod crowds;
 mod frames;
 mod good;
-#[cfg(target_os = "linux")]
 mod resources;
 mod secrets;
 mod unread;

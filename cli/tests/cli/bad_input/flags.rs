@@ -249,6 +249,7 @@ fn folders_and_ports() {
                 path("file/below")
             ),
         ),
+        #[cfg(target_os = "linux")]
         (
             "/proc/synod".into(),
             "/proc/synod: creating the data directory failed: No such file or directory (os error 2)".into(),
@@ -292,8 +293,8 @@ fn ipv6() {
 
 /// A member refuses to start with a clock before 1970 or after 9999. A clock that goes back between
 /// two runs breaks no guarantee.
-#[cfg(all(target_os = "linux", target_env = "gnu"))]
 #[test]
+#[cfg_attr(not(target_env = "gnu"), ignore = "the clock moves only with glibc")]
 fn wrong_clocks() {
     const YEAR: i64 = 365 * 86_400;
     let cluster = Cluster::prepare(1, &[]);

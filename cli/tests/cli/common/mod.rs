@@ -16,9 +16,11 @@ pub(crate) mod shell;
 mod wait;
 
 use std::fs;
+use std::os::fd::OwnedFd;
 use std::path::{Path, PathBuf};
 use std::process::{Command, Stdio};
 
+use rustix::fs::{Mode, OFlags};
 pub(crate) use synod_rig::Signal;
 pub(crate) use synod_rig::http::{CallError, base64, number};
 
@@ -51,6 +53,13 @@ pub(crate) fn assert_recorded(path: &Path, text: &str) {
     let committed = fs::read_to_string(path).unwrap_or_default();
     let difference = committed.lines().zip(text.lines()).find(|(old, new)| old != new);
     assert!(text == committed, "{} is out of date: {difference:#?}", path.display());
+}
+
+/// Opens the controlling side of a new pseudo-terminal, which child processes do not inherit.
+pub(crate) fn open_terminal() -> OwnedFd {
+    // `posix_openpt` of macOS has no flag for close-on-exec.
+    let flags = OFlags::RDWR | OFlags::NOCTTY | OFlags::CLOEXEC;
+    rustix::fs::open("/dev/ptmx", flags, Mode::empty()).expect("a terminal")
 }
 
 /// The directory of etcd 3.7's programs, for the tests of the long run.

@@ -30,8 +30,8 @@ fn one_member_remembers() {
 
 /// The kernel's table of descriptors has its size from the start: growing it would stop a member
 /// with several threads.
-#[cfg(target_os = "linux")]
 #[test]
+#[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
 fn descriptors_are_reserved() {
     let cluster = Cluster::start(1, &[]);
     let status =

@@ -93,7 +93,8 @@ impl Pow {
                 // Each hash succeeds independently, so the seconds until a success are
                 // exponentially distributed. `rate` is in millionths of a hash per second.
                 let mean = work * 1e6 / rate as f64;
-                let drawn = -(1.0 - self.miner.rng.unit()).ln() * mean;
+                // The last bit of `f64::ln` depends on the platform, and a seed's run must not.
+                let drawn = -libm::log(1.0 - self.miner.rng.unit()) * mean;
                 Some(now + Duration::from_secs_f64(drawn.clamp(1e-6, 1e9)))
             }
         };

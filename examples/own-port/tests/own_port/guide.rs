@@ -71,3 +71,14 @@ fn the_guide_has_compiled_code_and_the_whole_service() {
         "{not_shown}"
     );
 }
+
+/// The API documentation replaces each link to a file of the repository, which it cannot reach.
+#[test]
+fn the_links_of_the_guide_work_in_the_api_documentation() {
+    let guide = include_str!("../../../../docs/library.md");
+    let module = include_str!("../../../../consensus/synod/src/guide.rs");
+    assert!(!guide.contains("]("), "define the link at the end of the page");
+    for (label, _) in guide.lines().filter_map(|line| line.split_once("]: ")) {
+        assert!(module.contains(&format!("//! {label}]: ")), "guide.rs lacks {label}]");
+    }
+}

@@ -20,7 +20,10 @@
     }
   };
 
-  const link = Object.assign(document.createElement("a"), { href: "index.html", textContent: "Tour" });
-  link.style.color = "inherit";
-  document.getElementById("about").before(link);
+  // A release offers this page alone, under another name. It then has no tour beside it.
+  if (/\/play(\.html)?$/.test(location.pathname)) {
+    const link = Object.assign(document.createElement("a"), { href: "index.html", textContent: "Tour" });
+    link.style.color = "inherit";
+    document.getElementById("about").before(link);
+  }
 }

@@ -7,5 +7,5 @@ metadata:
 spec:
   maxUnavailable: 1
   selector:
-    matchLabels: {{- include "synod.labels" . | nindent 6 }}
+    matchLabels: {{- include "synod.selector" . | nindent 6 }}
 {{- end }}

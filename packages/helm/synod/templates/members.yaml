@@ -5,6 +5,8 @@
 {{- $restoreKey := and $restore.url $restore.keySecret -}}
 {{- $witness := .Values.witness | default dict -}}
 {{- $witnessTls := and $witness.url $witness.tlsSecret -}}
+{{- $auth := .Values.auth | default dict -}}
+{{- if and $auth.rootPasswordSecret (has .Values.protocol (list "causal" "pow")) }}{{ fail "auth.rootPasswordSecret: causal and pow have no authentication" }}{{ end -}}
 {{- if and $witness.url (ne .Values.protocol "raft") }}{{ fail "witness.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url (ne .Values.protocol "raft") }}{{ fail "restore.url needs protocol=raft" }}{{ end -}}
 {{- if and $restore.url .Release.IsInstall (ne .Values.clusterState "new") }}{{ fail "restore.url needs clusterState=new" }}{{ end -}}
@@ -16,15 +18,15 @@ metadata:
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
   replicas: {{ .Values.replicas }}
-  serviceName: {{ .Release.Name }}-members
+  serviceName: {{ include "synod.fullname" . }}-members
   # A member is ready only with a majority, so the first must not be waited for.
   podManagementPolicy: Parallel
   selector:
-    matchLabels: {{- include "synod.labels" . | nindent 6 }}
+    matchLabels: {{- include "synod.selector" . | nindent 6 }}
   template:
     metadata:
-      labels: {{- include "synod.labels" . | nindent 8 }}
-        {{- range $name, $value := .Values.podLabels }}
+      labels: {{- include "synod.selector" . | nindent 8 }}
+        {{- range $name, $value := mergeOverwrite (dict) (.Values.commonLabels | default dict) (.Values.podLabels | default dict) }}
         {{ $name | quote }}: {{ $value | quote }}
         {{- end }}
       annotations:
@@ -67,7 +69,7 @@ spec:
               podAffinityTerm:
                 topologyKey: kubernetes.io/hostname
                 labelSelector:
-                  matchLabels: {{- include "synod.labels" . | nindent 20 }}
+                  matchLabels: {{- include "synod.selector" . | nindent 20 }}
       containers:
         - name: synod
           image: {{ include "synod.image" . | quote }}
@@ -100,9 +102,12 @@ spec:
             - --auto-replace
             - --auto-scale
             {{- else }}
-            - --initial-cluster-founder={{ .Release.Name }}-0
+            - --initial-cluster-founder={{ include "synod.fullname" . }}-0
             {{- end }}
             - --initial-cluster-token={{ include "synod.token" . }}
+            {{- if $auth.rootPasswordSecret }}
+            - --root-password-file=/auth/password
+            {{- end }}
             {{- if .Values.tls.clientSecret }}
             - --cert-file=/tls/client/tls.crt
             - --key-file=/tls/client/tls.key
@@ -175,6 +180,9 @@ spec:
           resources: {{- toYaml .Values.resources | nindent 12 }}
           volumeMounts:
             - {name: data, mountPath: /var/lib/synod}
+            {{- if $auth.rootPasswordSecret }}
+            - {name: root-password, mountPath: /auth, readOnly: true}
+            {{- end }}
             {{- if .Values.tls.clientSecret }}
             - {name: client-tls, mountPath: /tls/client, readOnly: true}
             {{- end }}
@@ -193,10 +201,16 @@ spec:
             {{- with .Values.extraVolumeMounts }}
             {{- toYaml . | nindent 12 }}
             {{- end }}
-      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey $restoreKey $witnessTls .Values.extraVolumes }}
+      {{- if or .Values.tls.clientSecret .Values.tls.peerSecret $backupKey $restoreKey $witnessTls $auth.rootPasswordSecret .Values.extraVolumes }}
       volumes:
         {{- with .Values.extraVolumes }}
         {{- toYaml . | nindent 8 }}
+        {{- end }}
+        {{- with $auth.rootPasswordSecret }}
+        - name: root-password
+          secret:
+            secretName: {{ . | quote }}
+            items: [{key: {{ $auth.rootPasswordKey | default "password" | quote }}, path: password}]
         {{- end }}
         {{- with $witnessTls }}
         - {name: witness-tls, secret: {secretName: {{ . | quote }}}}

@@ -3,7 +3,7 @@
 apiVersion: batch/v1
 kind: Job
 metadata:
-  name: {{ .Release.Name }}-scale
+  name: {{ include "synod.fullname" . }}-scale
   labels: {{- include "synod.labels" . | nindent 4 }}
   annotations:
     helm.sh/hook: pre-upgrade,pre-rollback
@@ -15,7 +15,10 @@ spec:
       # Not the members' labels, which the services select.
       labels:
         app.kubernetes.io/name: synod-scale
-        app.kubernetes.io/instance: {{ include "synod.name" . }}
+        app.kubernetes.io/instance: {{ .Release.Name | quote }}
+        {{- range $name, $value := .Values.commonLabels }}
+        {{ $name | quote }}: {{ $value | quote }}
+        {{- end }}
     spec:
       restartPolicy: Never
       enableServiceLinks: false
@@ -44,7 +47,7 @@ spec:
           imagePullPolicy: {{ .Values.image.pullPolicy }}
           {{- $args := list "scale" (include "synod.initialCluster" .) (print "--initial-cluster-token=" (include "synod.token" .)) "--if-running" }}
           {{- /* The first surplus pod reveals a larger cluster, even if the pods that stay are down. */}}
-          {{- $next := include "synod.host" (dict "pod" (printf "%s-%d" .Release.Name (int .Values.replicas)) "root" .) }}
+          {{- $next := include "synod.host" (dict "pod" (printf "%s-%d" (include "synod.fullname" .) (int .Values.replicas)) "root" .) }}
           {{- $args = append $args (printf "--also-ask=%s://%s:2380" (include "synod.peerScheme" .) $next) }}
           {{- if .Values.tls.peerSecret }}
           {{- $args = concat $args (list "--peer-cert-file=/tls/peer/tls.crt" "--peer-key-file=/tls/peer/tls.key" "--peer-trusted-ca-file=/tls/peer/ca.crt") }}

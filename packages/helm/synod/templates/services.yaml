@@ -5,7 +5,7 @@ metadata:
   name: {{ include "synod.name" . }}
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
-  selector: {{- include "synod.labels" . | nindent 4 }}
+  selector: {{- include "synod.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 2379}
     - {name: metrics, port: 2381}
@@ -14,12 +14,12 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
-  name: {{ .Release.Name }}-members
+  name: {{ include "synod.fullname" . }}-members
   labels: {{- include "synod.labels" . | nindent 4 }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
-  selector: {{- include "synod.labels" . | nindent 4 }}
+  selector: {{- include "synod.selector" . | nindent 4 }}
   ports:
     - {name: client, port: 2379}
     - {name: peer, port: 2380}

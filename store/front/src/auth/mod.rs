@@ -11,7 +11,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 pub use self::jwt::Jwt;
-pub(crate) use self::password::{hash, is_bcrypt, verify};
+pub use self::password::{PASSWORD_BYTES_MAX, hash};
+pub(crate) use self::password::{is_bcrypt, verify};
 
 /// The default cost of bcrypt, as in etcd.
 pub const BCRYPT_COST: u32 = 10;
@@ -26,6 +27,8 @@ pub struct AuthOptions {
     pub bcrypt_cost: u32,
     /// Whether the common name of a client's certificate is its user.
     pub has_certificate_users: bool,
+    /// Whether the member refuses to disable authentication (`--root-password`).
+    pub is_required: bool,
 }
 
 /// The kind of tokens.
@@ -48,6 +51,7 @@ impl Default for AuthOptions {
             tokens: TokenKind::Simple { ttl: Duration::from_secs(300) },
             bcrypt_cost: BCRYPT_COST,
             has_certificate_users: false,
+            is_required: false,
         }
     }
 }

@@ -14,7 +14,7 @@ use crate::status::{Code, Status};
 const HASHES_AT_ONCE_MAX: usize = 2;
 
 /// Bytes of a password: bcrypt ignores the rest.
-const PASSWORD_BYTES_MAX: usize = 72;
+pub const PASSWORD_BYTES_MAX: usize = 72;
 
 static TURNS: Semaphore = Semaphore::const_new(HASHES_AT_ONCE_MAX);
 
@@ -36,7 +36,7 @@ async fn in_turn<T: Send + 'static>(
 ///
 /// # Errors
 /// INVALID_ARGUMENT if the password is too long.
-pub(crate) async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
+pub async fn hash(password: String, cost: u32) -> Result<Bytes, Status> {
     if password.len() > PASSWORD_BYTES_MAX {
         let sentence = format!(
             "synod: the password has {} bytes; the limit is {PASSWORD_BYTES_MAX}",

@@ -284,6 +284,7 @@ impl Service {
             Method::MemberUpdate => self.member_update(body).await,
             Method::MemberPromote => self.member_promote(body).await,
             Method::AuthEnable => self.auth_enable(who, body).await,
+            Method::AuthDisable if self.options.auth.is_required => Err(status::auth_required()),
             Method::AuthDisable => self.auth_disable(who, body).await,
             Method::AuthStatus => self.auth_status(body).await,
             Method::Authenticate => self.authenticate(body).await,

@@ -12,10 +12,6 @@ use crate::metrics::{Kind, Page};
 /// The clock ticks per second in `/proc` (`USER_HZ`).
 const TICKS: f64 = 100.0;
 
-/// The assumed size of a memory page. On a kernel with another size, the reported resident memory
-/// is wrong.
-const PAGE_BYTES: u64 = 4096;
-
 /// Writes the available metrics.
 pub(super) fn write_metrics(page: &mut Page) {
     if let Some(ProcessStat { resident_bytes, start_seconds, cpu_seconds }) = stat() {
@@ -64,7 +60,7 @@ fn stat() -> Option<ProcessStat> {
     let system_ticks = field(15)?;
     Some(ProcessStat {
         // Field 24 is the resident set in pages, and field 22 the start in ticks since boot.
-        resident_bytes: field(24)? as u64 * PAGE_BYTES,
+        resident_bytes: field(24)? as u64 * rustix::param::page_size() as u64,
         start_seconds: boot + field(22)? / TICKS,
         cpu_seconds: (user_ticks + system_ticks) / TICKS,
     })
@@ -76,6 +72,7 @@ mod tests {
 
     /// On Linux all metrics exist and are plausible.
     #[test]
+    #[cfg_attr(not(target_os = "linux"), ignore = "it needs Linux's /proc")]
     fn figures_are_plausible() {
         let ProcessStat { resident_bytes: resident, start_seconds: start, .. } = stat().unwrap();
         assert!(resident > 100_000);

@@ -2,7 +2,8 @@
 
 /// The names of the secret flags. `--discovery-user` is one, because it may have the form
 /// NAME:PASSWORD.
-const SECRET_FLAGS: [&str; 3] = ["discovery-password", "discovery-user", "discovery-token"];
+const SECRET_FLAGS: [&str; 4] =
+    ["discovery-password", "discovery-user", "discovery-token", "root-password"];
 const HIDDEN: &str = "[redacted]";
 
 /// The words of a member's command line, with the values of secret flags replaced.

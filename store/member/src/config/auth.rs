@@ -7,6 +7,7 @@ use std::time::Duration;
 use synod_front::auth::{AuthOptions, Jwt, TokenKind};
 use synod_front::values::ConfigError;
 
+use super::root_password;
 use super::values::Values;
 
 /// The costs that bcrypt knows.
@@ -35,5 +36,6 @@ pub(super) fn options(values: &Values) -> Result<AuthOptions, ConfigError> {
         tokens,
         bcrypt_cost: u32::try_from(cost).unwrap_or(synod_front::auth::BCRYPT_COST),
         has_certificate_users: values.boolean("client-cert-auth")?,
+        is_required: root_password::FLAGS.iter().any(|flag| values.is_set(flag)),
     })
 }

@@ -27,15 +27,19 @@ const DEFAULT_CLUSTER: &str = "default=http://localhost:2380";
 /// If the file is unreadable or not YAML, or if a flag refuses its value.
 pub(super) fn read(path: &str) -> Result<Values, ConfigError> {
     let wrong = |what: String| ConfigError::new(format!("--config-file={path}: {what}"));
+    let text = read_text(path).map_err(wrong)?;
+    parse(&text).map_err(|error| wrong(error.to_string()))
+}
+
+/// Reads a text file that a flag names. The text keeps its byte order mark.
+pub(super) fn read_text(path: &str) -> Result<String, String> {
     let mut bytes = Vec::new();
     let read =
         std::fs::File::open(path).and_then(|file| file.take(BYTES_MAX + 1).read_to_end(&mut bytes));
-    if read.map_err(|error| wrong(error.to_string()))? as u64 > BYTES_MAX {
-        return Err(wrong(format!("it is longer than the limit of {BYTES_MAX} bytes")));
+    if read.map_err(|error| error.to_string())? as u64 > BYTES_MAX {
+        return Err(format!("it is longer than the limit of {BYTES_MAX} bytes"));
     }
-    let text = decode(bytes)
-        .ok_or_else(|| wrong("it is not text in UTF-8 or UTF-16; save it as UTF-8".to_owned()))?;
-    parse(&text).map_err(|error| wrong(error.to_string()))
+    decode(bytes).ok_or_else(|| "it is not text in UTF-8 or UTF-16; save it as UTF-8".to_owned())
 }
 
 /// Decodes UTF-8, or UTF-16 with a byte order mark, which YAML allows and PowerShell writes.
@@ -160,6 +164,10 @@ fn set(values: &mut Values, flag: &'static str, value: &Value) -> Result<(), Con
         _ => true,
     };
     match value {
+        // YAML would change a password such as `0x10` or `no`, and read `#1` as a comment.
+        _ if flag == "root-password" && value.as_str().is_none_or(str::is_empty) => {
+            Err(ConfigError::new("expected a password in quotes"))
+        }
         _ if keeps_default && is_unset(value) => Ok(()),
         Value::Number(nanoseconds) if keys::is_duration(flag) => {
             values.set(flag, &format!("{}ns", whole(nanoseconds)))

@@ -157,6 +157,8 @@ const HONOURED: &[Flag] = honoured! {
     /// Synod: with a witness, how long a planned stop waits until the other member can continue
     /// alone
     "witness-stop-timeout" = "20s",
+    /// Synod: let --force-new-cluster continue even if the other member still writes to the witness
+    "witness-ignore-holder" = "false",
     /// Synod: back up continuously to file:///DIRECTORY, s3://BUCKET/PREFIX, gs://, az:// or
     /// https://; the same on all members
     "backup-url" = "",
@@ -242,6 +244,12 @@ const HONOURED: &[Flag] = honoured! {
     "auth-token-ttl" = "300",
     /// Cost of password hashes: 4 to 31; each step doubles the time
     "bcrypt-cost" = "10",
+    /// Synod: serve no client until authentication is enabled. If it is disabled, enable it, and
+    /// give the user root the password in this file
+    "root-password-file" = "",
+    /// Synod: as --root-password-file, with the password itself. Prefer ETCD_ROOT_PASSWORD: other
+    /// users of the machine can see a command line
+    "root-password" = "",
     /// Synod: the replication protocol; see the list below
     "protocol" = "raft",
     // TLS.

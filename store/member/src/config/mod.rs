@@ -15,6 +15,7 @@ mod keys;
 mod logs;
 mod parse;
 mod ports;
+mod root_password;
 mod serving;
 mod settings;
 #[cfg(test)]
@@ -34,6 +35,7 @@ pub use help::usage;
 pub use logs::{LogFormat, LogOutput, LogOutputs, Logging, Rotation};
 pub use parse::{Invocation, parse};
 pub use ports::Ports;
+pub use root_password::RootPassword;
 pub use serving::{Observability, Serving};
 pub use settings::{Settings, SnapshotSpacing, Timing};
 pub use upkeep::{AutoCompaction, CorruptionChecks, Upkeep};

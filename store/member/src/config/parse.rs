@@ -9,7 +9,7 @@ use std::collections::BTreeMap;
 use synod_front::values::ConfigError;
 
 use super::values::{ValueSource, Values, known};
-use super::{file, flags};
+use super::{file, flags, root_password};
 use crate::flag::{Flag, Kind};
 
 /// The action that a command line asks for.
@@ -101,7 +101,12 @@ fn check_restrictions_kept(
         restricts(name, flag_or_variable(values, environment, name))
             && !restricts(name, from_file.get(name))
     });
-    match dropped.or(drops_empty_token.then_some(&"auth-token")) {
+    // Any text is a password, even `false`, and the file may give it with either flag.
+    let has_password = root_password::FLAGS.iter().any(|name| from_file.is_set(name));
+    let dropped_password = root_password::FLAGS
+        .iter()
+        .find(|name| !has_password && !flag_or_variable(values, environment, name).is_empty());
+    match dropped.or(dropped_password).or(drops_empty_token.then_some(&"auth-token")) {
         None => Ok(()),
         Some(name) => Err(ConfigError::new(format!(
             "--{name} (or {}) would not be enforced, because --config-file={path} replaces all \
@@ -148,6 +153,9 @@ fn read_environment(
         flags::all().map(|flag| (flags::variable(flag.name), flag)).collect();
     let prefers_environment = values.boolean("prefer-environment")?;
     for (variable, value) in environment {
+        if variable.starts_with("ETCD_ROOT_PASSWORD") && value.is_empty() {
+            values.warn(format!("{variable} is empty, so it does not enable authentication"));
+        }
         if !variable.starts_with("ETCD_") || value.is_empty() {
             continue;
         }

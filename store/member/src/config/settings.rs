@@ -10,6 +10,7 @@ use super::backup;
 use super::founding::Founding;
 use super::logs::Logging;
 use super::ports::Ports;
+use super::root_password::RootPassword;
 use super::serving::{Observability, Serving};
 use super::tls::{self, Tls};
 use super::upkeep::Upkeep;
@@ -60,6 +61,8 @@ pub struct Settings {
     pub tls: Tls,
     /// The limits and access rules for clients.
     pub serving: Serving,
+    /// The password with which the member enables authentication before it serves clients.
+    pub root_password: Option<RootPassword>,
     /// The quota, compaction, and checks for damage.
     pub upkeep: Upkeep,
     /// Metrics, traces and remarks on slowness.
@@ -123,7 +126,9 @@ impl Settings {
         let tls = Tls::read(values, &data_dir, &ports)?;
         let timing = Timing::read(values)?;
         let (protocol, protocol_flags) = protocol(values)?;
+        let contract = crate::contract::of(protocol, &protocol_flags);
         Ok(Settings {
+            root_password: RootPassword::read(values, &contract)?,
             snapshots: SnapshotSpacing::read(values)?,
             upkeep: Upkeep::read(values)?,
             serving: Serving::read(values, timing.election_timeout)?,
@@ -135,7 +140,7 @@ impl Settings {
             auto_scale: values.boolean("auto-scale")?,
             backup: backup::read(values, &data_dir, protocol, &protocol_flags)?,
             restore,
-            witness: WitnessOptions::read(values, protocol)?,
+            witness: WitnessOptions::read(values, protocol, &mut remarks)?,
             stops_abruptly: false,
             wal_dir: values.path("wal-dir"),
             #[cfg(feature = "mutants")]

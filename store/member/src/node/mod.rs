@@ -15,6 +15,7 @@ mod numbers;
 mod payloads;
 mod peer_port;
 mod proposals;
+pub(crate) mod root_user;
 pub(crate) mod scrub;
 pub(crate) mod service;
 pub(crate) mod shared;
