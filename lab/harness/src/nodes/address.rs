@@ -1,38 +1,19 @@
-//! The senders and receivers of messages, and the names that a node cannot have.
+//! The senders and receivers of messages: nodes, clients and services. No node may take the name of
+//! a client or a service.
 
-/// The services that nodes can call.
+/// The names of the [services](super::services) that nodes can call.
 pub(super) const SERVICES: [&str; 4] = ["lin-kv", "seq-kv", "lww-kv", "lin-tso"];
 
-/// All clients share one row of the page.
+/// The name of the row that all clients share in the diagram of a run's page, `run.html`.
 pub(super) const CLIENTS_ROW: &str = "clients";
 
+/// The `src` or `dest` of a message, resolved from its name.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub(super) enum Address {
+    /// A position in the list of nodes.
     Node(usize),
+    /// The number in a client's name: 7 for `c7`.
     Client(u64),
     /// A position in [`SERVICES`].
     Service(usize),
-}
-
-/// What the event loop waits for, of each node.
-#[derive(Clone, Copy)]
-pub(super) enum Channel {
-    Stdin,
-    Stdout,
-    Stderr,
-    ServerLog,
-    Cable,
-}
-
-impl Channel {
-    const ALL: [Channel; 5] =
-        [Channel::Stdin, Channel::Stdout, Channel::Stderr, Channel::ServerLog, Channel::Cable];
-
-    pub(super) fn token(self, node: usize) -> mio::Token {
-        mio::Token(node * Channel::ALL.len() + self as usize)
-    }
-
-    pub(super) fn of(token: mio::Token) -> (usize, Channel) {
-        (token.0 / Channel::ALL.len(), Channel::ALL[token.0 % Channel::ALL.len()])
-    }
 }

@@ -1,4 +1,14 @@
-//! Faults that wait for their moment: an acknowledgement, a new leader, or the middle of a write.
+//! Starts faults at the moments at which replication is most fragile: right after an
+//! acknowledgement, when a new leader appears, or in the middle of a write. A fault at a random
+//! time would rarely hit these short windows.
+//!
+//! A fault's *aim* names its moment. Until then the fault is *armed*. The code that sees such a
+//! moment calls [`ProgramRun::trigger_fault`], before it routes the node's next message.
+//! [`super::faults`] arms the faults, and starts those whose moment does not come.
+//!
+//! A `leader` fault follows the leadership. It isolates n1, say, and arms a copy of itself. When n2
+//! has taken over and the copy's moment comes, n1 is reconnected and n2 is isolated, and so on
+//! until the fault's time is over. Figure 8 of the Raft paper needs three such cuts in a row.
 
 use std::time::Duration;
 
@@ -9,78 +19,91 @@ use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::schedule::{Aim, Fault, FaultKind};
 
-/// A `leader` fault stays this long on a node. Programs without a leader would otherwise move it
-/// with every message.
-const DWELL: Duration = Duration::from_millis(50);
+/// A `leader` fault stays at least this long on a node. Programs without a leader would otherwise
+/// move it with every message.
+const SHORTEST_ISOLATION: Duration = Duration::from_millis(50);
+
+/// The moments at which a `leader` fault moves to the next leader. Each entry is equally likely.
+const SUCCESSOR_AIMS: [Aim; 5] =
+    [Aim::NewLeader, Aim::NewLeader, Aim::Ack, Aim::Ack, Aim::MidWrite];
 
 impl ProgramRun<'_> {
-    /// The running node that has recently sent the most.
+    /// The running node that has recently sent the most, which is probably the leader.
     pub(super) fn busiest(&self) -> Option<usize> {
         (0..self.nodes.len())
             .filter(|&node| self.nodes[node].stage != Stage::Down)
             .max_by_key(|&node| self.nodes[node].activity)
     }
 
-    /// Starts the first fault that waits for this moment, and that `fits`.
-    pub(super) fn strike(
+    /// Reports that `node` has reached a `moment`. Starts the first armed fault that waits for this
+    /// moment and that `is_eligible` accepts, if there is one.
+    pub(super) fn trigger_fault(
         &mut self,
         moment: &Aim,
         node: usize,
-        fits: impl Fn(&ArmedFault) -> bool,
+        is_eligible: impl Fn(&ArmedFault) -> bool,
     ) -> Step {
         let now = self.now();
-        let leader = self.leaders.current;
-        let is_due = |armed: &ArmedFault| {
-            let has_successor = |number: usize| {
-                let isolation = &self.nemesis.started[number];
-                leader.is_some_and(|leader| !isolation.targets.contains(&leader))
-                    && now > isolation.report.from + DWELL
-            };
-            armed.fault.aim == *moment && fits(armed) && armed.continues.is_none_or(has_successor)
-        };
-        let Some(position) = self.nemesis.armed.iter().position(is_due) else { return Ok(()) };
-        let ArmedFault { mut fault, latest, continues } = self.nemesis.armed.remove(position);
-        let Some(previous) = continues else { return self.start_fault(&fault, Some(node)) };
+        let position = self.nemesis.armed.iter().position(|armed| {
+            armed.fault.aim == *moment && is_eligible(armed) && !self.awaits_successor(armed, now)
+        });
+        let Some(position) = position else { return Ok(()) };
+        let ArmedFault { mut fault, deadline, predecessor } = self.nemesis.armed.remove(position);
+        let Some(predecessor) = predecessor else { return self.start_fault(&fault, Some(node)) };
+
         // A `leader` fault releases the old leader, and spends its remaining time on the new one.
-        self.nemesis.started[previous].report.to = now;
+        let leader = self.leaders.current;
+        self.nemesis.started[predecessor].report.to = now;
         self.end_faults(now)?;
-        fault.duration = latest.saturating_sub(now);
+        fault.duration = deadline.saturating_sub(now);
         self.start_fault(&fault, leader)
     }
 
-    /// Lets a `leader` fault move on to the next leader. Figure 8 of the Raft paper needs three
-    /// such cuts in a row.
-    pub(super) fn await_successor(&mut self, fault: &Fault, number: usize, rng: &mut Rng) {
-        let aims = [Aim::NewLeader, Aim::NewLeader, Aim::Ack, Aim::Ack, Aim::MidWrite];
-        let aim = aims[rng.below(aims.len() as u64) as usize].clone();
-        // Another start gives it other random choices.
-        let fault = Fault { aim, at: fault.at + Duration::from_millis(1), ..fault.clone() };
-        let latest = self.nemesis.started[number].report.to;
-        self.nemesis.armed.push(ArmedFault { fault, latest, continues: Some(number) });
+    /// Whether this is the armed copy of a `leader` fault that must not move yet, because no other
+    /// node has taken over, or the isolation has only just begun.
+    fn awaits_successor(&self, armed: &ArmedFault, now: Duration) -> bool {
+        let Some(predecessor) = armed.predecessor else { return false };
+        let isolation = &self.nemesis.started[predecessor];
+        let has_successor =
+            self.leaders.current.is_some_and(|leader| !isolation.targets.contains(&leader));
+        !has_successor || now <= isolation.report.from + SHORTEST_ISOLATION
     }
 
-    /// A node has sent something to one peer. If it replicates a write, the other peers do not have
-    /// that yet.
-    pub(super) fn sent_to_peer(&mut self, node: usize) -> Step {
+    /// Arms the copy of a `leader` fault that moves it to the next leader. `fault_index` is the
+    /// fault's position among the started ones.
+    pub(super) fn arm_for_successor(&mut self, fault: &Fault, fault_index: usize, rng: &mut Rng) {
+        let aim = SUCCESSOR_AIMS[rng.below(SUCCESSOR_AIMS.len() as u64) as usize].clone();
+        // A fault's start time seeds its random choices, and the copy must not repeat them.
+        let at = fault.at + Duration::from_millis(1);
+        self.nemesis.armed.push(ArmedFault {
+            fault: Fault { aim, at, ..fault.clone() },
+            deadline: self.nemesis.started[fault_index].report.to,
+            predecessor: Some(fault_index),
+        });
+    }
+
+    /// Triggers a `mid-write` fault after a node has sent something to one peer. If the leader is
+    /// replicating a write, its other peers do not have that write yet.
+    pub(super) fn on_send_to_peer(&mut self, node: usize) -> Step {
         if !self.nemesis.armed.iter().any(|armed| armed.fault.aim == Aim::MidWrite) {
             return Ok(());
         }
-        let mut pending = self.clients.all.iter().filter_map(|client| client.pending.as_ref());
-        if !pending.any(|pending| pending.request.is_update) {
+        if !self.clients.all.iter().any(|client| client.has_pending_update()) {
             return Ok(());
         }
         let busiest = self.busiest();
         let leader = self.leaders.current;
-        self.strike(&Aim::MidWrite, node, |armed| {
-            let target = if armed.continues.is_some() { leader } else { busiest };
+        self.trigger_fault(&Aim::MidWrite, node, |armed| {
+            let target = if armed.predecessor.is_some() { leader } else { busiest };
+            // For a power loss the middle of a write is a sync, which `disks` watches for.
             armed.fault.kind != FaultKind::Power && target == Some(node)
         })
     }
 
-    /// Looks for a new leader among servers.
-    pub(super) fn compare_activity(&mut self) -> Step {
+    /// Triggers a `new-leader` fault if another server has clearly become the busiest.
+    pub(super) fn detect_new_leader_among_servers(&mut self) -> Step {
         let activity: Vec<u64> = self.nodes.iter().map(|node| node.activity).collect();
-        let Some(leader) = self.leaders.compare(&activity) else { return Ok(()) };
-        self.strike(&Aim::NewLeader, leader, |_| true)
+        let Some(leader) = self.leaders.observe_activity(&activity) else { return Ok(()) };
+        self.trigger_fault(&Aim::NewLeader, leader, |_| true)
     }
 }

@@ -84,17 +84,23 @@ pub(super) enum Distribution {
     Exponential,
 }
 
+/// Parses a latency such as `20` or `20ms`. The upper bound keeps the conversion to a `Duration`
+/// from overflowing.
 fn milliseconds(text: &str) -> Result<Duration, String> {
-    let number = non_negative(text.trim().strip_suffix("ms").unwrap_or(text))
-        .ok()
-        .filter(|number| *number <= 1e6);
-    let time = number.map(|number| Duration::from_secs_f64(number / 1e3));
-    time.ok_or_else(|| "expected a number of milliseconds from 0 to 1000000".to_owned())
+    let digits = text.trim().strip_suffix("ms").unwrap_or(text);
+    match non_negative(digits) {
+        Ok(number) if number <= 1e6 => Ok(Duration::from_secs_f64(number / 1e3)),
+        _ => Err("expected a number of milliseconds from 0 to 1000000".to_owned()),
+    }
 }
 
+/// Parses a number from 0 to 1. The word `total` stands for 1.
 fn fraction(text: &str) -> Result<f64, String> {
-    let number = if text.trim() == "total" { Some(1.0) } else { non_negative(text).ok() };
-    number
-        .filter(|number| *number <= 1.0)
-        .ok_or_else(|| "expected a number from 0 to 1, or total".to_owned())
+    if text.trim() == "total" {
+        return Ok(1.0);
+    }
+    match non_negative(text) {
+        Ok(number) if number <= 1.0 => Ok(number),
+        _ => Err("expected a number from 0 to 1, or total".to_owned()),
+    }
 }

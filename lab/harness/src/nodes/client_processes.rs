@@ -1,14 +1,16 @@
-//! The client processes of a test with servers.
+//! Starts and supervises the client processes of a test with servers.
 //!
-//! A client that is written as a loop has one request in flight, so concurrency needs several
-//! processes for each node. The first process is the [`NodeProcess`] itself. Its answer to `init`
-//! makes the node ready, and it makes the final reads. The extra processes start after that, and
-//! serve the load and the readers. They keep serving while the first process is replaced.
+//! A client program that is written as a loop has one request in flight, so concurrency needs
+//! several processes for each node. The first process is the node's entry in `nodes`. Its answer to
+//! `init` makes the node ready, and it makes the final reads. The *extra clients* start after that,
+//! and serve the load and the readers. They keep serving while the first process is replaced.
 //!
 //! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra
-//! clients follow, so that an endpoint's number modulo the number of nodes is its node.
+//! clients follow, so that an endpoint's number modulo the number of nodes is its node. With three
+//! nodes, the second node has the endpoints 1, 4, 7 and so on. A `client` is a position in
+//! `clients.all`; several clients may share an endpoint.
 
-use super::address::Channel;
+use super::channel::Channel;
 use super::node::{NodeProcess, Stage};
 use super::run::{ProgramRun, Step};
 use super::server_file::ServerFile;
@@ -21,30 +23,38 @@ impl ProgramRun<'_> {
         self.nodes.len() + self.extra_clients.len()
     }
 
+    /// An endpoint's position in `extra_clients`; `None` for the first process of a node.
+    pub(super) fn extra_client_index(&self, endpoint: usize) -> Option<usize> {
+        endpoint.checked_sub(self.nodes.len())
+    }
+
     pub(super) fn endpoint(&self, endpoint: usize) -> &NodeProcess {
-        match endpoint.checked_sub(self.nodes.len()) {
+        match self.extra_client_index(endpoint) {
             Some(extra) => &self.extra_clients[extra].process,
             None => &self.nodes[endpoint],
         }
     }
 
     pub(super) fn endpoint_mut(&mut self, endpoint: usize) -> &mut NodeProcess {
-        match endpoint.checked_sub(self.nodes.len()) {
+        match self.extra_client_index(endpoint) {
             Some(extra) => &mut self.extra_clients[extra].process,
             None => &mut self.nodes[endpoint],
         }
+    }
+
+    pub(super) fn node_of_endpoint(&self, endpoint: usize) -> usize {
+        endpoint % self.nodes.len()
     }
 
     pub(super) fn endpoints_of_node(&self, node: usize) -> impl Iterator<Item = usize> + use<> {
         (node..self.endpoint_count()).step_by(self.nodes.len())
     }
 
-    /// The endpoint that gets the requests of the client at this position.
     pub(super) fn endpoint_of_client(&self, client: usize) -> usize {
         self.clients.all[client].endpoint
     }
 
-    /// The position of the client that sends `init` to an endpoint.
+    /// The client that sends `init` to an endpoint.
     pub(super) fn first_client_of(&self, endpoint: usize) -> usize {
         let first = self.clients.all.iter().position(|client| client.endpoint == endpoint);
         first.expect("every endpoint has a client")
@@ -57,9 +67,10 @@ impl ProgramRun<'_> {
 
     /// Whether an extra client of a ready node is still making its first attempt to start.
     pub(super) fn awaits_extra_clients(&self) -> bool {
-        self.extra_clients.iter().enumerate().any(|(number, client)| {
+        self.extra_clients.iter().enumerate().any(|(extra, client)| {
+            let node = extra % self.nodes.len();
             let is_starting = client.process.stage != Stage::Ready && client.retry_at.is_none();
-            is_starting && self.nodes[number % self.nodes.len()].stage == Stage::Ready
+            is_starting && self.nodes[node].stage == Stage::Ready
         })
     }
 
@@ -67,8 +78,9 @@ impl ProgramRun<'_> {
     pub(super) fn start_client(&mut self, file: &ServerFile, endpoint: usize) -> Step {
         if self.endpoint(endpoint).pid().is_none() {
             let command =
-                self.shell(self.nodes.len(), &file.client, endpoint % self.nodes.len())?;
-            let process = match endpoint.checked_sub(self.nodes.len()) {
+                self.shell(self.clients_host(), &file.client, self.node_of_endpoint(endpoint))?;
+            // `endpoint_mut` would borrow `poll` too.
+            let process = match self.extra_client_index(endpoint) {
                 Some(extra) => &mut self.extra_clients[extra].process,
                 None => &mut self.nodes[endpoint],
             };
@@ -85,39 +97,53 @@ impl ProgramRun<'_> {
         let timeout = self.program.timeout;
         let deadline = self.timeout_clock() + timeout;
         for client in &mut self.clients.all {
-            if self.servers.get(client.node).is_some_and(|server| server.has_served)
-                && let Some(pending) = &mut client.pending
-                && pending.is_startup
-                && now > pending.sent + timeout
-            {
+            let Some(pending) = &mut client.pending else { continue };
+            // A server that is still starting may really need the whole `--init-timeout`.
+            let has_served = self.servers.get(client.node).is_some_and(|server| server.has_served);
+            let is_stalled = pending.is_startup && now > pending.sent + timeout;
+            if has_served && is_stalled {
                 pending.deadline = pending.deadline.min(deadline);
             }
         }
     }
 
+    /// Handles the exits of extra clients, and starts one that is due.
     pub(super) fn supervise_extra_clients(&mut self, file: &ServerFile) -> Step {
         // No packet is routed while a process is being spawned, so each call starts at most one
         // client.
         let mut may_start = true;
         for extra in 0..self.extra_clients.len() {
             let endpoint = self.nodes.len() + extra;
-            if let Some(how) = self.endpoint_mut(endpoint).exit() {
-                self.endpoint_mut(endpoint).wake(Channel::Stdout);
-                self.read_messages(endpoint)?;
-                // Its last reply may have set off a fault, which has killed it with its node.
-                if self.endpoint(endpoint).pid().is_some() {
-                    self.client_exited(endpoint, &how)?;
-                }
+            if let Some(how) = self.endpoint_mut(endpoint).poll_exit() {
+                self.on_client_process_exit(endpoint, &how)?;
             }
-            let client = &self.extra_clients[extra];
-            let needs_start = matches!(client.process.stage, Stage::Down | Stage::Booting);
-            let is_due = client.retry_at.is_none_or(|time| self.now() >= time);
-            let is_node_ready = self.servers[endpoint % self.nodes.len()].has_served;
-            if may_start && needs_start && is_due && is_node_ready {
+            if may_start && self.is_extra_client_due(extra) {
                 may_start = false;
                 self.start_client(file, endpoint)?;
             }
         }
         Ok(())
+    }
+
+    /// Takes the last replies of a client process that has exited, and then restarts it.
+    pub(super) fn on_client_process_exit(&mut self, endpoint: usize, how: &str) -> Step {
+        self.endpoint_mut(endpoint).mark_ready(Channel::Stdout);
+        self.read_messages(endpoint)?;
+        // Its last reply may have triggered a fault, which has killed it with its node.
+        let was_killed_by_fault = self.endpoint(endpoint).pid().is_none();
+        if was_killed_by_fault {
+            return Ok(());
+        }
+        self.restart_exited_client(endpoint, how)
+    }
+
+    /// Whether an extra client should be started or initialized now. It waits until the first
+    /// client of its node has shown that the server works.
+    fn is_extra_client_due(&self, extra: usize) -> bool {
+        let client = &self.extra_clients[extra];
+        let needs_start = matches!(client.process.stage, Stage::Down | Stage::Booting);
+        let has_waited = client.retry_at.is_none_or(|time| self.now() >= time);
+        let has_node_served = self.servers[extra % self.nodes.len()].has_served;
+        needs_start && has_waited && has_node_served
     }
 }

@@ -1,9 +1,18 @@
-//! The clients of a run, and their requests in flight.
+//! The clients of a run, and their requests in flight. [`super::requests`] sends the requests.
 //!
-//! A client has one request in flight and always calls the same node. After an unknown outcome it
-//! continues under a new name, because its old request may still take effect. The first clients,
-//! one for each node, send `init`, the workload's setup and the final reads; the next ones produce the
-//! load. The last ones are the [readers](super::readers), if the run has any.
+//! A client has at most one request in flight, and always calls the same node. Its *position* in
+//! [`Clients::all`] never changes. Its name, such as `c7`, does: after an unknown outcome it
+//! continues under a new name, because its old request may still take effect.
+//!
+//! The positions form three groups, in this order:
+//!
+//! 1. One client for each node, at the node's position. It sends `init`, the workload's setup and
+//!    the final reads.
+//! 2. The clients of the load, as many as `--concurrency` says.
+//! 3. One [reader](super::readers) for each node, if the run has readers.
+//!
+//! A client's *endpoint* is the process that gets its requests: its node, or with `--server` one of
+//! that node's [client processes](super::client_processes).
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -16,10 +25,12 @@ use super::server_file::CLIENT_PROCESSES_MAX;
 use crate::schedule::Schedule;
 use crate::workloads::Request;
 
+/// A request in flight.
 pub(super) struct Pending {
     pub(super) request: Request,
+    /// When it was sent, measured from the start of the run.
     pub(super) sent: Duration,
-    /// On the clock of timeouts.
+    /// When it times out, on the timeout clock, which leaves out waits for a CPU.
     pub(super) deadline: Duration,
     /// It is `init` or the workload's setup, which the history does not record.
     pub(super) is_startup: bool,
@@ -27,8 +38,8 @@ pub(super) struct Pending {
 
 pub(super) struct Client {
     pub(super) node: usize,
-    /// The process that gets its requests.
     pub(super) endpoint: usize,
+    /// The number in its current name.
     pub(super) number: u64,
     pub(super) last_msg_id: u64,
     pub(super) pending: Option<Pending>,
@@ -38,13 +49,31 @@ pub(super) struct Client {
     pub(super) answer: Option<Value>,
 }
 
+impl Client {
+    fn new(position: usize, node: usize, endpoint: usize) -> Client {
+        Client {
+            node,
+            endpoint,
+            number: position as u64,
+            last_msg_id: 0,
+            pending: None,
+            failed: None,
+            answer: None,
+        }
+    }
+
+    pub(super) fn has_pending_update(&self) -> bool {
+        self.pending.as_ref().is_some_and(|pending| pending.request.is_update)
+    }
+}
+
 pub(super) struct Clients {
     pub(super) all: Vec<Client>,
-    /// The positions of the current names.
+    /// The position of each client, by the number in its current name.
     pub(super) by_number: HashMap<u64, usize>,
-    /// How many names have been used.
-    pub(super) named: u64,
-    /// The clients of the load that have no request in flight.
+    /// The number for the next new name. All lower numbers have been used.
+    pub(super) next_number: u64,
+    /// The positions of the clients of the load that have no request in flight.
     pub(super) idle: Vec<usize>,
     /// The positions of the clients that only read.
     pub(super) readers: Range<usize>,
@@ -57,6 +86,7 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(program: &Program, schedule: &Schedule) -> Clients {
         let nodes = program.nodes.len();
+        // Readers ask only during faults, and only if the run has a load.
         let has_readers = program.server.is_some()
             && program.workload.has_reads()
             && program.rate > 0.0
@@ -66,29 +96,31 @@ impl Clients {
             None => 1,
         };
         // A reader gets a process of its own if possible, because a write may block a process.
-        let reserved = usize::from(has_readers && processes_per_node > 1);
-        let load_endpoints = program.clients.clamp(nodes, (processes_per_node - reserved) * nodes);
+        let readers_have_own_process = has_readers && processes_per_node > 1;
+        let load_processes_per_node = processes_per_node - usize::from(readers_have_own_process);
+        let load_endpoints = program.clients.clamp(nodes, load_processes_per_node * nodes);
+
+        // The endpoint of each client, for the three groups in turn.
         let mut endpoints: Vec<usize> = (0..nodes).collect();
         endpoints.extend((0..program.clients).map(|client| client % load_endpoints));
         let first_reader = endpoints.len();
         if has_readers {
-            let first = if reserved > 0 { load_endpoints } else { 0 };
+            let first = if readers_have_own_process { load_endpoints } else { 0 };
             endpoints.extend(first..first + nodes);
         }
+
         let count = endpoints.len();
-        let client = |at: usize| Client {
-            node: endpoints[at] % nodes,
-            endpoint: endpoints[at],
-            number: at as u64,
-            last_msg_id: 0,
-            pending: None,
-            failed: None,
-            answer: None,
-        };
+        let mut all = Vec::with_capacity(count);
+        let mut by_number = HashMap::with_capacity(count);
+        for (position, endpoint) in endpoints.into_iter().enumerate() {
+            let client = Client::new(position, endpoint % nodes, endpoint);
+            by_number.insert(client.number, position);
+            all.push(client);
+        }
         Clients {
-            all: (0..count).map(client).collect(),
-            by_number: (0..count).map(|at| (at as u64, at)).collect(),
-            named: count as u64,
+            all,
+            by_number,
+            next_number: count as u64,
             idle: (nodes..first_reader).collect(),
             readers: first_reader..count,
             next_reads: Duration::ZERO,
@@ -96,15 +128,18 @@ impl Clients {
         }
     }
 
-    pub(super) fn rename(&mut self, at: usize) {
-        let client = &mut self.all[at];
+    /// Gives a client a name that no client has had. A late reply to the old name then matches no
+    /// request.
+    pub(super) fn rename(&mut self, position: usize) {
+        let client = &mut self.all[position];
         self.by_number.remove(&client.number);
-        (client.number, client.last_msg_id) = (self.named, 0);
-        self.by_number.insert(client.number, at);
-        self.named += 1;
+        client.number = self.next_number;
+        client.last_msg_id = 0;
+        self.by_number.insert(client.number, position);
+        self.next_number += 1;
     }
 
-    /// Whether no operation is in flight.
+    /// Whether no operation of the history is in flight. `init` and the setup do not count.
     pub(super) fn are_idle(&self) -> bool {
         self.all
             .iter()

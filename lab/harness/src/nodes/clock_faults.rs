@@ -1,59 +1,72 @@
 //! The fault `clock`: decides when each server's wall clock is wrong, and records whether the fault
-//! has had an effect.
+//! has had an effect. [`super::clocks`] shifts the clocks.
+//!
+//! A shifted clock that the server never sees tests nothing. So a fault counts only if the node has
+//! read the shifted clock, and none of the server's processes bypasses it.
 
 use std::time::Duration;
 
 use anyhow::Context;
 
 use super::clocks::find_bypass;
+use super::nemesis::StartedFault;
 use super::run::{ProgramRun, Step};
 use crate::events::Kind;
 use crate::schedule::FaultKind;
 
-/// An offset is a power of two between these, in seconds.
-const OFFSET_EXPONENTS: (u64, u64) = (2, 8);
+/// The lowest and the highest exponent of a skew, which is a power of two: 4 to 256 seconds. Powers
+/// of two try timeouts and leases of very different lengths.
+const SKEW_EXPONENTS: (u64, u64) = (2, 8);
+
+/// The size of a fault's skew, in seconds. It is drawn from a copy of the fault's generator, so
+/// that every call returns the same value.
+fn skew_seconds(fault: &StartedFault) -> i64 {
+    let (lowest, highest) = SKEW_EXPONENTS;
+    1 << fault.rng.clone().between(lowest, highest)
+}
+
+/// The offset that a fault gives the clock now, in seconds. One fault tries both directions: the
+/// clock is ahead in its first half, and behind in the second.
+fn offset_seconds(fault: &StartedFault, now: Duration) -> i64 {
+    let middle = (fault.report.from + fault.report.to) / 2;
+    let skew = skew_seconds(fault);
+    if now < middle { skew } else { -skew }
+}
 
 impl ProgramRun<'_> {
     /// Gives each clock the offset that the present faults demand, and notes which faults a server
     /// has seen.
     pub(super) fn update_clocks(&mut self, now: Duration) -> Step {
         let Some(clocks) = &mut self.clocks else { return Ok(()) };
-        let readers = clocks.take_readers();
+        let nodes_that_read = clocks.take_nodes_that_read();
         for (node, server) in self.servers.iter().enumerate() {
             let mut offset = 0;
-            if let Some(number) = self.nemesis.holding(FaultKind::Clock, node) {
-                let fault = &mut self.nemesis.started[number];
-                let seconds =
-                    1 << fault.rng.clone().between(OFFSET_EXPONENTS.0, OFFSET_EXPONENTS.1);
-                // One fault tries both directions: the clock is ahead in its first half, and behind
-                // in the second.
-                let middle = (fault.report.from + fault.report.to) / 2;
-                offset = if now < middle { seconds } else { -seconds };
-                let has_read = clocks.offsets[node] != 0 && readers.contains(&node);
-                if has_read
+            if let Some(fault_index) = self.nemesis.active_fault(FaultKind::Clock, node) {
+                let fault = &mut self.nemesis.started[fault_index];
+                offset = offset_seconds(fault, now);
+                let has_read_skew = clocks.offsets[node] != 0 && nodes_that_read.contains(&node);
+                // The search for a bypass reads `/proc`, so it comes last.
+                if has_read_skew
                     && fault.report.effect.is_none()
                     && server.pid().is_some_and(|pid| find_bypass(pid).is_none())
                 {
+                    let seconds = skew_seconds(fault);
                     fault.report.effect =
                         Some(format!("the server read a clock that was off by {seconds} s"));
                 }
             }
             if offset != clocks.offsets[node] {
                 clocks.set(node, offset).context("cannot set a node's clock")?;
-                self.events.mark(
-                    Kind::Fault,
-                    Some(node),
-                    now,
-                    &format!("its wall clock is off by {offset:+} s"),
-                );
+                let text = format!("its wall clock is off by {offset:+} s");
+                self.events.mark(Kind::Fault, Some(node), now, &text);
             }
         }
         Ok(())
     }
 
     /// Records why a `clock` fault that ends now has had no effect, if it has had none.
-    pub(super) fn explain_clock_fault(&mut self, number: usize) {
-        let fault = &self.nemesis.started[number];
+    pub(super) fn explain_clock_fault(&mut self, fault_index: usize) {
+        let fault = &self.nemesis.started[fault_index];
         if fault.report.effect.is_some() {
             return;
         }

@@ -1,5 +1,5 @@
 //! Shifts the wall clock of a server with libfaketime, and finds out whether the server has seen
-//! that.
+//! that. [`super::clock_faults`] decides when, and by how much.
 //!
 //! The library is preloaded into the server, and reads the node's offset from a file at each call
 //! of a clock function. The monotonic clock stays right, as it does when an administrator or NTP
@@ -20,6 +20,9 @@ const LIBRARY: &str = "libfaketimeMT.so.1";
 /// The type and the owner of the ELF note that marks a program written in Go.
 const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
 
+/// How much of the start of an executable is searched for [`GO_NOTE`].
+const HEADER_BYTES: u64 = 64 << 10;
+
 /// Finds libfaketime. The error says how to get it.
 pub(super) fn find_library() -> Result<PathBuf, String> {
     if let Some(path) = std::env::var_os(LIBRARY_VARIABLE).map(PathBuf::from) {
@@ -31,24 +34,29 @@ pub(super) fn find_library() -> Result<PathBuf, String> {
     }
     let debian = format!("/usr/lib/{}-linux-gnu", std::env::consts::ARCH);
     let directories = [debian.as_str(), "/usr/lib64", "/usr/lib", "/usr/local/lib"];
-    let mut paths =
-        directories.iter().map(|directory| Path::new(directory).join("faketime").join(LIBRARY));
-    paths.find(|path| path.is_file()).ok_or_else(|| {
-        format!(
-            "it needs libfaketime (install that package, or set {LIBRARY_VARIABLE} to the path of {LIBRARY})"
-        )
-    })
+    for directory in directories {
+        let path = Path::new(directory).join("faketime").join(LIBRARY);
+        if path.is_file() {
+            return Ok(path);
+        }
+    }
+    Err(format!(
+        "it needs libfaketime (install that package, or set {LIBRARY_VARIABLE} to the path of {LIBRARY})"
+    ))
 }
 
 /// The wall clocks of the servers of one run.
 pub(super) struct Clocks {
-    /// It has the library, and a file with each node's offset, named by the node's position.
+    /// Holds a copy of the library, and a file with each node's offset, named by the node's
+    /// position.
     directory: PathBuf,
+    /// How far each node's clock is ahead, in seconds. A negative offset puts it behind.
     pub(super) offsets: Vec<i64>,
     reads: reads::Watch,
 }
 
 impl Clocks {
+    /// Creates the directory `clocks` in the directory of a run. All clocks start out right.
     pub(super) fn create(run: &Path, nodes: usize) -> anyhow::Result<Clocks> {
         let directory = std::path::absolute(run.join("clocks"))?;
         // LD_PRELOAD is a list, and has no way to quote its separators.
@@ -60,8 +68,8 @@ impl Clocks {
         let mut library = fs::read(find_library().map_err(anyhow::Error::msg)?)?;
         hide_clock_nanosleep(&mut library);
         fs::write(directory.join(LIBRARY), library)?;
-        let mut clocks =
-            Clocks { reads: reads::Watch::new(&directory)?, directory, offsets: vec![0; nodes] };
+        let reads = reads::Watch::new(&directory)?;
+        let mut clocks = Clocks { directory, offsets: vec![0; nodes], reads };
         for node in 0..nodes {
             clocks.set(node, 0)?;
         }
@@ -74,21 +82,27 @@ impl Clocks {
         if let Some(others) = std::env::var_os("LD_PRELOAD") {
             libraries.extend([":".as_ref(), others.as_os_str()]);
         }
-        command.env("LD_PRELOAD", libraries).env_remove("FAKETIME");
+        command.env("LD_PRELOAD", libraries);
+        // An inherited offset would override the file.
+        command.env_remove("FAKETIME");
         command.env("FAKETIME_TIMESTAMP_FILE", self.directory.join(node.to_string()));
-        command.env("FAKETIME_NO_CACHE", "1").env("NO_FAKE_STAT", "1");
+        // Without a cache, a new offset applies at once, and each reading of the clock is seen.
+        command.env("FAKETIME_NO_CACHE", "1");
+        // The times of files and the monotonic clock stay right.
+        command.env("NO_FAKE_STAT", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
         // The library's "fix" makes timed waits on the monotonic clock return at once.
-        command.env("FAKETIME_DONT_FAKE_MONOTONIC", "1").env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
+        command.env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
     }
 
     /// The nodes that have read their clock since the last call.
-    pub(super) fn take_readers(&self) -> HashSet<usize> {
+    pub(super) fn take_nodes_that_read(&self) -> HashSet<usize> {
         self.reads.take()
     }
 
+    /// Puts a node's clock so many seconds ahead of the real time.
     pub(super) fn set(&mut self, node: usize, seconds: i64) -> std::io::Result<()> {
         self.offsets[node] = seconds;
-        // A server must never read half of the file.
+        // A server must never read half of the file, so it is replaced in one step.
         let draft = self.directory.join("draft");
         fs::write(&draft, format!("{seconds:+}\n"))?;
         fs::rename(draft, self.directory.join(node.to_string()))
@@ -109,15 +123,16 @@ fn hide_clock_nanosleep(library: &mut [u8]) {
     }
 }
 
-/// Why the shifted clock does not reach a server, if it does not. Its processes are those that have
-/// a socket.
+/// Why the shifted clock does not reach the server that runs as the process `root` and its
+/// descendants; `None` if it does.
+///
+/// Only processes with a socket count as the server. The others, such as the shell that has started
+/// it, do not answer clients.
 pub(super) fn find_bypass(root: u32) -> Option<String> {
     let mut has_server = false;
     for pid in synod_rig::processes(root) {
         let process = PathBuf::from(format!("/proc/{pid}"));
-        let descriptors = fs::read_dir(process.join("fd")).into_iter().flatten().flatten();
-        let mut targets = descriptors.filter_map(|entry| fs::read_link(entry.path()).ok());
-        if !targets.any(|target| target.to_string_lossy().starts_with("socket:")) {
+        if !has_socket(&process) {
             continue;
         }
         // A process that has just exited has no mappings.
@@ -127,10 +142,7 @@ pub(super) fn find_bypass(root: u32) -> Option<String> {
         }
         has_server = true;
         let name = fs::read_to_string(process.join("comm")).unwrap_or_default();
-        let mut header = Vec::new();
-        _ = fs::File::open(process.join("exe"))
-            .and_then(|file| file.take(64 << 10).read_to_end(&mut header));
-        if header.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE) {
+        if is_written_in_go(&process) {
             return Some(format!("{} is written in Go, which bypasses libfaketime", name.trim()));
         }
         if !maps.contains(LIBRARY) {
@@ -140,7 +152,23 @@ pub(super) fn find_bypass(root: u32) -> Option<String> {
             ));
         }
     }
-    (!has_server).then(|| "the server had no socket open".to_owned())
+    if has_server { None } else { Some("the server had no socket open".to_owned()) }
+}
+
+/// Whether the process with this directory in `/proc` has a socket open.
+fn has_socket(process: &Path) -> bool {
+    let Ok(descriptors) = fs::read_dir(process.join("fd")) else { return false };
+    let mut targets = descriptors.flatten().filter_map(|entry| fs::read_link(entry.path()).ok());
+    targets.any(|target| target.to_string_lossy().starts_with("socket:"))
+}
+
+/// Whether the process with this directory in `/proc` runs a Go program. Go reads the clock without
+/// the C library, even if it has loaded libfaketime.
+fn is_written_in_go(process: &Path) -> bool {
+    let Ok(executable) = fs::File::open(process.join("exe")) else { return false };
+    let mut header = Vec::new();
+    _ = executable.take(HEADER_BYTES).read_to_end(&mut header);
+    header.windows(GO_NOTE.len()).any(|bytes| bytes == GO_NOTE)
 }
 
 #[cfg(target_os = "linux")]
@@ -168,9 +196,13 @@ mod reads {
             let mut reader = Reader::new(&self.0, &mut buffer);
             let mut nodes = HashSet::new();
             while let Ok(event) = reader.next() {
-                nodes.extend(
-                    event.file_name().and_then(|name| name.to_str().ok()?.parse::<usize>().ok()),
-                );
+                // The library is in the same directory, but its name is no number.
+                if let Some(name) = event.file_name()
+                    && let Ok(name) = name.to_str()
+                    && let Ok(node) = name.parse()
+                {
+                    nodes.insert(node);
+                }
             }
             nodes
         }

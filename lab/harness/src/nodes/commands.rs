@@ -1,13 +1,18 @@
-//! The faults that a server file defines: a command that runs on a node, and another that undoes
-//! it.
+//! The faults that a server file defines: a command `run` that starts the fault on a node, and a
+//! command `undo` that ends it. An [`Execution`] tracks both for one node.
 //!
 //! Commands run beside the load. A fault stays active until its commands have ended on all its
 //! nodes, which may be after the time that the schedule gives.
+//!
+//! A failed `run` is recorded as a fault without effect, so that a broken script cannot make a run
+//! pass. A failed `undo` is repeated, because the cluster may need time before it accepts the
+//! command. If `undo` never succeeds, the cluster is still under the fault, and the verdict is
+//! unknown.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
-use std::path::Path;
-use std::process::Stdio;
+use std::path::{Path, PathBuf};
+use std::process::{ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::Context;
@@ -37,14 +42,20 @@ const BROKEN_PIPE_STATUS: i32 = 141;
 /// How much of a command's output is searched for the shell's report of an unknown command.
 const SEARCHED_BYTES: u64 = 1 << 20;
 
+/// How a command has ended. Both texts continue a sentence that starts with the command.
+type CommandResult = Result<&'static str, String>;
+
 /// Makes a script fail at its first step that fails. Otherwise a script whose real step has failed
 /// would count as a fault that took effect.
-fn strict(script: &str) -> String {
+fn strict_script(script: &str) -> String {
     let plain = format!("set -e; {script}");
-    if !script.replace("||", "").contains('|') {
+    let has_pipeline = script.replace("||", "").contains('|');
+    if !has_pipeline {
         return plain;
     }
-    // Debian's `sh` has no `pipefail`. With `xpg_echo`, bash expands backslashes as that `sh` does.
+    // `set -e` sees only the last stage of a pipeline, and Debian's `sh` has no `pipefail`. So the
+    // script runs in bash, if that is installed. The trap acts like `set -e`, but forgives SIGPIPE.
+    // With `xpg_echo`, bash expands backslashes as that `sh` does.
     let trap = format!(
         "trap 'synod_status=$?; [ $synod_status = {BROKEN_PIPE_STATUS} ] || exit $synod_status' ERR"
     );
@@ -54,26 +65,29 @@ fn strict(script: &str) -> String {
     )
 }
 
-/// The shell's report of an unknown command in a log. A script continues after such a command if
-/// it is in a condition or an argument, as in `echo $(mistyped)`.
-fn unknown_command(log: &Path, offset: u64) -> Option<String> {
+/// Finds the shell's report of an unknown command in a log, from the byte `offset` on. A script
+/// continues after such a command if it is in a condition or an argument, as in `echo $(mistyped)`.
+fn find_unknown_command(log: &Path, offset: u64) -> Option<String> {
     let mut file = File::open(log).ok()?;
     file.seek(SeekFrom::Start(offset)).ok()?;
     let mut output = Vec::new();
     file.take(SEARCHED_BYTES).read_to_end(&mut output).ok()?;
-    let is_report = |line: &&str| {
-        let is_from_shell = line
-            .split(':')
-            .next()
-            .is_some_and(|program| program == "sh" || program.ends_with(".sh"));
-        line.ends_with(": command not found") || (is_from_shell && line.ends_with(": not found"))
-    };
-    String::from_utf8_lossy(&output).lines().find(is_report).map(excerpt)
+    let output = String::from_utf8_lossy(&output);
+    output.lines().find(|line| reports_unknown_command(line)).map(excerpt)
+}
+
+/// Whether a line is bash's "command not found", or the "not found" of `sh`. Other programs print
+/// the shorter text too, so it counts only after the name of a shell or a script.
+fn reports_unknown_command(line: &str) -> bool {
+    let program = line.split(':').next().unwrap_or_default();
+    let is_from_shell = program == "sh" || program.ends_with(".sh");
+    line.ends_with(": command not found") || (is_from_shell && line.ends_with(": not found"))
 }
 
 impl<'a> ProgramRun<'a> {
-    /// Starts the `run` command of the fault with this name and number.
-    pub(super) fn start_command(&mut self, name: &str, fault: usize, node: usize) -> Step {
+    /// Starts the `run` command of the fault with this name on a node. `fault_index` is the fault's
+    /// position among the started ones.
+    pub(super) fn start_command(&mut self, name: &str, fault_index: usize, node: usize) -> Step {
         let file = self.program.server.as_ref().expect("only a server file defines commands");
         let commands = &file.faults[name];
         if commands.stop {
@@ -81,7 +95,7 @@ impl<'a> ProgramRun<'a> {
         }
         let progress = self.spawn_command(&commands.run, name, node)?;
         self.executions.push(Execution {
-            fault,
+            fault_index,
             node,
             commands,
             progress,
@@ -92,17 +106,18 @@ impl<'a> ProgramRun<'a> {
         Ok(())
     }
 
-    fn command_log(&self, name: &str, node: usize) -> std::path::PathBuf {
+    fn command_log(&self, name: &str, node: usize) -> PathBuf {
         self.trial.directory.join(format!("node-logs/{}.fault-{name}.log", self.nodes[node].name))
     }
 
+    /// Starts a script of the fault with this name, among the processes of a node's server.
     fn spawn_command(&self, script: &str, name: &str, node: usize) -> anyhow::Result<Progress> {
         let path = self.command_log(name, node);
         let log = File::options().create(true).append(true).open(&path);
         let log = log.with_context(|| format!("cannot write {}", path.display()))?;
         let directory = &self.nodes[node].directory;
         let log_offset = log.metadata()?.len();
-        let script = strict(script);
+        let script = strict_script(script);
         let mut command =
             self.switch.shell_beside(self.servers[node].pid(), &script, self.program, node)?;
         command.env("SYNOD_DATA_DIR", directory).current_dir(directory);
@@ -120,23 +135,16 @@ impl<'a> ProgramRun<'a> {
     pub(super) fn advance_commands(&mut self) -> Step {
         let now = self.now();
         for mut execution in std::mem::take(&mut self.executions) {
-            let fault = &self.nemesis.started[execution.fault];
+            let fault_end = self.nemesis.started[execution.fault_index].report.to;
             match execution.progress {
+                // The execution is dropped, which lets its fault end.
                 Progress::Ending(time) if now >= time => continue,
-                Progress::AwaitsUndo(time) if now >= time.max(fault.report.to) => {
-                    execution.progress = match &execution.commands.undo {
-                        Some(undo) => {
-                            self.spawn_command(undo, fault.kind.name(), execution.node)?
-                        }
-                        None => Progress::Ending(now + EXIT_GRACE),
-                    };
-                    execution
-                        .undo_deadline
-                        .get_or_insert(self.timeout_clock() + self.program.init_timeout);
+                Progress::AwaitsUndo(time) if now >= time.max(fault_end) => {
+                    self.start_undo(&mut execution, now)?;
                 }
                 _ => {
                     if let Some(result) = self.command_result(&mut execution) {
-                        self.command_ended(&mut execution, result);
+                        self.on_command_end(&mut execution, result);
                     }
                 }
             }
@@ -145,86 +153,110 @@ impl<'a> ProgramRun<'a> {
         Ok(())
     }
 
-    /// How a command has ended, if it has. The text continues a sentence that starts with the
-    /// command.
-    fn command_result(
-        &self,
-        execution: &mut Execution<'a>,
-    ) -> Option<Result<&'static str, String>> {
-        match &mut execution.progress {
-            Progress::NotStarted(error) => return Some(Err(format!("could not start: {error}"))),
-            Progress::Killed => {}
-            Progress::Running { process, deadline, log_offset } => match process.exit_status() {
-                Some(status) if matches!(status.code(), Some(0 | BROKEN_PIPE_STATUS)) => {
-                    let name = self.nemesis.started[execution.fault].kind.name();
-                    let log = self.command_log(name, execution.node);
-                    return Some(match unknown_command(&log, *log_offset) {
-                        Some(report) => Err(format!("has an unknown command ({report})")),
-                        None => Ok("succeeded"),
-                    });
-                }
-                Some(status) if status.code() == Some(KILLED_STATUS) => {}
-                Some(status) => return Some(Err(describe_exit(status))),
-                None if self.timeout_clock() < *deadline => return None,
-                None => return Some(Err("did not end within --init-timeout".to_owned())),
-            },
-            Progress::AwaitsUndo(_) | Progress::Ending(_) => return None,
-        }
-        if self.is_held_down(execution.node) {
-            return Some(Err("was killed by another fault".to_owned()));
-        }
-        Some(Ok("ended with the server"))
+    fn fault_kind_of(&self, execution: &Execution<'a>) -> FaultKind {
+        self.nemesis.started[execution.fault_index].kind
     }
 
-    fn command_ended(
-        &mut self,
-        execution: &mut Execution<'a>,
-        result: Result<&'static str, String>,
-    ) {
-        let now = self.now();
-        let node = execution.node;
-        let kind = self.nemesis.started[execution.fault].kind;
-        let command = format!(
-            "`{}` of the fault {} on {}",
-            execution.key(),
-            kind.name(),
-            self.nodes[node].name
-        );
-        let text = match &result {
-            Ok(how) => format!("{command} {how}"),
-            Err(how) => {
-                let log = self.command_log(kind.name(), node);
-                format!(
-                    "{command} {how}; the last line of {}: {}",
-                    log.display(),
-                    excerpt(&log_tail(&log, 1))
-                )
-            }
+    /// Starts or repeats `undo`. A fault without that command only has to end.
+    fn start_undo(&self, execution: &mut Execution<'a>, now: Duration) -> Step {
+        let name = self.fault_kind_of(execution).name();
+        execution.progress = match &execution.commands.undo {
+            Some(undo) => self.spawn_command(undo, name, execution.node)?,
+            None => Progress::Ending(now + EXIT_GRACE),
         };
-        self.events.mark(Kind::Fault, Some(node), now, &text);
-        let Some(undo_deadline) = execution.undo_deadline else {
-            match result {
-                Ok(how) => {
-                    self.nemesis.started[execution.fault].report.effect =
-                        Some(format!("its command {how}"))
+        execution.undo_deadline.get_or_insert(self.timeout_clock() + self.program.init_timeout);
+        Ok(())
+    }
+
+    /// How the present command has ended; `None` if it still runs, or if there is none.
+    fn command_result(&self, execution: &mut Execution<'a>) -> Option<CommandResult> {
+        match &mut execution.progress {
+            Progress::NotStarted(error) => Some(Err(format!("could not start: {error}"))),
+            Progress::Killed => Some(self.result_of_kill(execution.node)),
+            Progress::Running { process, deadline, log_offset } => match process.exit_status() {
+                Some(status) => {
+                    let log_offset = *log_offset;
+                    Some(self.result_of_exit(execution, status, log_offset))
                 }
+                None if self.timeout_clock() < *deadline => None,
+                None => Some(Err("did not end within --init-timeout".to_owned())),
+            },
+            Progress::AwaitsUndo(_) | Progress::Ending(_) => None,
+        }
+    }
+
+    /// Judges a command by its exit status, and by its output from the byte `log_offset` on.
+    fn result_of_exit(
+        &self,
+        execution: &Execution<'a>,
+        status: ExitStatus,
+        log_offset: u64,
+    ) -> CommandResult {
+        match status.code() {
+            Some(0 | BROKEN_PIPE_STATUS) => {
+                let log = self.command_log(self.fault_kind_of(execution).name(), execution.node);
+                match find_unknown_command(&log, log_offset) {
+                    Some(report) => Err(format!("has an unknown command ({report})")),
+                    None => Ok("succeeded"),
+                }
+            }
+            Some(KILLED_STATUS) => self.result_of_kill(execution.node),
+            _ => Err(describe_exit(status)),
+        }
+    }
+
+    /// Judges a command that was killed. A command that stops its server dies with that server, and
+    /// has done its job. A command that a built-in fault has killed may not have.
+    fn result_of_kill(&self, node: usize) -> CommandResult {
+        if self.is_held_down(node) {
+            return Err("was killed by another fault".to_owned());
+        }
+        Ok("ended with the server")
+    }
+
+    /// Reports the end of a command, and decides what follows it.
+    fn on_command_end(&mut self, execution: &mut Execution<'a>, result: CommandResult) {
+        let now = self.now();
+        let text = self.describe_command_end(execution, &result);
+        self.events.mark(Kind::Fault, Some(execution.node), now, &text);
+
+        let Some(undo_deadline) = execution.undo_deadline else {
+            // The command was `run`. Even if it has failed, its first steps may need `undo`.
+            let fault = &mut self.nemesis.started[execution.fault_index];
+            match result {
+                Ok(how) => fault.report.effect = Some(format!("its command {how}")),
                 Err(_) => {
                     execution.has_run_failed = true;
-                    self.nemesis.misses.push((kind, text));
+                    self.nemesis.misses.push((fault.kind, text));
                 }
             }
             execution.progress = Progress::AwaitsUndo(now);
             return;
         };
-        execution.progress = Progress::Ending(now + EXIT_GRACE);
-        // After a failed `run` there may be nothing to undo.
+
+        // The command was `undo`. After a failed `run` there may be nothing to undo.
         if result.is_ok() || execution.has_run_failed {
-            return;
-        }
-        if self.timeout_clock() < undo_deadline {
+            execution.progress = Progress::Ending(now + EXIT_GRACE);
+        } else if self.timeout_clock() < undo_deadline {
             execution.progress = Progress::AwaitsUndo(now + UNDO_INTERVAL);
         } else {
+            execution.progress = Progress::Ending(now + EXIT_GRACE);
             self.nemesis.failed_undos.push(text);
+        }
+    }
+
+    /// A sentence such as "`run` of the fault upgrade on n1 succeeded". A failure quotes the log.
+    fn describe_command_end(&self, execution: &Execution<'a>, result: &CommandResult) -> String {
+        let name = self.fault_kind_of(execution).name();
+        let node_name = &self.nodes[execution.node].name;
+        let command = format!("`{}` of the fault {name} on {node_name}", execution.key());
+        match result {
+            Ok(how) => format!("{command} {how}"),
+            Err(how) => {
+                let log = self.command_log(name, execution.node);
+                let last_line = excerpt(&log_tail(&log, 1));
+                format!("{command} {how}; the last line of {}: {last_line}", log.display())
+            }
         }
     }
 
@@ -234,13 +266,14 @@ impl<'a> ProgramRun<'a> {
             if let Progress::Running { process, .. } = &mut execution.progress
                 && process.exit_status().is_none()
             {
+                // Dropping the process kills it.
                 execution.progress = Progress::Killed;
             }
         }
     }
 
-    /// Whether a command may have stopped the server of a node. The server then stays down until
-    /// that fault ends.
+    /// Keeps a server that has exited down until the faults with commands on its node have ended.
+    /// Returns whether there is such a fault, whose command may have stopped the server on purpose.
     pub(super) fn excuse_exit_by_command(&mut self, node: usize) -> bool {
         let mut is_excused = false;
         for execution in self.executions.iter_mut().filter(|execution| execution.node == node) {
@@ -250,6 +283,7 @@ impl<'a> ProgramRun<'a> {
         is_excused
     }
 
+    /// Whether the commands of a fault keep this node's server down.
     pub(super) fn is_held_by_command(&self, node: usize) -> bool {
         self.executions.iter().any(|execution| execution.node == node && execution.holds_server)
     }
@@ -257,6 +291,6 @@ impl<'a> ProgramRun<'a> {
     /// Whether the commands of an earlier fault of this kind have not ended. Scripts do not expect
     /// to run twice at once.
     pub(super) fn is_command_active(&self, kind: FaultKind) -> bool {
-        self.executions.iter().any(|execution| self.nemesis.started[execution.fault].kind == kind)
+        self.executions.iter().any(|execution| self.fault_kind_of(execution) == kind)
     }
 }

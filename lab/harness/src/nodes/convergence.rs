@@ -1,5 +1,18 @@
 //! Tells a late replica from one that has lost data: before the final reads, servers are read until
 //! they agree.
+//!
+//! This applies to sets and counters, whose replicas must all return the same value in the end. An
+//! asynchronous standby, for example, may need many seconds to catch up after a partition. A final
+//! read during that time would accuse it of losing writes.
+//!
+//! | the replicas | consequence |
+//! |---|---|
+//! | agree in time | the final reads decide |
+//! | still differ, and one has changed lately | a violation is reported as unknown |
+//! | still differ, and none has changed lately | the final reads decide: replication is stuck |
+//!
+//! "Lately" is the last third of the wait. A larger share would excuse more replicas that are
+//! stuck, and a smaller one would accuse more that catch up in bursts.
 
 use std::time::Duration;
 
@@ -15,8 +28,20 @@ const CONVERGENCE_TIME: Duration = Duration::from_secs(30);
 /// The wait between two comparisons of the replicas.
 const COMPARISON_INTERVAL: Duration = Duration::from_millis(500);
 
+/// The result of one replica's read.
+struct ReplicaRead {
+    node: usize,
+    /// `None` if the read has failed, or the node was not ready for it.
+    value: Option<Value>,
+}
+
+/// Whether all replicas have answered, and with the same value.
+fn all_agree(reads: &[ReplicaRead]) -> bool {
+    reads.iter().all(|read| read.value.is_some() && read.value == reads[0].value)
+}
+
 impl ProgramRun<'_> {
-    /// How much longer than `--recovery-time` replicas may lag.
+    /// How much longer than `--recovery-time` replicas may lag. It is zero without several servers.
     pub(super) fn convergence_time(&self) -> Duration {
         if self.servers.len() < 2 {
             return Duration::ZERO;
@@ -35,11 +60,12 @@ impl ProgramRun<'_> {
         let deadline = self.deadline_after(self.convergence_time());
         let start = self.now();
         let mut previous: Vec<Option<Value>> = vec![None; self.nodes.len()];
+        // The node whose value has changed most recently, and when.
         let mut last_change = None;
         for round in 0.. {
-            let answers = self.read_replicas()?;
+            let reads = self.read_replicas()?;
             let waited = (self.now() - start).as_secs_f64();
-            if answers.iter().all(|(_, answer)| answer.is_some() && *answer == answers[0].1) {
+            if all_agree(&reads) {
                 if round > 0 {
                     self.warnings.push(format!(
                         "a replica was late: the replicas agreed only {waited:.1} s after --recovery-time"
@@ -47,12 +73,12 @@ impl ProgramRun<'_> {
                 }
                 return Ok(());
             }
-            for (node, answer) in answers {
-                let Some(answer) = answer else { continue };
-                if previous[node].as_ref().is_some_and(|before| *before != answer) {
+            for ReplicaRead { node, value } in reads {
+                let Some(value) = value else { continue };
+                if previous[node].as_ref().is_some_and(|before| *before != value) {
                     last_change = Some((node, self.now()));
                 }
-                previous[node] = Some(answer);
+                previous[node] = Some(value);
             }
             if self.has_passed(deadline) {
                 let note = format!(
@@ -64,35 +90,35 @@ impl ProgramRun<'_> {
             }
             self.wait(COMPARISON_INTERVAL)?;
         }
-        if let Some((node, time)) = last_change
-            && self.now() - time <= (self.now() - start) / 3
-        {
+        let Some((node, changed_at)) = last_change else { return Ok(()) };
+        let has_changed_lately = self.now() - changed_at <= (self.now() - start) / 3;
+        if has_changed_lately {
             self.catching_up = Some(node);
         }
         Ok(())
     }
 
-    /// Reads each node that is still part of the run. The answer of a node is `None` if its read
-    /// has failed.
-    fn read_replicas(&mut self) -> Step<Vec<(usize, Option<Value>)>> {
+    /// Reads each node that is still part of the run. A node's own client has the same position as
+    /// the node.
+    fn read_replicas(&mut self) -> Step<Vec<ReplicaRead>> {
         self.settle()?;
         for node in 0..self.nodes.len() {
             self.clients.all[node].answer = None;
             if self.nodes[node].stage == Stage::Ready
                 && let Some(read) = self.program.workload.comparable_read()
             {
-                self.request(node, read)?;
+                self.send_request(node, read)?;
             }
         }
         self.settle()?;
-        let mut answers = Vec::new();
+        let mut reads = Vec::new();
         for node in 0..self.nodes.len() {
-            // The final reads must not repeat this read.
+            // The final reads repeat a client's failed request, and must not repeat this read.
             self.clients.all[node].failed = None;
             if !self.is_abandoned(node) {
-                answers.push((node, self.clients.all[node].answer.take()));
+                reads.push(ReplicaRead { node, value: self.clients.all[node].answer.take() });
             }
         }
-        Ok(answers)
+        Ok(reads)
     }
 }

@@ -1,10 +1,16 @@
 //! The faults of the nodes' disks: power loss, slow syncs, I/O errors, a full disk, and lost or
-//! damaged files. It also tells what these faults have exercised, because a fault that reaches no
-//! data proves nothing.
+//! damaged files. [`synod_rig::disk`] simulates a disk; this file decides when and how it fails.
+//!
+//! A power loss shows a bug only if it finds unsynced data, so it can be *armed*: it then waits for
+//! a sync in progress (the aim `mid-write`), or for an acknowledgement (the aim `ack`).
+//!
+//! The aim `ack` looks for a mistake in group commits. A server starts a sync for write A, appends
+//! write B during that sync, and then acknowledges both, although the sync covers only A. To catch
+//! that, syncs are slowed, so that a B arrives. After the first acknowledgement the next sync is
+//! held back, and the power fails when B has had the time to be acknowledged too.
+//!
+//! A `fault_index` is a fault's position among the started ones.
 
-use std::collections::BTreeSet;
-use std::fmt;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Context;
@@ -16,11 +22,11 @@ use super::nemesis::ArmedFault;
 use super::node::Stage;
 use super::run::{Phase, ProgramRun, Step};
 use crate::events::Kind;
-use crate::outcome::{TrialVerdict, Validity, counted};
 use crate::schedule::{Aim, FaultKind};
 
-/// The range of the time that a `slow-disk` fault adds to each sync.
-const SLOW_SYNC: (Duration, Duration) = (Duration::from_millis(100), Duration::from_secs(2));
+/// The shortest and the longest time that a `slow-disk` fault adds to each sync.
+const SHORTEST_SLOW_SYNC: Duration = Duration::from_millis(100);
+const LONGEST_SLOW_SYNC: Duration = Duration::from_secs(2);
 
 /// While a power loss waits for a sync, syncs take long enough to be hit.
 const AWAITED_SYNC: Duration = Duration::from_millis(200);
@@ -32,50 +38,25 @@ const SYNC_BEFORE_ACK: Duration = Duration::from_millis(50);
 /// How long a power loss lets further acknowledgements follow the first, while no sync completes.
 const ACK_WINDOW: Duration = Duration::from_millis(80);
 
+/// How long a power loss still waits for an acknowledgement after all clients have started.
+const WAIT_AFTER_CLIENTS_START: Duration = Duration::from_secs(1);
+
 /// What the syncs and writes of a `disk-error` fault do. Each entry is equally likely.
 const FAILURES: [Failing; 4] =
     [Failing::EveryOtherSync, Failing::EveryOtherSync, Failing::Syncs, Failing::SyncsAndWrites];
 
-const REACH: &str = "disk faults reach only a node's directory ($SYNOD_DATA_DIR)";
-
-/// What the disk faults of a run have tested.
-#[derive(Clone, Copy, Debug, Default, serde::Serialize)]
-pub(super) struct DiskExercise {
-    pub(super) faults: u64,
-    /// The faults that delayed or failed a call, or hit a node that had stored data.
-    pub(super) faults_reached: u64,
-    /// The bytes that were not durable when power failed.
-    pub(super) unsynced_bytes: u64,
-    pub(super) lost_writes: u64,
-    pub(super) failed_calls: u64,
-}
-
-impl fmt::Display for DiskExercise {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(
-            f,
-            "{} of {} reached data",
-            self.faults_reached,
-            counted(self.faults, "disk fault")
-        )?;
-        write!(f, ", with {} at risk", counted(self.unsynced_bytes, "unsynced byte"))?;
-        if self.failed_calls > 0 {
-            write!(f, " and {}", counted(self.failed_calls, "failed call"))?;
-        }
-        Ok(())
-    }
-}
-
-/// The space that a full disk has left. With some room, the error comes in the middle of the
-/// program's work.
+/// The space that a full disk has left: nothing, or a power of two up to 512 bytes. With some room,
+/// the error comes in the middle of the program's work.
 fn draw_free_bytes(rng: &mut Rng) -> u64 {
     if rng.chance(0.5) { 0 } else { 1 << rng.below(10) }
 }
 
+/// Whether this is a power loss that waits for a sync in progress.
 fn awaits_sync(armed: &ArmedFault) -> bool {
     armed.fault.kind == FaultKind::Power && armed.fault.aim == Aim::MidWrite
 }
 
+/// Whether this is a power loss that waits for an acknowledgement.
 fn awaits_ack(armed: &ArmedFault) -> bool {
     armed.fault.kind == FaultKind::Power && armed.fault.aim == Aim::Ack
 }
@@ -85,86 +66,125 @@ impl ProgramRun<'_> {
     ///
     /// A group commit acknowledges several writes at once, and the first one is the most likely to
     /// be durable. So a power loss waits for the others, if there are any.
-    pub(super) fn acknowledged(&mut self, node: usize) -> Step {
-        // Without the other clients there would be no group.
+    pub(super) fn on_acknowledgement(&mut self, node: usize) -> Step {
+        // Power losses skip this acknowledgement if one is due already, or if clients are still
+        // starting: without those clients there would be no group.
         if self.nodes[node].power_due.is_some() || self.awaits_extra_clients() {
-            return self.strike(&Aim::Ack, node, |armed| !awaits_ack(armed));
+            return self.trigger_fault(&Aim::Ack, node, |armed| !awaits_ack(armed));
         }
-        let clients = self.clients.all.iter().filter(|client| client.node == node);
-        let has_updates = clients
-            .filter_map(|client| client.pending.as_ref())
-            .any(|pending| pending.request.is_update);
-        if has_updates && !self.servers.is_empty() && self.nemesis.armed.iter().any(awaits_ack) {
+        let has_more_updates = self
+            .clients
+            .all
+            .iter()
+            .any(|client| client.node == node && client.has_pending_update());
+        if has_more_updates && self.is_server_power_loss_awaiting_ack() {
             self.nodes[node].power_due = Some(self.now() + ACK_WINDOW);
             return self.update_disks();
         }
-        self.strike(&Aim::Ack, node, |_| true)
+        self.trigger_fault(&Aim::Ack, node, |_| true)
+    }
+
+    fn is_server_power_loss_awaiting_ack(&self) -> bool {
+        !self.servers.is_empty() && self.nemesis.armed.iter().any(awaits_ack)
     }
 
     /// Starts the power losses whose [`ACK_WINDOW`] has passed.
     pub(super) fn cut_power_after_acks(&mut self, now: Duration) -> Step {
-        let is_starting = self.awaits_extra_clients();
+        // An armed fault starts anyway at its deadline. That must not happen while it is being held
+        // back on purpose.
+        let are_clients_starting = self.awaits_extra_clients();
         for armed in self.nemesis.armed.iter_mut().filter(|armed| awaits_ack(armed)) {
-            if is_starting {
-                armed.latest = armed.latest.max(now + Duration::from_secs(1));
+            if are_clients_starting {
+                armed.deadline = armed.deadline.max(now + WAIT_AFTER_CLIENTS_START);
             } else if self.nodes.iter().any(|node| node.power_due.is_some()) {
-                armed.latest = armed.latest.max(now + ACK_WINDOW);
+                armed.deadline = armed.deadline.max(now + ACK_WINDOW);
             }
         }
         for node in 0..self.nodes.len() {
-            if self.nodes[node].power_due.take_if(|due| *due <= now).is_some() {
-                self.strike(&Aim::Ack, node, awaits_ack)?;
+            if self.nodes[node].power_due.is_some_and(|due| due <= now) {
+                self.nodes[node].power_due = None;
+                self.trigger_fault(&Aim::Ack, node, awaits_ack)?;
             }
         }
         Ok(())
     }
 
+    /// The calls that a node's disk has seen. All counts are 0 in a run without disk faults.
     pub(super) fn disk_activity(&self, node: usize) -> Activity {
         self.nodes[node].disk.as_ref().map(Disk::activity).unwrap_or_default()
     }
 
     /// Gives each disk the condition that the present faults demand, and counts the calls that they
-    /// affect.
+    /// affect. Starts a power loss that waits for a sync, if its target is syncing.
     pub(super) fn update_disks(&mut self) -> Step {
-        let awaited = self.busiest().filter(|_| self.nemesis.armed.iter().any(awaits_sync));
-        for (number, node) in self.nodes.iter_mut().enumerate() {
-            let Some(disk) = &node.disk else { continue };
-            let before = std::mem::replace(&mut node.disk_activity, disk.activity());
-            let serves = self
-                .servers
-                .get(number)
-                .map_or(node.stage == Stage::Ready, |server| server.has_served);
-            let is_under_load = self.phase != Phase::Startup && serves;
-            let mut condition = Condition { is_under_load, ..Condition::default() };
-            if let Some(slow) = self.nemesis.holding(FaultKind::SlowDisk, number) {
-                let fault = &mut self.nemesis.started[slow];
-                condition.sync_delay = fault.rng.clone().span(SLOW_SYNC.0, SLOW_SYNC.1);
-                fault.disk_calls += node.disk_activity.syncs - before.syncs;
-            } else if awaited == Some(number) {
-                condition.sync_delay = AWAITED_SYNC;
-            } else if !self.servers.is_empty() && self.nemesis.armed.iter().any(awaits_ack) {
-                condition.sync_delay = SYNC_BEFORE_ACK;
-            }
-            if node.power_due.is_some() {
-                condition.sync_delay += SLOW_SYNC.1;
-            }
-            if let Some(failing) = self.nemesis.holding(FaultKind::DiskError, number) {
-                let fault = &mut self.nemesis.started[failing];
-                condition.failing =
-                    FAILURES[fault.rng.clone().below(FAILURES.len() as u64) as usize];
-                fault.disk_calls += node.disk_activity.errors - before.errors;
-            }
-            if let Some(full) = self.nemesis.holding(FaultKind::DiskFull, number) {
-                let fault = &mut self.nemesis.started[full];
-                condition.free_bytes = Some(draw_free_bytes(&mut fault.rng.clone()));
-                fault.disk_calls += node.disk_activity.errors - before.errors;
-            }
-            disk.set_condition(condition);
+        let is_sync_awaited = self.nemesis.armed.iter().any(awaits_sync);
+        let sync_target = if is_sync_awaited { self.busiest() } else { None };
+        for node in 0..self.nodes.len() {
+            let Some(disk) = &self.nodes[node].disk else { continue };
+            let activity = disk.activity();
+            self.count_affected_calls(node, &activity);
+            self.nodes[node].counted_activity = activity;
+            self.disk_of(node).set_condition(self.disk_condition(node, sync_target));
         }
-        match awaited.filter(|&node| self.nodes[node].disk_activity.syncing > 0) {
-            Some(node) => self.strike(&Aim::MidWrite, node, awaits_sync),
-            None => Ok(()),
+        if let Some(node) = sync_target
+            && self.nodes[node].counted_activity.syncing > 0
+        {
+            self.trigger_fault(&Aim::MidWrite, node, awaits_sync)?;
         }
+        Ok(())
+    }
+
+    pub(super) fn disk_of(&self, node: usize) -> &Disk {
+        self.nodes[node].disk.as_ref().expect("a run with disk faults has disks")
+    }
+
+    /// Credits the active faults of a node with its syncs and errors since the last count.
+    fn count_affected_calls(&mut self, node: usize, activity: &Activity) {
+        let before = &self.nodes[node].counted_activity;
+        if let Some(fault_index) = self.nemesis.active_fault(FaultKind::SlowDisk, node) {
+            self.nemesis.started[fault_index].disk_calls += activity.syncs - before.syncs;
+        }
+        for kind in [FaultKind::DiskError, FaultKind::DiskFull] {
+            if let Some(fault_index) = self.nemesis.active_fault(kind, node) {
+                self.nemesis.started[fault_index].disk_calls += activity.errors - before.errors;
+            }
+        }
+    }
+
+    /// How a node's disk must behave now. `sync_target` is the node whose sync a power loss awaits.
+    fn disk_condition(&self, node: usize, sync_target: Option<usize>) -> Condition {
+        let is_serving = match self.servers.get(node) {
+            Some(server) => server.has_served,
+            None => self.nodes[node].stage == Stage::Ready,
+        };
+        let is_under_load = self.phase != Phase::Startup && is_serving;
+        let mut condition = Condition { is_under_load, ..Condition::default() };
+
+        if let Some(mut rng) = self.rng_of_active_fault(FaultKind::SlowDisk, node) {
+            condition.sync_delay = rng.span(SHORTEST_SLOW_SYNC, LONGEST_SLOW_SYNC);
+        } else if sync_target == Some(node) {
+            condition.sync_delay = AWAITED_SYNC;
+        } else if self.is_server_power_loss_awaiting_ack() {
+            condition.sync_delay = SYNC_BEFORE_ACK;
+        }
+        // A sync that completes before the power fails would hide an early acknowledgement.
+        if self.nodes[node].power_due.is_some() {
+            condition.sync_delay += LONGEST_SLOW_SYNC;
+        }
+        if let Some(mut rng) = self.rng_of_active_fault(FaultKind::DiskError, node) {
+            condition.failing = FAILURES[rng.below(FAILURES.len() as u64) as usize];
+        }
+        if let Some(mut rng) = self.rng_of_active_fault(FaultKind::DiskFull, node) {
+            condition.free_bytes = Some(draw_free_bytes(&mut rng));
+        }
+        condition
+    }
+
+    /// A copy of the generator of a node's active fault. Each copy draws the same values, so the
+    /// fault keeps its delay or its kind of error while it lasts.
+    fn rng_of_active_fault(&self, kind: FaultKind, node: usize) -> Option<Rng> {
+        let fault_index = self.nemesis.active_fault(kind, node)?;
+        Some(self.nemesis.started[fault_index].rng.clone())
     }
 
     /// Whether a node has got an I/O error since it last lost power. To exit is then a correct
@@ -173,19 +193,19 @@ impl ProgramRun<'_> {
         self.disk_activity(node).errors > self.nodes[node].errors_at_boot
     }
 
-    /// Kills a node and rolls back its unsynced changes, as an effect of the fault with this
-    /// number.
-    pub(super) fn cut_power(&mut self, node: usize, number: usize) -> Step {
-        self.nemesis.started[number].requests += self.kill_node(node)?;
+    /// Kills a node and rolls back its unsynced changes, as an effect of this fault.
+    pub(super) fn cut_power(&mut self, node: usize, fault_index: usize) -> Step {
+        self.kill_node_by_fault(node, fault_index)?;
         let activity = self.disk_activity(node);
         self.nodes[node].errors_at_boot = activity.errors;
         self.switch.machines.reboot(node)?;
         let now = self.now();
-        let fault = &mut self.nemesis.started[number];
+        let fault = &mut self.nemesis.started[fault_index];
         let disk = self.nodes[node].disk.as_ref().expect("a run with disk faults has disks");
         let loss = disk.lose_power(&mut fault.rng);
         let loss = loss
             .with_context(|| format!("cannot roll back the files of {}", self.nodes[node].name))?;
+        // Killing a node takes time, and the report must not end the fault before its effect.
         fault.report.to = fault.report.to.max(now);
         fault.loss.writes += loss.writes;
         fault.loss.names += loss.names;
@@ -193,119 +213,52 @@ impl ProgramRun<'_> {
         // During the first start, the files that the server sets up are what the fault tests.
         let has_files = activity.writes > 0 || loss.names > 0;
         fault.loss.had_data |= loss.had_data || (self.phase == Phase::Startup && has_files);
-        loss.details.iter().for_each(|line| self.events.mark(Kind::Fault, Some(node), now, line));
+        for line in &loss.details {
+            self.events.mark(Kind::Fault, Some(node), now, line);
+        }
         Ok(())
     }
 
     /// Empties the directory and the temporary directories of a node that is down. Returns the
-    /// number of entries.
+    /// number of entries that it has removed from the directory.
     pub(super) fn erase_files(&mut self, node: usize) -> anyhow::Result<u64> {
         self.switch.machines.reboot(node)?;
         let node = &self.nodes[node];
-        let failure = || format!("cannot empty the directory of {}", node.name);
         // No later power loss must bring a file back.
-        node.disk.iter().for_each(Disk::sync);
-        empty_directory(&node.directory, &[]).with_context(failure)
+        if let Some(disk) = &node.disk {
+            disk.sync();
+        }
+        empty_directory(&node.directory, &[])
+            .with_context(|| format!("cannot empty the directory of {}", node.name))
     }
 
-    /// Kills a node and empties its directory, as an effect of the fault with this number.
-    pub(super) fn wipe_node(&mut self, node: usize, number: usize) -> Step {
-        self.nemesis.started[number].requests += self.kill_node(node)?;
-        self.nemesis.started[number].disk_calls += self.erase_files(node)?;
+    /// Kills a node and empties its directory, as an effect of this fault.
+    pub(super) fn wipe_node(&mut self, node: usize, fault_index: usize) -> Step {
+        self.kill_node_by_fault(node, fault_index)?;
+        let removed = self.erase_files(node)?;
+        let fault = &mut self.nemesis.started[fault_index];
+        fault.disk_calls += removed;
+        if fault.disk_calls > 0 {
+            fault.report.effect = Some("emptied its directory".to_owned());
+        }
         Ok(())
     }
 
-    /// Kills a node and damages one of its files, as an effect of the fault with this number.
-    /// Returns the damage.
-    pub(super) fn corrupt_node(&mut self, node: usize, number: usize) -> Step<Option<String>> {
-        self.nemesis.started[number].requests += self.kill_node(node)?;
+    /// Kills a node and damages one of its files, as an effect of this fault. If no file holds
+    /// data, the fault has no effect.
+    pub(super) fn corrupt_node(&mut self, node: usize, fault_index: usize) -> Step {
+        self.kill_node_by_fault(node, fault_index)?;
         let now = self.now();
-        let fault = &mut self.nemesis.started[number];
+        let fault = &mut self.nemesis.started[fault_index];
         let disk = self.nodes[node].disk.as_ref().expect("a run with disk faults has disks");
         let damage = disk.corrupt(&mut fault.rng);
         let damage =
             damage.with_context(|| format!("cannot damage a file of {}", self.nodes[node].name))?;
-        if let Some(damage) = &damage {
+        if let Some(damage) = damage {
             fault.disk_calls += 1;
-            self.events.mark(Kind::Fault, Some(node), now, damage);
+            self.events.mark(Kind::Fault, Some(node), now, &damage);
+            fault.report.effect = Some(damage);
         }
-        Ok(damage)
+        Ok(())
     }
-
-    fn disk_activities(&self) -> Vec<Activity> {
-        self.nodes.iter().filter_map(|node| node.disk.as_ref()).map(Disk::activity).collect()
-    }
-
-    /// What the disk faults have tested; `None` if none has started.
-    pub(super) fn disk_exercise(&self) -> Option<DiskExercise> {
-        let mut exercise = DiskExercise::default();
-        for fault in self.nemesis.started.iter().filter(|fault| fault.kind.is_of_disk()) {
-            exercise.faults += 1;
-            exercise.faults_reached += u64::from(fault.disk_calls > 0 || fault.loss.had_data);
-            exercise.unsynced_bytes += fault.loss.unsynced_bytes;
-            exercise.lost_writes += fault.loss.writes;
-        }
-        exercise.failed_calls = self.disk_activities().iter().map(|activity| activity.errors).sum();
-        (exercise.faults > 0).then_some(exercise)
-    }
-
-    /// Everything that kept the disk faults from doing all their work.
-    pub(super) fn disk_warnings(&self) -> Vec<String> {
-        let activities = self.disk_activities();
-        let mut warnings =
-            Vec::from_iter(misplaced_data(&activities).or_else(|| outside_files(&activities)));
-        let reasons: BTreeSet<&String> =
-            activities.iter().flat_map(|activity| &activity.untracked).collect();
-        for reason in reasons {
-            warnings.push(format!("some unsynced changes were treated as synced: {reason}"));
-        }
-        warnings
-    }
-
-    /// Why the disk faults of a run prove nothing, if that is so.
-    pub(super) fn disk_objection(&self) -> Option<TrialVerdict> {
-        let exercise = self.disk_exercise()?;
-        let activities = self.disk_activities();
-        if let Some(reason) = misplaced_data(&activities) {
-            // Only a Maelstrom node can do without files, by using services.
-            let needs_files = !self.servers.is_empty() || outside_files(&activities).is_some();
-            return needs_files.then(|| TrialVerdict::new(Validity::Unknown, reason));
-        }
-        let reason = "no disk fault reached the data: none delayed or failed a call, or came after a write; \
-                      use a longer --time-limit, a higher --rate, or the fault power";
-        (exercise.faults_reached == 0).then(|| TrialVerdict::new(Validity::Unknown, reason))
-    }
-}
-
-/// Names the files outside their directories that the nodes have written.
-fn outside_files(activities: &[Activity]) -> Option<String> {
-    let files: BTreeSet<&PathBuf> =
-        activities.iter().flat_map(|activity| &activity.outside).collect();
-    let mut names: Vec<String> =
-        files.iter().take(3).map(|file| file.display().to_string()).collect();
-    if files.len() > names.len() {
-        names.push("others".to_owned());
-    }
-    (!names.is_empty()).then(|| format!("{REACH}, but a node wrote to {}", names.join(", ")))
-}
-
-/// Says so if the nodes seem to keep no data in their directories. What a node writes while it
-/// starts may be settings, and what it never syncs may be a log.
-fn misplaced_data(activities: &[Activity]) -> Option<String> {
-    let usages = || activities.iter().map(|activity| activity.under_load);
-    let has_written = usages().any(|usage| usage.writes > 0);
-    let has_synced = usages().any(|usage| usage.syncs > 0);
-    let has_written_outside = usages().any(|usage| usage.outside_writes > 0);
-    if activities.is_empty() || has_synced || (has_written && !has_written_outside) {
-        return None;
-    }
-    let missing = if has_written { "synced a file" } else { "wrote" };
-    Some(match outside_files(activities) {
-        Some(outside) => {
-            format!(
-                "{outside}, and none {missing} in its directory during the load; store the data there"
-            )
-        }
-        None => format!("{REACH}, and no node wrote there during the load; store the data there"),
-    })
 }

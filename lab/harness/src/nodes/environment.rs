@@ -1,10 +1,16 @@
 //! Finds the environment variables that shape a run, so that its replay command can set them.
+//!
+//! Nothing tells which variables a process reads, so this is a guess. A variable counts if it is
+//! set, and if its name is a word in a command of the server file or in a script that the test
+//! seems to run. With `start: ./start.sh`, a `$CACHE_SIZE` in that script is found. A variable that
+//! only a compiled program reads is not.
 
 use std::collections::BTreeSet;
 use std::io::Read;
 use std::path::{Path, PathBuf};
 
 use super::program::Program;
+use super::server_file::ServerFile;
 
 /// How much of a script `synod test` searches for the names of environment variables.
 const SCRIPT_BYTES_MAX: u64 = 1 << 20;
@@ -18,39 +24,44 @@ impl Program {
     /// scripts mention.
     pub(super) fn mentioned_variables(&self) -> Vec<String> {
         let mut texts = Vec::new();
+        // Any word may name a script. Those that do not are skipped when the files are read.
         let mut scripts: BTreeSet<PathBuf> = self.arguments.iter().map(PathBuf::from).collect();
         scripts.insert(self.path.clone());
         if let Some(file) = &self.server {
             for command in file.commands() {
                 texts.push(command.to_owned());
-                for word in
-                    command.split(|letter: char| letter.is_whitespace() || ";&|()".contains(letter))
-                {
-                    let path =
-                        word.replace(['"', '\''], "").replace("${HERE}/", "").replace("$HERE/", "");
-                    scripts.insert(file.directory.join(path));
-                }
+                scripts.extend(words_as_paths(command, file));
             }
         }
         texts.extend(scripts.iter().filter_map(|path| read_script(path)));
+
         let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
         let words: BTreeSet<&str> =
             texts.iter().flat_map(|text| text.split(is_separator)).collect();
-        let mut names = Vec::new();
-        for word in words {
-            let is_name = word.starts_with(|letter: char| letter.is_ascii_alphabetic());
-            if is_name && !AMBIENT.split(' ').any(|name| name == word) && is_setting(word) {
-                names.push(word.to_owned());
-            }
-        }
-        names
+        words.into_iter().filter(|word| is_setting(word)).map(str::to_owned).collect()
     }
 }
 
-/// Whether a variable is set and may configure a server. The names of proxies are removed from its
-/// environment.
-fn is_setting(name: &str) -> bool {
-    std::env::var_os(name).is_some() && !name.to_ascii_lowercase().ends_with("_proxy")
+/// Each word of a shell command, as a path from the directory of the server file, which is `$HERE`.
+fn words_as_paths(command: &str, file: &ServerFile) -> Vec<PathBuf> {
+    let is_separator = |letter: char| letter.is_whitespace() || ";&|()".contains(letter);
+    let mut paths = Vec::new();
+    for word in command.split(is_separator) {
+        let unquoted = word.replace(['"', '\''], "");
+        let relative = unquoted.replace("${HERE}/", "").replace("$HERE/", "");
+        paths.push(file.directory.join(relative));
+    }
+    paths
+}
+
+/// Whether a word names a variable that is set, and that may configure a server.
+fn is_setting(word: &str) -> bool {
+    let is_name = word.starts_with(|letter: char| letter.is_ascii_alphabetic());
+    if !is_name || AMBIENT.split(' ').any(|name| name == word) {
+        return false;
+    }
+    // The variables that name a proxy are removed from a server's environment.
+    std::env::var_os(word).is_some() && !word.to_ascii_lowercase().ends_with("_proxy")
 }
 
 /// The text of a file; `None` if there is no such file, or if it is a compiled program.
@@ -58,7 +69,12 @@ fn read_script(path: &Path) -> Option<String> {
     if !path.is_file() {
         return None;
     }
+    let file = std::fs::File::open(path).ok()?;
     let mut bytes = Vec::new();
-    std::fs::File::open(path).ok()?.take(SCRIPT_BYTES_MAX).read_to_end(&mut bytes).ok()?;
-    (!bytes.contains(&0)).then(|| String::from_utf8_lossy(&bytes).into_owned())
+    file.take(SCRIPT_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    let is_binary = bytes.contains(&0);
+    if is_binary {
+        return None;
+    }
+    Some(String::from_utf8_lossy(&bytes).into_owned())
 }

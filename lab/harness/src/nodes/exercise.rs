@@ -1,5 +1,9 @@
-//! Measures what a run with servers has exercised. A history without concurrency satisfies every
-//! isolation level, and so shows nothing.
+//! Measures what a run with servers has *exercised*, that is, really put to the test. A history
+//! without concurrency satisfies every isolation level, and so shows nothing.
+//!
+//! Such a run gets an *objection*: a reason for the verdict "unknown" in place of "valid".
+//! [`super::overlaps`] counts the concurrent operations, and [`super::disk_exercise`] does the same
+//! job for disk faults.
 
 use serde_json::json;
 
@@ -11,7 +15,8 @@ use crate::workloads::Name;
 const FEW_OVERLAPS: u64 = 10;
 
 impl ProgramRun<'_> {
-    /// Maelstrom's nodes keep Maelstrom's verdicts, and an echo shares no data with another.
+    /// Whether the run must have overlapping operations to be valid. Maelstrom's nodes keep
+    /// Maelstrom's verdicts, and an echo shares no data with another.
     pub(super) fn needs_overlap(&self) -> bool {
         !self.servers.is_empty() && self.program.workload.name != Name::Echo
     }
@@ -29,6 +34,7 @@ impl ProgramRun<'_> {
         }
     }
 
+    /// Makes the verdict unknown if no operations overlapped.
     pub(super) fn overlap_objection(&self) -> Option<TrialVerdict> {
         if !self.needs_overlap() || self.overlaps.count > 0 {
             return None;
@@ -37,22 +43,25 @@ impl ProgramRun<'_> {
         Some(TrialVerdict::new(Validity::Unknown, format!("{finding}; {}", self.overlap_advice())))
     }
 
+    /// Warns if only a few operations overlapped. A run with none has an objection instead.
     pub(super) fn overlap_warning(&self) -> Option<String> {
         let count = self.overlaps.count;
         if !self.needs_overlap() || !(1..FEW_OVERLAPS).contains(&count) {
             return None;
         }
-        Some(format!(
-            "only {count} operations on the same keys overlapped; {}",
-            self.overlap_advice()
-        ))
+        let advice = self.overlap_advice();
+        Some(format!("only {count} operations on the same keys overlapped; {advice}"))
     }
 
-    /// Lost transfers may cancel each other out, or hide behind those of unknown outcome.
+    /// Warns that the bank is a weak test of disk faults. Lost transfers may cancel each other out,
+    /// or hide behind those of unknown outcome.
     pub(super) fn durability_warning(&self) -> Option<String> {
         let has_disk_faults = self.trial.schedule.0.iter().any(|fault| fault.kind.is_of_disk());
+        if !has_disk_faults || self.program.workload.name != Name::Bank {
+            return None;
+        }
         let warning = "the workload bank can miss lost transfers, because it sees only balances; use -w g-set to test durability";
-        (has_disk_faults && self.program.workload.name == Name::Bank).then(|| warning.to_owned())
+        Some(warning.to_owned())
     }
 
     /// What a run with servers has exercised, as one phrase for each measure.
@@ -62,31 +71,33 @@ impl ProgramRun<'_> {
         }
         let mut lines = Vec::new();
         if self.needs_overlap() {
-            lines.push(format!(
-                "{} overlapped on the same keys",
-                counted(self.overlaps.count, "operation")
-            ));
+            let operations = counted(self.overlaps.count, "operation");
+            lines.push(format!("{operations} overlapped on the same keys"));
         }
+
+        // A fault has hit if it had any effect, such as a dropped packet.
         let hits = faults.iter().filter(|fault| fault.effect.is_some()).count();
         if faults.is_empty() {
             lines.push("no faults were injected".to_owned());
         } else {
             lines.push(format!("{hits} of {} hit", counted(faults.len() as u64, "fault")));
         }
-        let weak = faults
+        // A hit may still have tested too little, like a partition that ends before a failover.
+        let weak_hits = faults
             .iter()
             .filter(|fault| fault.effect.is_some() && !fault.shortcomings.is_empty())
             .count();
-        if weak > 0 {
-            lines.push(format!("{weak} of those tested too little"));
+        if weak_hits > 0 {
+            lines.push(format!("{weak_hits} of those tested too little"));
         }
+
         let disk = self.disk_exercise();
         lines.extend(disk.as_ref().map(ToString::to_string));
         let json = json!({
             "overlapping_operations": self.overlaps.count,
             "faults": faults.len(),
             "faults_hit": hits,
-            "faults_hit_with_shortcomings": weak,
+            "faults_hit_with_shortcomings": weak_hits,
             "disk": disk,
         });
         Some(Figure { name: "exercised", lines, json })

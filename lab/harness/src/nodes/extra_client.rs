@@ -1,5 +1,6 @@
-//! A client process beyond the first one of its node. [`super::client_processes`] starts and
-//! supervises these.
+//! With `--server`, a node has several client processes, so that its requests can overlap. An
+//! *extra client* is any of them but the first. [`super::client_processes`] starts and supervises
+//! them, and explains their numbers, the *endpoints*.
 
 use std::path::Path;
 use std::time::Duration;
@@ -9,7 +10,6 @@ use super::node::NodeProcess;
 use super::output::Log;
 use super::program::Program;
 
-/// A client process beyond the first one of its node.
 pub(super) struct ExtraClient {
     pub(super) process: NodeProcess,
     /// When it is started or initialized again after a failure. The run does not wait for a client
@@ -18,7 +18,8 @@ pub(super) struct ExtraClient {
 }
 
 impl ExtraClient {
-    /// Prepares the extra clients of a run, which has none without servers.
+    /// Prepares an extra client for each endpoint that the clients use beyond those of the nodes. A
+    /// run without servers has none. `run` is the run's directory.
     pub(super) fn create_all(
         program: &Program,
         clients: &Clients,
@@ -26,15 +27,15 @@ impl ExtraClient {
     ) -> anyhow::Result<Vec<ExtraClient>> {
         let nodes = program.nodes.len();
         let last_endpoint = clients.all.iter().map(|client| client.endpoint).max().unwrap_or(0);
-        let mut processes = Vec::new();
+        let mut extra_clients = Vec::new();
         for endpoint in nodes..=last_endpoint {
             let name = &program.nodes[endpoint % nodes];
-            let log = Log::create(&format!("{name}.client{}", endpoint / nodes + 1), run)?;
-            processes.push(ExtraClient {
-                process: NodeProcess::create(name, log, run)?,
-                retry_at: None,
-            });
+            // The first process logs to `n1.client.log`, the next one to `n1.client2.log`.
+            let ordinal = endpoint / nodes + 1;
+            let log = Log::create(&format!("{name}.client{ordinal}"), run)?;
+            let process = NodeProcess::create(name, log, run)?;
+            extra_clients.push(ExtraClient { process, retry_at: None });
         }
-        Ok(processes)
+        Ok(extra_clients)
     }
 }

@@ -1,11 +1,18 @@
 //! Executes the fault schedule: chooses each fault's targets, starts it, and undoes it.
+//!
+//! A *planned* fault waits for its time. If its aim names a moment, such as an acknowledgement, it
+//! is then *armed* until [that moment](super::aims) comes. A *started* fault is *active* until it
+//! is undone. [`Nemesis`](super::nemesis::Nemesis) holds these lists, and a `fault_index` is a
+//! position among the started faults.
+//!
+//! Faults overlap, so the end of one does not restart or resume a node that another still holds.
 
 use std::collections::HashSet;
 use std::time::Duration;
 
 use synod_core::Rng;
 
-use super::nemesis::{ArmedFault, Nemesis, StartedFault};
+use super::nemesis::{ArmedFault, StartedFault};
 use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::events::Kind;
@@ -15,54 +22,64 @@ use crate::schedule::{Aim, Fault, FaultKind, Shape};
 /// How long a power loss of all servers waits for an acknowledgement.
 const ACK_WAIT: Duration = Duration::from_millis(300);
 
-impl ProgramRun<'_> {
-    /// A server that syncs on a timer often has nothing unsynced at a random moment. So a power
-    /// loss of all servers waits a little for the next acknowledgement, unless the load would end
-    /// first.
-    fn waits_briefly_for_ack(&self, fault: &Fault) -> bool {
-        fault.kind == FaultKind::Power
-            && !self.servers.is_empty()
-            && fault.at + 2 * ACK_WAIT < self.trial.time_limit
-    }
+/// An armed fault waits for its moment as long as it is meant to last, but at least this long.
+const SHORTEST_WAIT: Duration = Duration::from_secs(1);
 
+/// How many of a partition's cut links the page lists.
+const LISTED_LINKS: usize = 60;
+
+impl ProgramRun<'_> {
     /// Starts and ends the faults that are due.
     pub(super) fn advance_faults(&mut self, now: Duration) -> Step {
         self.advance_commands()?;
         self.end_faults(now)?;
         while let Some((_, fault)) = self.nemesis.planned.pop_front_if(|(at, _)| *at <= now) {
-            match fault.aim {
-                Aim::Ack | Aim::NewLeader | Aim::MidWrite => {
-                    let latest = now + fault.duration.max(Duration::from_secs(1));
-                    self.nemesis.armed.push(ArmedFault { fault, latest, continues: None });
+            match self.longest_wait_for_moment(&fault) {
+                Some(wait) => {
+                    let armed = ArmedFault { fault, deadline: now + wait, predecessor: None };
+                    self.nemesis.armed.push(armed);
                 }
-                Aim::All if self.waits_briefly_for_ack(&fault) => {
-                    self.nemesis.armed.push(ArmedFault {
-                        fault,
-                        latest: now + ACK_WAIT,
-                        continues: None,
-                    });
-                }
-                _ => self.start_fault(&fault, None)?,
+                None => self.start_fault(&fault, None)?,
             }
         }
         self.cut_power_after_acks(now)?;
         // A fault whose moment has not come starts anyway. A `leader` fault has started already.
         let overdue: Vec<_> =
-            self.nemesis.armed.extract_if(.., |armed| armed.latest <= now).collect();
-        for armed in overdue.iter().filter(|armed| armed.continues.is_none()) {
+            self.nemesis.armed.extract_if(.., |armed| armed.deadline <= now).collect();
+        for armed in overdue.iter().filter(|armed| armed.predecessor.is_none()) {
             self.start_fault(&armed.fault, None)?;
         }
         self.update_clocks(now)?;
         self.update_disks()
     }
 
+    /// How long a fault whose time has come may wait for its moment; `None` if it starts at once.
+    fn longest_wait_for_moment(&self, fault: &Fault) -> Option<Duration> {
+        match fault.aim {
+            Aim::Ack | Aim::NewLeader | Aim::MidWrite => Some(fault.duration.max(SHORTEST_WAIT)),
+            Aim::All if self.waits_briefly_for_ack(fault) => Some(ACK_WAIT),
+            _ => None,
+        }
+    }
+
+    /// Whether a fault on all nodes waits a little for the next acknowledgement. A power loss of
+    /// servers does, unless the load would end first: a server that syncs on a timer often has
+    /// nothing unsynced at a random moment.
+    fn waits_briefly_for_ack(&self, fault: &Fault) -> bool {
+        fault.kind == FaultKind::Power
+            && !self.servers.is_empty()
+            && fault.at + 2 * ACK_WAIT < self.trial.time_limit
+    }
+
     /// Ends all faults, and drops the rest of the schedule.
     pub(super) fn heal(&mut self) -> Step {
         self.nemesis.planned.clear();
         // Faults that still wait for their moment are reported as having no effect.
-        for armed in
-            std::mem::take(&mut self.nemesis.armed).iter().filter(|armed| armed.continues.is_none())
-        {
+        for armed in std::mem::take(&mut self.nemesis.armed) {
+            // A `leader` fault that waits to move has been reported already.
+            if armed.predecessor.is_some() {
+                continue;
+            }
             let missing = match armed.fault.aim {
                 Aim::Ack => "no update was acknowledged",
                 Aim::NewLeader => "no new leader was seen",
@@ -71,8 +88,8 @@ impl ProgramRun<'_> {
             self.record_fault(&armed.fault, Vec::new(), format!("no node ({missing})"));
         }
         let now = self.now();
-        for &number in &self.nemesis.active {
-            self.nemesis.started[number].report.to = now;
+        for &fault_index in &self.nemesis.active {
+            self.nemesis.started[fault_index].report.to = now;
         }
         self.end_faults(now)?;
         // Only faults of the server file remain, until their commands have ended. Timeouts bound
@@ -86,65 +103,55 @@ impl ProgramRun<'_> {
     /// Starts a fault. `awaited` is the node whose moment the fault has waited for.
     pub(super) fn start_fault(&mut self, fault: &Fault, awaited: Option<usize>) -> Step {
         if self.is_command_active(fault.kind) {
-            self.record_fault(
-                fault,
-                Vec::new(),
-                "no node (the previous one has not ended)".to_owned(),
-            );
+            let description = "no node (the previous one has not ended)".to_owned();
+            self.record_fault(fault, Vec::new(), description);
             return Ok(());
         }
         let mut rng = fault.rng(self.trial.seed);
         let (targets, reason) = self.choose_targets(fault, awaited, &mut rng);
-        let target = match targets[..] {
+        let description = match targets[..] {
             [] => "no node (down already)".to_owned(),
             [node] => format!("{}{reason}", self.nodes[node].name),
             _ => "all nodes".to_owned(),
         };
-        let number = self.record_fault(fault, targets.clone(), target);
+        let fault_index = self.record_fault(fault, targets.clone(), description);
         if fault.kind == FaultKind::Power {
             // The last node must not get the time to sync while the first is rolled back.
-            targets.iter().for_each(|&node| self.pause_node(node));
+            for &node in &targets {
+                self.pause_node(node);
+            }
         } else if fault.kind == FaultKind::Leader {
-            self.await_successor(fault, number, &mut rng);
+            self.arm_for_successor(fault, fault_index, &mut rng);
         }
         for node in targets {
             match fault.kind {
                 FaultKind::Partition | FaultKind::Leader => {
                     let cuts = fault.cuts(self.nodes.len(), node, &mut rng);
-                    let link = |(from, to): &(usize, usize)| {
-                        format!("{}→{}", self.nodes[*from].name, self.nodes[*to].name)
-                    };
-                    let links: Vec<String> = cuts.iter().take(60).map(link).collect();
-                    self.events.mark(
-                        Kind::Note,
-                        None,
-                        self.now(),
-                        &format!("cut links: {}", links.join(" ")),
-                    );
-                    self.nemesis.started[number].cuts = cuts.into_iter().collect();
+                    self.cut_links(cuts, fault_index);
                 }
                 FaultKind::Pause => self.pause_node(node),
-                FaultKind::Kill => self.nemesis.started[number].requests += self.kill_node(node)?,
-                FaultKind::Power => self.cut_power(node, number)?,
-                FaultKind::Wipe => {
-                    self.wipe_node(node, number)?;
-                    let started = &mut self.nemesis.started[number];
-                    if started.disk_calls > 0 {
-                        started.report.effect = Some("emptied its directory".to_owned());
-                    }
-                }
-                FaultKind::Corrupt => {
-                    if let Some(damage) = self.corrupt_node(node, number)? {
-                        self.nemesis.started[number].report.effect = Some(damage);
-                    }
-                }
-                FaultKind::Command(name) => self.start_command(name, number, node)?,
+                FaultKind::Kill => self.kill_node_by_fault(node, fault_index)?,
+                FaultKind::Power => self.cut_power(node, fault_index)?,
+                FaultKind::Wipe => self.wipe_node(node, fault_index)?,
+                FaultKind::Corrupt => self.corrupt_node(node, fault_index)?,
+                FaultKind::Command(name) => self.start_command(name, fault_index, node)?,
                 // The other faults take effect where messages, disks and clocks look up the active
                 // ones.
                 _ => {}
             }
         }
         Ok(())
+    }
+
+    /// Lets a fault cut these links, each from a sender to a receiver, and lists them on the page.
+    fn cut_links(&mut self, cuts: Vec<(usize, usize)>, fault_index: usize) {
+        let mut names = Vec::new();
+        for &(from, to) in cuts.iter().take(LISTED_LINKS) {
+            names.push(format!("{}→{}", self.nodes[from].name, self.nodes[to].name));
+        }
+        let text = format!("cut links: {}", names.join(" "));
+        self.events.mark(Kind::Note, None, self.now(), &text);
+        self.nemesis.started[fault_index].cuts = cuts.into_iter().collect();
     }
 
     /// Returns the nodes that a fault hits, and the words with which the report explains the
@@ -157,6 +164,7 @@ impl ProgramRun<'_> {
     ) -> (Vec<usize>, &'static str) {
         let count = self.nodes.len();
         let is_up = |node: usize| self.nodes[node].stage != Stage::Down;
+        // A kill or a pause would be wasted on a node that is down.
         let needs_process = matches!(fault.kind, FaultKind::Kill | FaultKind::Pause);
         // A rotation, so that ties and the random choice depend on the seed only.
         let first = rng.below(count as u64) as usize;
@@ -167,6 +175,7 @@ impl ProgramRun<'_> {
             (Aim::NewLeader, Some(node)) => (vec![node], " (the new leader)"),
             (Aim::MidWrite, Some(node)) => (vec![node], " (in the middle of a write)"),
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
+            // If the moment has not come, the busiest node is the best guess at the leader.
             (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, None) => {
                 let busiest =
                     candidates.max_by_key(|&node| (is_up(node), self.nodes[node].activity));
@@ -179,13 +188,14 @@ impl ProgramRun<'_> {
         }
     }
 
-    /// Makes a fault active, and returns its position. `target` describes the `targets` for the
+    /// Makes a fault active, and returns its index. `target` describes the `targets` for the
     /// report.
     fn record_fault(&mut self, fault: &Fault, targets: Vec<usize>, target: String) -> usize {
         let from = self.now();
-        let number = self.nemesis.started.len();
+        let fault_index = self.nemesis.started.len();
+        // On the page, a fault of one node is drawn in that node's row.
         let row = if let [node] = targets[..] { Some(node) } else { None };
-        self.nemesis.active.push(number);
+        self.nemesis.active.push(fault_index);
         self.nemesis.started.push(StartedFault {
             kind: fault.kind,
             flaps: fault.shape == Some(Shape::Flapping),
@@ -208,55 +218,67 @@ impl ProgramRun<'_> {
                 shortcomings: Vec::new(),
             },
         });
-        number
+        fault_index
     }
 
     /// Undoes the faults that are over by `until`, and restarts the nodes that they kept down.
     pub(super) fn end_faults(&mut self, until: Duration) -> Step {
         let now = self.now();
-        let Nemesis { active, started, .. } = &mut self.nemesis;
-        let has_commands =
-            |number: usize| self.executions.iter().any(|execution| execution.fault == number);
-        let is_over =
-            |number: &mut usize| started[*number].report.to <= until && !has_commands(*number);
-        let over: Vec<usize> = active.extract_if(.., is_over).collect();
-        for number in over {
-            let fault = &mut self.nemesis.started[number];
-            fault.report.to = now;
-            fault.cuts = HashSet::new();
-            let kind = fault.kind;
-            let targets = fault.targets.clone();
-            self.recovery.faults_ended = now;
-            self.update_disks()?;
-            if kind == FaultKind::Clock {
-                self.explain_clock_fault(number);
-            }
-            for &node in &targets {
-                // A failed disk is repaired with the machine off. That also exposes a program that
-                // ignored the error.
-                if kind == FaultKind::DiskError && self.had_disk_error(node) {
-                    self.cut_power(node, number)?;
-                } else if kind == FaultKind::Pause && self.nemesis.holding(kind, node).is_none() {
-                    self.resume_node(node);
-                }
-            }
-            targets.into_iter().try_for_each(|node| self.restart_node(node))?;
-            self.resend_dropped_segments();
-            self.hurry_stalled_inits();
+        let started = &self.nemesis.started;
+        let executions = &self.executions;
+        let is_over = |fault_index: &mut usize| {
+            // A fault of the server file lasts until its commands have ended.
+            started[*fault_index].report.to <= until
+                && executions.iter().all(|execution| execution.fault_index != *fault_index)
+        };
+        let over: Vec<usize> = self.nemesis.active.extract_if(.., is_over).collect();
+        for fault_index in over {
+            self.undo_fault(fault_index, now)?;
         }
+        Ok(())
+    }
+
+    /// Undoes a fault that has just been removed from the active ones.
+    fn undo_fault(&mut self, fault_index: usize, now: Duration) -> Step {
+        let fault = &mut self.nemesis.started[fault_index];
+        fault.report.to = now;
+        fault.cuts = HashSet::new();
+        let kind = fault.kind;
+        let targets = fault.targets.clone();
+        self.recovery.faults_ended = now;
+        self.update_disks()?;
+        if kind == FaultKind::Clock {
+            self.explain_clock_fault(fault_index);
+        }
+        for &node in &targets {
+            // A failed disk is repaired with the machine off. That also exposes a program that
+            // ignored the error.
+            if kind == FaultKind::DiskError && self.had_disk_error(node) {
+                self.cut_power(node, fault_index)?;
+            } else if kind == FaultKind::Pause && self.nemesis.active_fault(kind, node).is_none() {
+                self.resume_node(node);
+            }
+        }
+        for node in targets {
+            self.restart_node(node)?;
+        }
+        // TCP's backoff or a lost `init` would make the outage outlast the fault.
+        self.resend_dropped_segments();
+        self.hurry_stalled_inits();
         Ok(())
     }
 
     /// Whether a built-in fault has killed a node, and has not ended.
     pub(super) fn is_held_down(&self, node: usize) -> bool {
         let kinds = [FaultKind::Kill, FaultKind::Power, FaultKind::Wipe, FaultKind::Corrupt];
-        kinds.iter().any(|kind| self.nemesis.holding(*kind, node).is_some())
+        kinds.iter().any(|kind| self.nemesis.active_fault(*kind, node).is_some())
     }
 
     /// Starts a node that is down, unless a fault keeps it so.
     pub(super) fn restart_node(&mut self, node: usize) -> Step {
         let is_held = self.is_held_down(node) || self.is_held_by_command(node);
-        let is_failing = |kind: &FaultKind| self.nemesis.holding(*kind, node).is_some();
+        // A node that has stopped because of its disk would only stop again.
+        let is_failing = |kind: &FaultKind| self.nemesis.active_fault(*kind, node).is_some();
         let has_bad_disk = [FaultKind::DiskError, FaultKind::DiskFull].iter().any(is_failing)
             && self.had_disk_error(node);
         if is_held || has_bad_disk || self.is_abandoned(node) {
@@ -265,9 +287,17 @@ impl ProgramRun<'_> {
         let Some(since) = self.nodes[node].down_since.take() else { return Ok(()) };
         self.events.down(node, since, self.now());
         self.start_node(node)?;
-        if self.nemesis.holding(FaultKind::Pause, node).is_some() {
+        // A pause of this node may still be active, and applies to the new process too.
+        if self.nemesis.active_fault(FaultKind::Pause, node).is_some() {
             self.pause_node(node);
         }
+        Ok(())
+    }
+
+    /// Kills a node, and credits a fault with the requests that this interrupts.
+    pub(super) fn kill_node_by_fault(&mut self, node: usize, fault_index: usize) -> Step {
+        let interrupted = self.kill_node(node)?;
+        self.nemesis.started[fault_index].requests += interrupted;
         Ok(())
     }
 
@@ -276,7 +306,8 @@ impl ProgramRun<'_> {
         let now = self.now();
         self.nodes[node].down_since.get_or_insert(now);
         self.stop_node(node)?;
-        self.switch.dropped.retain(|flow, _| flow.link.0 != node);
+        // A node that is down retransmits nothing.
+        self.switch.dropped_segments.retain(|flow, _| flow.link.0 != node);
         let mut interrupted = 0;
         for endpoint in self.endpoints_of_node(node) {
             interrupted += self.disconnect(endpoint, "no reply before the node was killed")?;
@@ -284,6 +315,7 @@ impl ProgramRun<'_> {
         Ok(interrupted)
     }
 
+    /// Pauses a node's server, or else its program. The clients of a server keep running.
     fn pause_node(&mut self, node: usize) {
         match self.servers.get_mut(node) {
             Some(server) => server.pause(),
@@ -292,6 +324,7 @@ impl ProgramRun<'_> {
     }
 
     fn resume_node(&mut self, node: usize) {
+        // The pause must not count as a time in which the node has refused to read its input.
         self.nodes[node].last_input = self.now();
         match self.servers.get_mut(node) {
             Some(server) => server.resume(),

@@ -1,41 +1,50 @@
 //! The fault `startup-power`: a power loss while a server starts for the first time and creates its
-//! files.
+//! files. A correct server comes up afterwards without help, whatever part of the files is left.
+//!
+//! The moment is a count of writes and syncs instead of a time, so that a seed interrupts about the
+//! same step on any machine. After that many calls the disk stalls, and the next tick of the event
+//! loop cuts the power.
+
+use synod_core::Rng;
 
 use super::nemesis::StartupLoss;
 use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::schedule::{Aim, Fault, FaultKind};
 
-/// The power fails after at most 2 to this power of writes and syncs. Few are more likely than
-/// many, because some servers make ten calls during their first start and others thousands.
+/// The power fails after at most 2 to this power of writes and syncs.
 const CALLS_EXPONENT: f64 = 11.0;
+
+/// Draws the number of writes and syncs after which the power fails. Few are more likely than many,
+/// because some servers make ten calls during their first start and others thousands.
+fn draw_call_count(rng: &mut Rng) -> u64 {
+    let exponent = rng.unit().powi(2) * CALLS_EXPONENT;
+    exponent.exp2() as u64
+}
 
 impl ProgramRun<'_> {
     /// Chooses the nodes and moments of the schedule's `startup-power` faults. Each node gets at
     /// most one.
     pub(super) fn plan_startup_losses(&mut self) {
-        for fault in
-            self.trial.schedule.0.iter().filter(|fault| fault.kind == FaultKind::StartupPower)
-        {
+        let faults = &self.trial.schedule.0;
+        for fault in faults.iter().filter(|fault| fault.kind == FaultKind::StartupPower) {
             let mut rng = fault.rng(self.trial.seed);
-            let random = rng.below(self.nodes.len() as u64) as usize;
-            for (number, node) in self.nodes.iter().enumerate() {
+            let random_node = rng.below(self.nodes.len() as u64) as usize;
+            for node in 0..self.nodes.len() {
+                let name = &self.nodes[node].name;
                 let is_target = match &fault.aim {
                     Aim::All => true,
-                    Aim::Node(name) => *name == node.name,
-                    _ => number == random,
+                    Aim::Node(target) => target == name,
+                    _ => node == random_node,
                 };
-                if !is_target || self.startup_losses.iter().any(|loss| loss.node == number) {
+                if !is_target || self.startup_losses.iter().any(|loss| loss.node == node) {
                     continue;
                 }
-                let calls = (rng.unit().powi(2) * CALLS_EXPONENT).exp2() as u64;
-                node.disk.as_ref().expect("a run with disk faults has disks").stall_after(calls);
-                let fault = Fault {
-                    kind: FaultKind::Power,
-                    aim: Aim::Node(node.name.clone()),
-                    ..fault.clone()
-                };
-                self.startup_losses.push(StartupLoss { node: number, fault });
+                self.disk_of(node).stall_after(draw_call_count(&mut rng));
+                // From its moment on, it is an ordinary power loss of this node.
+                let aim = Aim::Node(name.clone());
+                let fault = Fault { kind: FaultKind::Power, aim, ..fault.clone() };
+                self.startup_losses.push(StartupLoss { node, fault });
             }
         }
     }
@@ -49,9 +58,11 @@ impl ProgramRun<'_> {
                 self.startup_losses.push(loss);
                 continue;
             }
-            let number = self.nemesis.started.len();
+            let fault_index = self.nemesis.started.len();
             self.start_fault(&loss.fault, None)?;
-            self.nemesis.started[number].report.title = FaultKind::StartupPower.name().to_owned();
+            // The report calls the fault by the name that the user has asked for.
+            let report = &mut self.nemesis.started[fault_index].report;
+            report.title = FaultKind::StartupPower.name().to_owned();
         }
         Ok(())
     }

@@ -1,11 +1,15 @@
-//! The fuzz entry points for the lines and the packets that a node of `synod test` sends.
+//! The fuzz entry points for the lines and the packets that a node of `synod test` sends. A node
+//! under test may send any bytes, and none must crash the test. `lab/fuzz` calls these functions.
 
 use serde::de::IgnoredAny;
 use synod_rig::host::Frame;
 
 use crate::message;
 
-/// Only JSON is accepted, and the body is one value.
+/// Parses any bytes as a line of a node's output.
+///
+/// # Panics
+/// If the parser accepts a line that is not JSON, or returns a body that is not one JSON value.
 pub fn line(bytes: &[u8]) {
     let line = String::from_utf8_lossy(bytes);
     if let Ok(parsed) = message::Message::parse(&line) {
@@ -15,7 +19,10 @@ pub fn line(bytes: &[u8]) {
     }
 }
 
-/// A packet's data is the end of its frame.
+/// Parses any bytes as an Ethernet frame from a server.
+///
+/// # Panics
+/// If the parser returns a payload that is not the end of the frame.
 pub fn frame(bytes: &[u8]) {
     if let Some(Frame::Packet(packet)) = Frame::parse(bytes) {
         assert!(bytes.ends_with(packet.payload), "the data is the end of the frame");

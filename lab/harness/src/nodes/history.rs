@@ -1,5 +1,12 @@
 //! Writes the operations of the clients to `history.jsonl`, as the events that `synod check` reads,
 //! and counts them.
+//!
+//! An operation has two events, as in Jepsen: `invoke`, and then `ok`, `fail` or `info`. The last
+//! stands for an unknown outcome. A `process` is the client's name in the history, such as `c7@n2`.
+//!
+//! The file and the counts do not cover the same requests. A request without a `function` is of no
+//! use to the checker, and is only counted. A request without a body never reaches a node, and is
+//! only written.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -21,24 +28,45 @@ pub(super) const HISTORY_BYTES_MAX: usize = 256 << 20;
 pub(super) enum Completion {
     /// It succeeded, with this value for the history.
     Ok(Value),
-    /// A compare-and-set found another value. If that is to be judged, it has the `refusal` for the
-    /// history.
-    Mismatch(String, Option<&'static str>),
+    /// A compare-and-set found another value, or none. That is a result, and not an outage.
+    Mismatch {
+        error: String,
+        /// What it observed, `absent` or `mismatch`, if the checker is to judge that.
+        refusal: Option<&'static str>,
+    },
     /// It definitely did not happen.
     Failed(String),
     /// It may have happened, or may happen later.
     Unknown(String),
 }
 
-/// The results of one type of request.
+impl Completion {
+    /// Whether the node has executed the request and told its result.
+    pub(super) fn has_result(&self) -> bool {
+        matches!(self, Completion::Ok(_) | Completion::Mismatch { .. })
+    }
+
+    /// Why the request did not succeed; `None` if it did.
+    fn error(&self) -> Option<&str> {
+        match self {
+            Completion::Ok(_) => None,
+            Completion::Mismatch { error, .. }
+            | Completion::Failed(error)
+            | Completion::Unknown(error) => Some(error),
+        }
+    }
+}
+
+/// How many requests of one type have ended in each kind of [`Completion`].
 #[derive(Default)]
 pub(super) struct Tally {
     pub(super) ok: u64,
     pub(super) mismatched: u64,
     pub(super) failed: u64,
     pub(super) unknown: u64,
+    /// The latencies of the requests that have a result.
     pub(super) latencies: Latencies,
-    /// The node and the reason of the last request that did not succeed.
+    /// The client and the reason of the last request that did not succeed.
     pub(super) last_error: String,
 }
 
@@ -46,16 +74,35 @@ impl Tally {
     pub(super) fn total(&self) -> u64 {
         self.ok + self.mismatched + self.failed + self.unknown
     }
+
+    fn record(&mut self, process: &str, completion: &Completion, latency: Duration) {
+        match completion {
+            Completion::Ok(_) => self.ok += 1,
+            Completion::Mismatch { .. } => self.mismatched += 1,
+            Completion::Failed(_) => self.failed += 1,
+            Completion::Unknown(_) => self.unknown += 1,
+        }
+        if completion.has_result() {
+            self.latencies.record(latency);
+        }
+        if let Some(error) = completion.error() {
+            self.last_error = format!("{process} got {error}");
+        }
+    }
 }
 
 pub(super) struct History {
     pub(super) path: PathBuf,
     file: HistoryFile,
+    /// How many events the file has.
     lines: u64,
+    /// The size of the file.
     pub(super) bytes: usize,
+    /// The counts for each type of request.
     pub(super) tallies: BTreeMap<&'static str, Tally>,
-    /// The operations in the file, and how many of them succeeded.
+    /// How many operations the file has.
     pub(super) operations: u64,
+    /// How many of those operations have a result, which includes a mismatch.
     pub(super) succeeded: u64,
 }
 
@@ -75,6 +122,7 @@ impl History {
         })
     }
 
+    /// Records that a client sends a request.
     pub(super) fn invoke(
         &mut self,
         process: &str,
@@ -85,6 +133,7 @@ impl History {
         self.write(process, "invoke", request, &request.value, "", now)
     }
 
+    /// Records how a request has ended that was sent at the time `sent`.
     pub(super) fn complete(
         &mut self,
         process: &str,
@@ -93,52 +142,48 @@ impl History {
         sent: Duration,
         now: Duration,
     ) -> anyhow::Result<()> {
-        let mut unlisted = Tally::default();
-        let tally = if request.body.is_null() {
-            &mut unlisted
-        } else {
-            self.tallies.entry(request.kind).or_default()
+        if !request.body.is_null() {
+            let tally = self.tallies.entry(request.kind).or_default();
+            tally.record(process, completion, now.saturating_sub(sent));
+        }
+        if completion.has_result() && request.function.is_some() {
+            self.succeeded += 1;
+        }
+
+        // Without a result, the event repeats the value of the invocation.
+        let (event_type, value) = match completion {
+            Completion::Ok(value) => ("ok", value),
+            Completion::Mismatch { .. } | Completion::Failed(_) => ("fail", &request.value),
+            Completion::Unknown(_) => ("info", &request.value),
         };
-        let (kind, count, value, error) = match completion {
-            Completion::Ok(value) => ("ok", &mut tally.ok, value, ""),
-            Completion::Mismatch(error, _) => {
-                ("fail", &mut tally.mismatched, &request.value, &**error)
-            }
-            Completion::Failed(error) => ("fail", &mut tally.failed, &request.value, &**error),
-            Completion::Unknown(error) => ("info", &mut tally.unknown, &request.value, &**error),
+        let mut extra_fields = match completion.error() {
+            Some(error) => format!(r#","error":{}"#, json!(error)),
+            None => String::new(),
         };
-        *count += 1;
-        if matches!(completion, Completion::Ok(_) | Completion::Mismatch(..)) {
-            tally.latencies.record(now.saturating_sub(sent));
-            self.succeeded += u64::from(request.function.is_some());
+        if let Completion::Mismatch { refusal: Some(refusal), .. } = completion {
+            extra_fields += &format!(r#","refusal":"{refusal}""#);
         }
-        if !error.is_empty() {
-            tally.last_error = format!("{process} got {error}");
-        }
-        let mut fields =
-            if error.is_empty() { String::new() } else { format!(r#","error":{}"#, json!(error)) };
-        if let Completion::Mismatch(_, Some(refusal)) = completion {
-            fields += &format!(r#","refusal":"{refusal}""#);
-        }
-        self.write(process, kind, request, value, &fields, now)
+        self.write(process, event_type, request, value, &extra_fields, now)
     }
 
+    /// Appends one event. `extra_fields` is JSON text in which each field starts with a comma.
     fn write(
         &mut self,
         process: &str,
-        kind: &str,
+        event_type: &str,
         request: &Request,
         value: &Value,
-        fields: &str,
+        extra_fields: &str,
         now: Duration,
     ) -> anyhow::Result<()> {
         let Some(function) = request.function else { return Ok(()) };
-        let (index, time) = (self.lines, now.as_nanos());
+        let index = self.lines;
+        let time = now.as_nanos();
         let key = request.key.map(|key| format!(r#","key":{key}"#)).unwrap_or_default();
-        let mark =
-            if request.is_final && request.kind == "read" { r#","final?":true"# } else { "" };
+        let is_final_read = request.is_final && request.kind == "read";
+        let final_mark = if is_final_read { r#","final?":true"# } else { "" };
         let line = format!(
-            r#"{{"index":{index},"time":{time},"process":"{process}","type":"{kind}","f":"{function}"{key},"value":{value}{mark}{fields}}}"#
+            r#"{{"index":{index},"time":{time},"process":"{process}","type":"{event_type}","f":"{function}"{key},"value":{value}{final_mark}{extra_fields}}}"#
         );
         self.lines += 1;
         self.bytes += line.len() + 1;

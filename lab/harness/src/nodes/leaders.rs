@@ -1,9 +1,16 @@
-//! Recognizes a change of leadership from the traffic alone.
+//! Recognizes a change of leadership from the traffic alone, so that faults can aim at a new leader
+//! without knowing the protocol. The heuristic is our own. A wrong guess only wastes a fault.
 //!
-//! A leader keeps broadcasting one type of message, which so becomes the most common broadcast. A
-//! node that starts to send that type is the new leader, and is known before its first such message
-//! arrives. Packets have no types, so among servers the new leader is the node that has clearly
-//! become the busiest.
+//! A leader keeps broadcasting one type of message, which so becomes the most common broadcast: the
+//! *heartbeat*. A node that starts to send that type is the new leader, and is known before its
+//! first such message arrives. In Raft, for example, n2's vote requests change nothing, but its
+//! first append makes it the leader. The isolated n1 keeps sending appends too. It counts again
+//! only after it has broadcast something else, as it does in its next election.
+//!
+//! A message costs a search of its body and a few hash lookups.
+//!
+//! Packets have no types, so among servers the new leader is the node that has clearly become the
+//! busiest.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -16,56 +23,108 @@ const BROADCAST_GAP: Duration = Duration::from_millis(10);
 /// How many types of broadcasts `synod test` counts to find the leader.
 const TYPES_MAX: usize = 64;
 
+/// How many packets a server must be ahead to count as the new leader, besides a quarter of the old
+/// leader's. Without these margins, noise would move the leadership between equally busy servers.
+const LEAD_PACKETS: u64 = 5;
+
+#[derive(Default)]
+struct SentMessage {
+    /// The `type` of its body.
+    label: String,
+    to: usize,
+    time: Duration,
+}
+
 #[derive(Default)]
 struct Sender {
-    /// The type, the receiver and the time of its last message.
-    last: (String, usize, Duration),
-    /// Its last broadcast was of the leader's type. An isolated former leader continues with those.
+    last: SentMessage,
+    /// It has sent a heartbeat, and has broadcast no other type since then.
     acts_as_leader: bool,
+}
+
+/// How often each type of message was broadcast.
+#[derive(Default)]
+struct Broadcasts {
+    counts: HashMap<String, u64>,
+    /// The most common type. It is empty before the first broadcast.
+    heartbeat: String,
+    heartbeat_count: u64,
+}
+
+impl Broadcasts {
+    /// Counts a broadcast of the type `label`. `key` is the same text, which saves an allocation.
+    fn count(&mut self, label: &str, key: String) {
+        // A program may put anything into `type`, and must not fill the memory that way.
+        if self.counts.len() >= TYPES_MAX && !self.counts.contains_key(label) {
+            return;
+        }
+        let count = self.counts.entry(key).or_default();
+        *count += 1;
+        if *count > self.heartbeat_count {
+            self.heartbeat_count = *count;
+            self.heartbeat = label.to_owned();
+        }
+    }
 }
 
 #[derive(Default)]
 pub(super) struct Leaders {
+    /// The node that was last recognized as the leader.
     pub(super) current: Option<usize>,
     senders: HashMap<usize, Sender>,
-    broadcasts: HashMap<String, u64>,
-    /// The most common type of broadcast, and its count.
-    heartbeat: (String, u64),
+    broadcasts: Broadcasts,
 }
 
 impl Leaders {
-    /// Whether a message shows that its sender has just become the leader.
+    /// Notes a message between two nodes. Returns whether its sender has just become the leader.
     pub(super) fn observe(&mut self, from: usize, to: usize, body: &str, now: Duration) -> bool {
-        if body.contains("\"in_reply_to\"")
-            && message::Object::parse(body).is_some_and(|it| it.get::<u64>("in_reply_to").is_some())
-        {
+        // Replies to several peers in a row would look like a broadcast.
+        if is_reply(body) {
             return false;
         }
         let label = message::label(body);
         let sender = self.senders.entry(from).or_default();
-        let (last_label, last_to, last_time) =
-            std::mem::replace(&mut sender.last, (label.to_owned(), to, now));
-        if last_label == label && last_to != to && now - last_time < BROADCAST_GAP {
-            sender.acts_as_leader &= label == self.heartbeat.0;
-            if self.broadcasts.len() < TYPES_MAX || self.broadcasts.contains_key(label) {
-                let count =
-                    *self.broadcasts.entry(last_label).and_modify(|count| *count += 1).or_insert(1);
-                if count > self.heartbeat.1 {
-                    self.heartbeat = (label.to_owned(), count);
-                }
+        let message = SentMessage { label: label.to_owned(), to, time: now };
+        let last = std::mem::replace(&mut sender.last, message);
+        let is_broadcast = last.label == label && last.to != to && now - last.time < BROADCAST_GAP;
+        if is_broadcast {
+            if label != self.broadcasts.heartbeat {
+                sender.acts_as_leader = false;
             }
+            self.broadcasts.count(label, last.label);
         }
-        label == self.heartbeat.0
-            && !std::mem::replace(&mut sender.acts_as_leader, true)
-            && self.current.replace(from) != Some(from)
+
+        // Only the first heartbeat counts, or an isolated former leader would seem to take over
+        // again with each of its own.
+        let is_first_heartbeat = label == self.broadcasts.heartbeat && !sender.acts_as_leader;
+        if !is_first_heartbeat {
+            return false;
+        }
+        sender.acts_as_leader = true;
+        let previous_leader = self.current.replace(from);
+        previous_leader != Some(from)
     }
 
-    /// The node that has just overtaken the leader, given how much each has sent recently.
-    pub(super) fn compare(&mut self, activity: &[u64]) -> Option<usize> {
+    /// Notes how many packets each server has sent recently. Returns the server that has just
+    /// overtaken the leader, if one has.
+    pub(super) fn observe_activity(&mut self, activity: &[u64]) -> Option<usize> {
         let busiest = (0..activity.len()).max_by_key(|&node| activity[node])?;
-        let needed = self.current.map_or(0, |leader| activity[leader] + activity[leader] / 4) + 5;
-        (activity[busiest] > needed).then(|| *self.current.insert(busiest))
+        let of_leader = self.current.map_or(0, |leader| activity[leader]);
+        let is_clearly_busier = activity[busiest] > of_leader + of_leader / 4 + LEAD_PACKETS;
+        if !is_clearly_busier {
+            return None;
+        }
+        self.current = Some(busiest);
+        self.current
     }
+}
+
+fn is_reply(body: &str) -> bool {
+    // The search saves parsing most bodies.
+    if !body.contains("\"in_reply_to\"") {
+        return false;
+    }
+    message::Object::parse(body).is_some_and(|object| object.get::<u64>("in_reply_to").is_some())
 }
 
 #[cfg(test)]

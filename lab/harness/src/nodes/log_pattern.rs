@@ -1,4 +1,9 @@
-//! The regular expressions of `fatal-log` in a server file.
+//! The regular expressions of `fatal-log` in a server file. A line of a server's log that matches
+//! one makes the run invalid.
+//!
+//! A pattern that can never match is worse than an error, because the run then passes. So every way
+//! to write several patterns in YAML either works or is refused, and terminal colors in a line do
+//! not keep it from matching.
 
 use std::borrow::Cow;
 
@@ -11,7 +16,7 @@ use serde::Deserialize;
 /// How much memory the compiled `fatal-log` pattern of `synod test --server` may take.
 const PATTERN_BYTES_MAX: usize = 8 << 20;
 
-/// The value of `fatal-log`.
+/// The value of `fatal-log`, as YAML reads it.
 #[derive(Deserialize)]
 #[serde(
     untagged,
@@ -19,12 +24,14 @@ const PATTERN_BYTES_MAX: usize = 8 << 20;
 )]
 enum Setting {
     Text(String),
+    /// A pattern such as `500` without quotes.
     Number(u64),
     List(Vec<Setting>),
 }
 
 impl Setting {
-    /// No log line has a line break, so each line of a text is a pattern of its own.
+    /// The separate patterns. No log line has a line break, so each line of a text is a pattern of
+    /// its own.
     fn patterns(&self) -> Vec<String> {
         match self {
             Setting::Text(text) if is_verbose(text) => vec![text.clone()],
@@ -39,22 +46,34 @@ impl Setting {
 
 /// Whether a pattern sets the flag `x`, with which it may span several lines.
 fn is_verbose(pattern: &str) -> bool {
-    pattern
-        .split("(?")
-        .skip(1)
-        .any(|rest| rest.chars().take_while(char::is_ascii_lowercase).any(|flag| flag == 'x'))
+    for group in pattern.split("(?").skip(1) {
+        let mut flags = group.chars().take_while(char::is_ascii_lowercase);
+        if flags.any(|flag| flag == 'x') {
+            return true;
+        }
+    }
+    false
 }
 
-/// Whether a server file has several lines under `fatal-log` that YAML joins into one. The parsed
-/// value does not show that.
+/// Whether the text of a server file has several lines under `fatal-log` that YAML joins into one.
+/// The patterns `PANIC` and `TRAP` would become `PANIC TRAP`, and the parsed value does not show
+/// that.
 pub(super) fn is_folded(file: &str) -> bool {
     let mut lines = file.lines().skip_while(|line| !line.starts_with("fatal-log:"));
     let Some((_, first)) = lines.next().and_then(|line| line.split_once(':')) else { return false };
-    let rest = lines.take_while(|line| line.is_empty() || line.starts_with([' ', '#']));
-    let value = std::iter::once(first).chain(rest).map(str::trim);
-    let value: Vec<&str> =
-        value.filter(|line| !line.is_empty() && !line.starts_with(['#', '>'])).collect();
-    value.len() > 1 && !value[0].starts_with(['|', '-', '[']) && !is_verbose(value[0])
+    let below_key = lines.take_while(|line| line.is_empty() || line.starts_with([' ', '#']));
+    let mut value = Vec::new();
+    for line in std::iter::once(first).chain(below_key).map(str::trim) {
+        // `>` only announces a block whose lines are joined.
+        if !line.is_empty() && !line.starts_with(['#', '>']) {
+            value.push(line);
+        }
+    }
+    if value.len() <= 1 {
+        return false;
+    }
+    let is_block_or_list = value[0].starts_with(['|', '-', '[']);
+    !is_block_or_list && !is_verbose(value[0])
 }
 
 /// A line without the escape sequences that color it in a terminal (ECMA-48).
@@ -62,17 +81,21 @@ pub(super) fn without_colors(line: &str) -> Cow<'_, str> {
     let Some((start, rest)) = line.split_once('\x1b') else { return line.into() };
     let mut plain = start.to_owned();
     for piece in rest.split('\x1b') {
-        // A sequence ends with its first character that is not a parameter.
-        let mut text = match piece.strip_prefix('[') {
-            Some(control) => {
-                control.trim_start_matches(|letter| matches!(letter, ' '..='?')).chars()
-            }
-            None => piece.trim_start_matches(|letter| matches!(letter, ' '..='/')).chars(),
-        };
-        text.next();
-        plain.extend(text);
+        plain.push_str(after_escape_sequence(piece));
     }
     plain.into()
+}
+
+/// The rest of a text that starts with an escape sequence without its ESC: `ok` for `[1;31mok`.
+fn after_escape_sequence(text: &str) -> &str {
+    // A sequence ends with its first character that is not a parameter or an intermediate byte.
+    let from_final_byte = match text.strip_prefix('[') {
+        Some(control) => control.trim_start_matches(|letter| matches!(letter, ' '..='?')),
+        None => text.trim_start_matches(|letter| matches!(letter, ' '..='/')),
+    };
+    let mut letters = from_final_byte.chars();
+    letters.next();
+    letters.as_str()
 }
 
 /// The compiled patterns. They match bytes, so their classes, such as `\w`, are those of ASCII.
@@ -88,6 +111,7 @@ impl TryFrom<Setting> for LogPattern {
         if patterns.is_empty() {
             return Err("the field fatal-log has no pattern".to_owned());
         }
+        // The automaton of a short pattern can be exponentially large.
         let limit = Some(PATTERN_BYTES_MAX);
         let automaton = dense::Builder::new()
             .configure(dense::Config::new().dfa_size_limit(limit).determinize_size_limit(limit))
@@ -107,6 +131,7 @@ impl TryFrom<Setting> for LogPattern {
                 ));
             }
         };
+        // Such a pattern would most likely match every line.
         if pattern.matches("") {
             return Err("the field fatal-log matches even an empty line; look for a stray | or *"
                 .to_owned());
@@ -118,9 +143,14 @@ impl TryFrom<Setting> for LogPattern {
 impl LogPattern {
     /// Whether some part of a line matches, with or without its colors.
     pub(super) fn matches(&self, line: &str) -> bool {
-        let is_found = |text: &str| {
-            matches!(self.0.try_search_fwd(&Input::new(text).earliest(true)), Ok(Some(_)))
-        };
-        is_found(line) || (line.contains('\x1b') && is_found(without_colors(line).trim_end()))
+        if self.is_found_in(line) {
+            return true;
+        }
+        line.contains('\x1b') && self.is_found_in(without_colors(line).trim_end())
+    }
+
+    fn is_found_in(&self, text: &str) -> bool {
+        let input = Input::new(text).earliest(true);
+        matches!(self.0.try_search_fwd(&input), Ok(Some(_)))
     }
 }

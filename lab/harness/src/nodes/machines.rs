@@ -1,5 +1,12 @@
 //! What a server or a client finds on its machine besides the network: temporary directories, and
 //! its user.
+//!
+//! Each server has its own `/tmp`, `/var/tmp` and `/dev/shm`, as on a real machine. Otherwise the
+//! servers' lock files and sockets would collide, and a power loss could not empty them.
+//!
+//! A private `/tmp` would also hide what the test itself needs, such as a server that was built in
+//! `/tmp/build`. So an entry of the real directories stays visible if its path is mentioned
+//! anywhere: in the server file, a script next to it, an argument or an environment variable.
 
 use std::cell::Cell;
 use std::fs;
@@ -16,24 +23,34 @@ use super::program::Program;
 /// How much of a script is searched for the paths that it needs.
 const SCRIPT_BYTES: u64 = 64 << 10;
 
+/// The machine of one node.
+struct Machine {
+    temporary: Temporary,
+    user: User,
+}
+
+/// The machines of a run. Without servers there are none.
 #[derive(Default)]
 pub(super) struct Machines {
     /// Holds all temporary directories of the run, and is removed with it.
     directory: PathBuf,
     /// The entries of the real temporary directories that stay visible.
     shared: Vec<PathBuf>,
-    nodes: Vec<(Temporary, User)>,
+    nodes: Vec<Machine>,
+    /// How many client processes have got a machine. It makes the names of their directories
+    /// unique.
     started_clients: Cell<u64>,
 }
 
 impl Machines {
+    /// Creates the machines in `run`, the directory of a run.
     pub(super) fn new(program: &Program, run: &Path) -> Result<Machines> {
         let mut machines = Machines::default();
         machines.directory = run.canonicalize()?.join("temporary");
-        machines.shared = Temporary::entries_named_in(&needed_paths(program, run)?);
+        machines.shared = Temporary::entries_named_in(&text_with_needed_paths(program, run)?);
         for name in &program.nodes {
             let temporary = machines.create_temporary(name)?;
-            machines.nodes.push((temporary, User::Unchanged));
+            machines.nodes.push(Machine { temporary, user: User::Unchanged });
         }
         Ok(machines)
     }
@@ -43,9 +60,11 @@ impl Machines {
             .with_context(|| format!("cannot create the temporary directories of {name}"))
     }
 
-    /// A shell on the machine of a node. The number after the last node's gives a client a machine
-    /// of its own: JVMs with the same process ID must not share `/tmp`. `host` is `None` where
-    /// namespaces are forbidden.
+    /// A shell on the machine of the node `number`. `host` is `None` where namespaces are
+    /// forbidden.
+    ///
+    /// The number after the last node's stands for a client. Each client process gets a new
+    /// machine, because JVMs with the same process ID must not share `/tmp`.
     pub(super) fn shell(
         &self,
         number: usize,
@@ -54,7 +73,7 @@ impl Machines {
     ) -> Result<Command> {
         let of_client;
         let (temporary, user) = match self.nodes.get(number) {
-            Some((temporary, user)) => (temporary, *user),
+            Some(machine) => (&machine.temporary, machine.user),
             None => {
                 self.started_clients.update(|count| count + 1);
                 of_client =
@@ -65,6 +84,7 @@ impl Machines {
         if let Some(host) = host {
             return Ok(host.shell(hosts_file, Some(temporary), user)?);
         }
+        // Without a mount namespace, only programs that respect `TMPDIR` get their own directory.
         let mut command = Command::new("/bin/sh");
         command.env("TMPDIR", temporary.private("/tmp"));
         if user == User::Nobody {
@@ -74,17 +94,17 @@ impl Machines {
     }
 
     pub(super) fn user(&self, node: usize) -> User {
-        self.nodes[node].1
+        self.nodes[node].user
     }
 
     pub(super) fn set_user(&mut self, node: usize, user: User) {
-        self.nodes[node].1 = user;
+        self.nodes[node].user = user;
     }
 
     /// Empties the temporary directories of a node, if it is a server.
     pub(super) fn reboot(&self, node: usize) -> Result<()> {
-        let Some((temporary, _)) = self.nodes.get(node) else { return Ok(()) };
-        temporary.clear().context("cannot empty a node's temporary directories")
+        let Some(machine) = self.nodes.get(node) else { return Ok(()) };
+        machine.temporary.clear().context("cannot empty a node's temporary directories")
     }
 }
 
@@ -94,21 +114,25 @@ impl Drop for Machines {
     }
 }
 
-/// A text with the paths that the commands of a server's file may need.
-fn needed_paths(program: &Program, run: &Path) -> Result<String> {
+/// A text that mentions every path that the commands of the server file may need. A path too many
+/// only leaves one more entry visible.
+fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
     let file = program.server.as_ref().context("the test has no server")?;
     let mut paths =
         vec![std::path::absolute(run)?, std::env::current_exe()?, file.directory.clone()];
     paths.extend(program.arguments.iter().map(PathBuf::from));
     // The file's neighbors may be links to a build, or the file may lie in /tmp itself.
-    paths.extend(
-        fs::read_dir(&file.directory).into_iter().flatten().flatten().map(|entry| entry.path()),
-    );
+    if let Ok(neighbors) = fs::read_dir(&file.directory) {
+        paths.extend(neighbors.flatten().map(|entry| entry.path()));
+    }
     for (name, value) in std::env::vars_os() {
+        // These two name a directory without a sign that the server needs it.
         if name != "TMPDIR" && name != "OLDPWD" {
             paths.extend(std::env::split_paths(&value));
         }
     }
+
+    // A link works only if its target is visible too.
     let targets: Vec<PathBuf> = paths.iter().filter_map(|path| path.canonicalize().ok()).collect();
     let mut lines: Vec<String> =
         paths.iter().chain(&targets).map(|path| path.display().to_string()).collect();
@@ -124,7 +148,11 @@ fn read_script(path: &Path) -> Option<String> {
     if !path.is_file() {
         return None;
     }
+    let file = fs::File::open(path).ok()?;
     let mut bytes = Vec::new();
-    fs::File::open(path).ok()?.take(SCRIPT_BYTES).read_to_end(&mut bytes).ok()?;
-    bytes.starts_with(b"#!").then(|| String::from_utf8_lossy(&bytes).into_owned())
+    file.take(SCRIPT_BYTES).read_to_end(&mut bytes).ok()?;
+    if !bytes.starts_with(b"#!") {
+        return None;
+    }
+    Some(String::from_utf8_lossy(&bytes).into_owned())
 }

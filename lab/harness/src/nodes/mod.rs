@@ -1,40 +1,53 @@
 //! Tests a program that speaks Maelstrom's protocol: its processes exchange JSON lines on standard
-//! input and output.
+//! input and output. With `--server`, each node is a real server, and that program is its client.
 //!
-//! One thread runs a whole test. [`run`] is its event loop, which routes every message among the
-//! [`node`]s, the [`services`] and the [`clients`], through the [`network`] and past the
-//! [`nemesis`]. The run sends the clients' [`requests`] and injects the [`faults`]. [`phases`] is
-//! its course, and [`verdict`] its conclusion. Faults may wait for their [`aims`], such as new
-//! [`leaders`], or affect the [`disks`]. [`recovery`] must follow them.
+//! This file makes a [`Program`] the subject of a test: it decides which faults are possible, draws
+//! their schedule, and starts each run. One thread executes a whole run. That gives all events one
+//! order, so that a fault can start between an acknowledgement and the node's next line.
 //!
-//! With a [`server_file`], each node is a real [`server`] under [`supervision`], and the program is
-//! only its client. The servers' [`packets`] cross the [`switch`], and meet the same nemesis. Each
-//! node then has several [`client_processes`], and there are more faults: the user's [`commands`],
-//! wrong [`clocks`], and a power loss during the [`first_start`]. [`readers`] ask each node during
-//! the faults. The final reads wait for [`convergence`], and [`read_back`] the acknowledged writes.
-//! The verdict depends on the run's [`exercise`].
+//! The state of a run is one [`run::ProgramRun`], to which most modules add methods. Read
+//! [`phases`] first, and then [`run`].
+//!
+//! | topic | modules |
+//! |---|---|
+//! | the course of a run | [`phases`], [`recovery`], [`convergence`], [`final_reads`] |
+//! | the event loop | [`run`], [`node`], [`output`] |
+//! | messages | [`routing`], [`network`], [`services`] |
+//! | clients | [`clients`], [`handshake`], [`requests`], [`history`] |
+//! | faults | [`faults`], [`nemesis`], [`aims`], [`leaders`], [`disks`] |
+//! | the result | [`verdict`], [`misbehavior`], [`read_back`], [`exercise`], [`figures`] |
+//! | servers | [`server_file`], [`server`], [`supervision`], [`machines`] |
+//! | the network of servers | [`switch`], [`packets`] |
+//! | the clients of servers | [`client_processes`], [`readers`] |
+//! | faults only for servers | [`commands`], [`clock_faults`], [`first_start`] |
 
 mod address;
 mod aims;
 mod args;
+mod channel;
 mod client_processes;
 mod clients;
 mod clock_faults;
 mod clocks;
 mod commands;
 mod convergence;
+mod disk_exercise;
 mod disks;
 mod environment;
 mod execution;
 mod exercise;
 mod extra_client;
 mod faults;
+mod figures;
+mod final_reads;
 mod first_start;
 pub mod fuzzing;
+mod handshake;
 mod history;
 mod leaders;
 mod log_pattern;
 mod machines;
+mod misbehavior;
 mod nemesis;
 mod network;
 mod node;
@@ -48,12 +61,14 @@ mod readers;
 mod recovery;
 mod requests;
 mod root_refusal;
+mod routing;
 mod run;
 mod server;
 mod server_file;
 mod services;
 mod supervision;
 mod switch;
+mod variables;
 mod verdict;
 
 use std::time::Duration;
@@ -68,6 +83,21 @@ use crate::outcome::Outcome;
 use crate::schedule::{Aim, Fault, FaultKind, Schedule};
 use crate::subject::{Subject, Trial};
 
+/// The faults of `--nemesis all` that apply to programs and to servers.
+const COMMON_FAULTS: [FaultKind; 7] = [
+    FaultKind::Partition,
+    FaultKind::Kill,
+    FaultKind::Pause,
+    FaultKind::Loss,
+    FaultKind::Duplicate,
+    FaultKind::Reorder,
+    FaultKind::Leader,
+];
+
+/// The further faults of `--nemesis all` for servers. Maelstrom's nodes are not expected to sync,
+/// so they get disk faults only by name.
+const DISK_FAULTS: [FaultKind; 3] = [FaultKind::Power, FaultKind::SlowDisk, FaultKind::DiskError];
+
 impl Program {
     /// Resolves the flags, and finds out which faults this system allows.
     pub(crate) fn new(
@@ -76,26 +106,24 @@ impl Program {
         workload: Option<&str>,
         arguments: &[String],
     ) -> anyhow::Result<Program> {
-        use FaultKind::{
-            DiskError, Duplicate, Kill, Leader, Loss, Partition, Pause, Power, Reorder, SlowDisk,
-        };
         let mut program = Program::resolve(common, args, workload, arguments)?;
-        let mut kinds = vec![Partition, Kill, Pause, Loss, Duplicate, Reorder, Leader];
-        // Maelstrom's nodes are not expected to sync, so they get disk faults only by name.
+        let mut kinds = COMMON_FAULTS.to_vec();
         if program.server.is_some() {
             anyhow::ensure!(cfg!(target_os = "linux"), "--server needs Linux");
-            program.without_namespaces = switch::probe().err().map(|error| format!("{error:#}"));
-            kinds.extend([Power, SlowDisk, DiskError]);
+            if let Err(error) = switch::probe_namespaces() {
+                program.namespace_error = Some(format!("{error:#}"));
+            }
+            kinds.extend(DISK_FAULTS);
             kinds.retain(|kind| program.obstacle(*kind, &Aim::Random).is_none());
             kinds.extend(program.own_fault_kinds()?);
-            let concurrency = Concurrency::PerNode(client_processes::CLIENTS_PER_NODE);
-            program.clients =
-                common.concurrency.unwrap_or(concurrency).clients(program.nodes.len())?;
+
+            let default = Concurrency::PerNode(client_processes::CLIENTS_PER_NODE);
+            program.clients = common.concurrency.unwrap_or(default).clients(program.nodes.len())?;
         }
         program.fault_kinds = kinds;
         // A latency needs control of the network, as a partition does.
         if args.latency.is_some()
-            && let Some(reason) = program.obstacle(Partition, &Aim::Random)
+            && let Some(reason) = program.obstacle(FaultKind::Partition, &Aim::Random)
         {
             anyhow::bail!("--latency is not available in this test: {reason}");
         }
@@ -104,8 +132,9 @@ impl Program {
 
     /// The faults that the server file defines. Fails if one has an unknown target.
     fn own_fault_kinds(&self) -> anyhow::Result<Vec<FaultKind>> {
+        let Some(file) = &self.server else { return Ok(Vec::new()) };
         let mut kinds = Vec::new();
-        for (name, fault) in self.server.iter().flat_map(|file| &file.faults) {
+        for (name, fault) in &file.faults {
             if let Some(Aim::Node(node)) = fault.target.as_deref().map(Aim::named) {
                 anyhow::ensure!(
                     self.nodes.contains(&node),
@@ -121,34 +150,39 @@ impl Program {
     /// Gives a fault of the server file the target that the file names, unless it has a target
     /// other than `random`.
     fn apply_own_target(&self, fault: &mut Fault) {
-        let commands = self.server.as_ref().and_then(|file| file.faults.get(fault.kind.name()));
-        if let Some(target) = commands.and_then(|commands| commands.target.as_deref())
+        let Some(file) = &self.server else { return };
+        let Some(commands) = file.faults.get(fault.kind.name()) else { return };
+        if let Some(target) = &commands.target
             && fault.aim == Aim::Random
         {
             fault.aim = Aim::named(target);
         }
     }
 
-    /// What this system keeps a test of servers from doing.
-    fn restriction(&self) -> Option<String> {
+    /// A note on the network and disk faults that this system forbids in a test of servers. Without
+    /// it, a valid run of `--nemesis all` would seem to cover them.
+    fn forbidden_faults_note(&self) -> Option<String> {
         self.server.as_ref()?;
+        // One kind stands for all network faults, and the other for all disk faults.
         let kinds = [FaultKind::Partition, FaultKind::Power];
         let reasons: Vec<String> =
             kinds.iter().filter_map(|kind| self.obstacle(*kind, &Aim::Random)).collect();
+        if reasons.is_empty() {
+            return None;
+        }
         let remaining = FaultKind::list(&self.fault_kinds);
-        (!reasons.is_empty())
-            .then(|| format!("{}; the remaining faults are {remaining}", reasons.join("; ")))
+        Some(format!("{}; the remaining faults are {remaining}", reasons.join("; ")))
     }
 }
 
 /// Aims the longest complete partition at the busiest node. A run has only a few partitions, and by
 /// chance all of them could miss the leader.
 fn cut_off_leader_once(faults: &mut [Fault], time_limit: Duration) {
+    let duration_under_load =
+        |fault: &Fault| fault.duration.min(time_limit.saturating_sub(fault.at));
     let complete = faults.iter_mut().filter(|fault| fault.is_complete_partition());
-    let longest =
-        complete.max_by_key(|fault| fault.duration.min(time_limit.saturating_sub(fault.at)));
-    if let Some(fault) = longest {
-        fault.aim = Aim::Busiest;
+    if let Some(longest) = complete.max_by_key(|fault| duration_under_load(fault)) {
+        longest.aim = Aim::Busiest;
     }
 }
 
@@ -166,27 +200,29 @@ impl Subject for Program {
     }
 
     fn obstacle(&self, kind: FaultKind, _: &Aim) -> Option<String> {
-        use FaultKind::{Clock, Corrupt, DiskFull, StartupPower, Wipe};
-        if self.server.is_none() && matches!(kind, Wipe | Corrupt | DiskFull | StartupPower | Clock)
-        {
+        use FaultKind::{Clock, Corrupt, DiskFull, Members, StartupPower, Wipe};
+        let needs_server = matches!(kind, Wipe | Corrupt | DiskFull | StartupPower | Clock);
+        if needs_server && self.server.is_none() {
             return Some("it needs --server".to_owned());
         }
         if kind == Clock {
             return clocks::find_library().err();
         }
         if kind.is_of_disk() {
-            return Disk::probe()
-                .err()
-                .map(|error| format!("disk faults need seccomp notification ({error})"));
+            let error = Disk::probe().err()?;
+            return Some(format!("disk faults need seccomp notification ({error})"));
         }
         if kind.is_of_network()
-            && let Some(why) = &self.without_namespaces
+            && let Some(why) = &self.namespace_error
         {
             return Some(format!(
                 "namespaces are forbidden ({why}), so the nodes share this machine's network"
             ));
         }
-        (kind == FaultKind::Members).then(|| "it needs --cluster".to_owned())
+        if kind == Members {
+            return Some("it needs --cluster".to_owned());
+        }
+        None
     }
 
     fn draw(
@@ -196,10 +232,13 @@ impl Subject for Program {
         interval: Option<Duration>,
         time_limit: Duration,
     ) -> Schedule {
+        // The default is shortened for a short run, which would otherwise see hardly any fault.
         let interval = interval.unwrap_or((time_limit / 5).min(Duration::from_secs(10)));
         let (at_startup, during_load): (Vec<FaultKind>, Vec<FaultKind>) =
             kinds.iter().partition(|kind| **kind == FaultKind::StartupPower);
-        let Schedule(mut faults) = if self.server.is_some() && during_load.len() > 2 {
+        // Servers need seconds to recover, and would never serve under many kinds at once.
+        let kinds_take_turns = self.server.is_some() && during_load.len() > 2;
+        let Schedule(mut faults) = if kinds_take_turns {
             Schedule::draw_in_turns(seed, &during_load, interval, time_limit)
         } else {
             Schedule::draw(seed, &during_load, interval, time_limit)
@@ -216,13 +255,12 @@ impl Subject for Program {
                 fault.aim = Aim::Node(victim.clone());
             }
         }
-        if let Some(first) =
-            Schedule::draw(seed, &at_startup, interval, time_limit).0.into_iter().next()
-        {
-            faults.insert(
-                0,
-                Fault { at: Duration::ZERO, duration: Duration::from_millis(100), ..first },
-            );
+        // A node has only one first start, so one fault of that kind is enough. Its duration is the
+        // time without power.
+        let Schedule(startup_faults) = Schedule::draw(seed, &at_startup, interval, time_limit);
+        if let Some(first) = startup_faults.into_iter().next() {
+            let fault = Fault { at: Duration::ZERO, duration: Duration::from_millis(100), ..first };
+            faults.insert(0, fault);
         }
         Schedule(faults)
     }
@@ -231,7 +269,8 @@ impl Subject for Program {
         self.mentioned_variables()
     }
 
-    /// Nodes mostly wait, so a core has room for many.
+    /// Maelstrom's nodes mostly wait, so a core has room for many. A server does more work, and has
+    /// client processes too. More jobs end a campaign sooner, but distort the nodes' timing.
     fn jobs(&self, cores: usize) -> usize {
         let nodes_per_core = if self.server.is_some() { 3 } else { 16 };
         (nodes_per_core * cores / self.nodes.len()).clamp(1, 8 * cores)
@@ -239,11 +278,12 @@ impl Subject for Program {
 
     fn run(&self, trial: &Trial) -> anyhow::Result<Outcome> {
         let mut run = run::ProgramRun::new(self, trial)?;
-        let restriction = self.restriction();
-        run.warnings.extend(restriction.clone());
+        let note = self.forbidden_faults_note();
+        run.warnings.extend(note.clone());
         let ending = run.execute();
-        run.conclude(ending).map_err(|error| match restriction {
-            Some(restriction) => anyhow::anyhow!("{error:#}\nNote: {restriction}"),
+        // An error shows no warnings, so it carries the note itself.
+        run.conclude(ending).map_err(|error| match note {
+            Some(note) => anyhow::anyhow!("{error:#}\nNote: {note}"),
             None => error,
         })
     }

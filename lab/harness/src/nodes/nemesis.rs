@@ -1,4 +1,10 @@
-//! The faults of a run: what they do to each message, and the count of that.
+//! The *nemesis*, which is Jepsen's word for the part of a test that injects faults. This file
+//! holds the faults of a run, applies them to each message, and counts their effects for the
+//! report. [`super::faults`] starts and ends them.
+//!
+//! A message meets the faults twice. When it is sent, [`Nemesis::disturb`] may lose, duplicate or
+//! delay it. When it is due, [`Nemesis::passes`] drops it if its *link*, the pair of its sender and
+//! receiver, is cut by then.
 //!
 //! Network faults affect only messages between nodes. Clients and services stay reachable, as in
 //! Maelstrom.
@@ -19,59 +25,128 @@ pub(super) struct StartupLoss {
     pub(super) fault: Fault,
 }
 
-/// The probability that a loss, duplicate or reorder fault affects a message.
+/// The probability that a loss, duplicate or reorder fault affects a message. The other messages
+/// pass, so that the cluster can still make progress.
 const PROBABILITY: f64 = 0.5;
 
 /// The longest extra delay of a reordered message or a duplicate.
-const DISTURBANCE: Duration = Duration::from_millis(500);
+const LONGEST_DELAY: Duration = Duration::from_millis(500);
 
 /// How often a flapping partition switches between cut and healed.
-const FLAP: Duration = Duration::from_millis(200);
+const FLAP_INTERVAL: Duration = Duration::from_millis(200);
 
-/// A fault that has started.
+/// A fault that has started, with the counts of its effects.
 pub(super) struct StartedFault {
     pub(super) kind: FaultKind,
+    /// It is a partition that is cut and healed in turns.
     pub(super) flaps: bool,
+    /// The nodes that it hits. There are none if it has found no target.
     pub(super) targets: Vec<usize>,
+    /// The links that it cuts, each from a sender to a receiver.
     pub(super) cuts: HashSet<(usize, usize)>,
     pub(super) rng: Rng,
     /// Messages that it dropped, delayed, duplicated or reordered.
     pub(super) messages: u64,
     /// Requests that a kill interrupted, or that a server got while it was paused.
     pub(super) requests: u64,
-    /// Calls to a disk that it delayed or failed.
+    /// Calls to a disk that it delayed or failed, or files that it removed or damaged.
     pub(super) disk_calls: u64,
+    /// What its power losses have rolled back.
     pub(super) loss: Loss,
+    /// Its row in the report. While the fault is active, `report.to` is its planned end.
     pub(super) report: InjectedFault,
+}
+
+impl StartedFault {
+    /// Whether it blocks a link now. A flapping partition is healed in every second interval.
+    fn blocks(&self, link: (usize, usize), now: Duration) -> bool {
+        if !self.cuts.contains(&link) {
+            return false;
+        }
+        if !self.flaps {
+            return true;
+        }
+        let age = now.saturating_sub(self.report.from);
+        let interval = age.as_millis() / FLAP_INTERVAL.as_millis();
+        interval.is_multiple_of(2)
+    }
+
+    /// What it did, in words; `None` if it had no effect. `unit` is "message" or "packet".
+    fn effect(&self, unit: &str) -> Option<String> {
+        let messages = counted(self.messages, unit);
+        let requests = counted(self.requests, "request");
+        let calls = counted(self.disk_calls, "call");
+        let writes = counted(self.loss.writes, "unsynced write");
+        let names = counted(self.loss.names, "directory change");
+        let has_targets = !self.targets.is_empty();
+        let has_hit_disk = self.disk_calls > 0;
+        match self.kind {
+            // These faults describe their effect themselves, when it occurs.
+            FaultKind::Wipe | FaultKind::Corrupt | FaultKind::Clock | FaultKind::Command(_) => {
+                self.report.effect.clone()
+            }
+            FaultKind::Kill if has_targets => {
+                Some(format!("erased its memory, interrupted {requests}, dropped {messages}"))
+            }
+            FaultKind::Power if has_targets => {
+                Some(format!("lost {writes} and {names}, interrupted {requests}"))
+            }
+            FaultKind::DiskFull if has_hit_disk => Some(format!("failed {calls}")),
+            FaultKind::SlowDisk if has_hit_disk => {
+                Some(format!("delayed {}", counted(self.disk_calls, "sync")))
+            }
+            FaultKind::DiskError if has_hit_disk => {
+                Some(format!("failed {calls}; the reboot lost {writes} and {names}"))
+            }
+            FaultKind::Pause if self.requests > 0 => {
+                Some(format!("delayed {messages} and {requests}"))
+            }
+            // Any other effect is one on messages.
+            _ if self.messages == 0 => None,
+            FaultKind::Pause => Some(format!("delayed {messages}")),
+            FaultKind::Duplicate => Some(format!("duplicated {messages}")),
+            FaultKind::Reorder => Some(format!("reordered {messages}")),
+            _ => Some(format!("dropped {messages}")),
+        }
+    }
+}
+
+/// What the faults do to a message that they do not lose.
+#[derive(Default)]
+pub(super) struct Disturbance {
+    /// The message's delay beyond its latency.
+    pub(super) extra_delay: Duration,
+    /// If the message is duplicated, the copy's delay beyond the latency.
+    pub(super) duplicate_delay: Option<Duration>,
 }
 
 /// A fault that waits for the moment that its aim names.
 pub(super) struct ArmedFault {
     pub(super) fault: Fault,
     /// When it stops waiting.
-    pub(super) latest: Duration,
-    /// The started `leader` fault that it moves to the next leader.
-    pub(super) continues: Option<usize>,
+    pub(super) deadline: Duration,
+    /// The started `leader` fault that it moves to the next leader, as a position in `started`.
+    pub(super) predecessor: Option<usize>,
 }
 
 /// The faults of a run. A fault is first `planned`, then `armed` if it waits for a moment, and then
 /// `started`. It stays in `started` for the report, so its position there identifies it.
 #[derive(Default)]
 pub(super) struct Nemesis {
-    /// The remaining schedule, on the clock of the run.
+    /// The remaining schedule: each fault with its time, measured from the start of the run.
     pub(super) planned: VecDeque<(Duration, Fault)>,
     pub(super) armed: Vec<ArmedFault>,
     pub(super) started: Vec<StartedFault>,
     /// The faults that have not ended, as positions in `started`.
     pub(super) active: Vec<usize>,
-    /// Why a command or a clock fault has had no effect.
+    /// For each command or clock fault that has had no effect, its kind and the reason.
     pub(super) misses: Vec<(FaultKind, String)>,
-    /// The `undo` commands that have never succeeded.
+    /// A sentence for each `undo` command that has never succeeded.
     pub(super) failed_undos: Vec<String>,
-    /// For each link, the newest message that it has delivered.
-    newest: HashMap<(usize, usize), u64>,
-    /// Messages that a reorder fault is holding.
-    held: usize,
+    /// For each link, the highest ID that it has delivered while messages were being held.
+    newest_delivered: HashMap<(usize, usize), u64>,
+    /// How many messages reorder faults are holding.
+    held_messages: usize,
 }
 
 impl Nemesis {
@@ -81,18 +156,17 @@ impl Nemesis {
         self.planned = during_load.map(|fault| (start + fault.at, fault.clone())).collect();
     }
 
-    /// The extra delay of a message between two nodes, and that of its duplicate; `None` if it is
-    /// lost.
+    /// Applies the active loss, duplicate and reorder faults to a message that one node sends to
+    /// another. Returns `None` if the message is lost.
     pub(super) fn disturb(
         &mut self,
         envelope: &mut Envelope,
         from: usize,
         to: usize,
-    ) -> Option<(Duration, Option<Duration>)> {
-        let mut delay = Duration::ZERO;
-        let mut duplicate = None;
-        for &number in &self.active {
-            let fault = &mut self.started[number];
+    ) -> Option<Disturbance> {
+        let mut disturbance = Disturbance::default();
+        for &fault_index in &self.active {
+            let fault = &mut self.started[fault_index];
             let is_random =
                 matches!(fault.kind, FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder);
             if !is_random || !fault.targets.iter().any(|node| [from, to].contains(node)) {
@@ -102,114 +176,92 @@ impl Nemesis {
             if !is_hit {
                 continue;
             }
-            let extra = fault.rng.span(Duration::from_millis(1), DISTURBANCE);
+            let delay = fault.rng.span(Duration::from_millis(1), LONGEST_DELAY);
             match fault.kind {
+                // It is counted at its delivery, if a later message has overtaken it.
                 FaultKind::Reorder => {
-                    delay = extra;
-                    envelope.held_by = Some(number);
+                    disturbance.extra_delay = delay;
+                    envelope.held_by = Some(fault_index);
                 }
                 FaultKind::Duplicate => {
                     fault.messages += 1;
-                    duplicate = Some(extra);
+                    disturbance.duplicate_delay = Some(delay);
                 }
+                // A loss.
                 _ => {
                     fault.messages += 1;
                     return None;
                 }
             }
         }
-        self.held += usize::from(envelope.held_by.is_some());
-        Some((delay, duplicate))
+        if envelope.held_by.is_some() {
+            self.held_messages += 1;
+        }
+        Some(disturbance)
     }
 
-    /// Whether a message between two nodes gets through at its time of delivery.
+    /// Whether a message between two nodes gets past the partitions at its time of delivery. Call
+    /// it once for each message, because it counts the faults' effects.
     pub(super) fn passes(
         &mut self,
         envelope: &Envelope,
         link: (usize, usize),
         now: Duration,
     ) -> bool {
-        let is_tracked = self.held > 0;
-        self.held -= usize::from(envelope.held_by.is_some());
-        for &number in &self.active {
-            let fault = &mut self.started[number];
-            let is_healed = || {
-                fault.flaps
-                    && now.saturating_sub(fault.report.from).as_millis() / FLAP.as_millis() % 2 == 1
-            };
-            if fault.cuts.contains(&link) && !is_healed() {
+        // Most of the time no message is held, and the order need not be tracked.
+        let tracks_order = self.held_messages > 0;
+        if envelope.held_by.is_some() {
+            self.held_messages -= 1;
+        }
+        for &fault_index in &self.active {
+            let fault = &mut self.started[fault_index];
+            if fault.blocks(link, now) {
                 fault.messages += 1;
                 return false;
             }
         }
-        if is_tracked {
-            let newest = self.newest.entry(link).or_default();
-            // A delayed message counts as reordered only if a later one has overtaken it.
-            if let Some(number) = envelope.held_by
-                && *newest > envelope.id
-            {
-                self.started[number].messages += 1;
-            }
-            *newest = envelope.id.max(*newest);
+        if tracks_order {
+            self.count_reordering(envelope, link);
         }
         true
     }
 
-    /// Returns the position of an active fault of this kind on this node.
-    pub(super) fn holding(&self, kind: FaultKind, node: usize) -> Option<usize> {
-        self.active.iter().copied().find(|&number| {
-            let fault = &self.started[number];
+    /// Counts a delayed message as reordered, but only if a later one has overtaken it.
+    fn count_reordering(&mut self, envelope: &Envelope, link: (usize, usize)) {
+        let newest = self.newest_delivered.entry(link).or_default();
+        if let Some(fault_index) = envelope.held_by
+            && *newest > envelope.id
+        {
+            self.started[fault_index].messages += 1;
+        }
+        *newest = envelope.id.max(*newest);
+    }
+
+    /// The position in `started` of an active fault of this kind on this node.
+    pub(super) fn active_fault(&self, kind: FaultKind, node: usize) -> Option<usize> {
+        self.active.iter().copied().find(|&fault_index| {
+            let fault = &self.started[fault_index];
             fault.kind == kind && fault.targets.contains(&node)
         })
     }
 
-    /// Counts a message for a node that is down or paused.
+    /// Credits the fault of this kind that keeps a node down or paused, if there is one, with a
+    /// message to that node.
     pub(super) fn count_message(&mut self, kind: FaultKind, node: usize) {
-        if let Some(number) = self.holding(kind, node) {
-            self.started[number].messages += 1;
+        if let Some(fault_index) = self.active_fault(kind, node) {
+            self.started[fault_index].messages += 1;
         }
     }
 
     /// What the faults did, in a run that ended at `end`. `unit` is what nodes send: "message" or
     /// "packet".
     pub(super) fn reports(&self, end: Duration, unit: &str) -> Vec<InjectedFault> {
-        let report = |fault: &StartedFault| {
-            let messages = counted(fault.messages, unit);
-            let writes = counted(fault.loss.writes, "unsynced write");
-            let names = counted(fault.loss.names, "directory change");
-            let effect = match fault.kind {
-                FaultKind::Wipe | FaultKind::Corrupt | FaultKind::Clock | FaultKind::Command(_) => {
-                    fault.report.effect.clone()
-                }
-                FaultKind::DiskFull if fault.disk_calls > 0 => {
-                    Some(format!("failed {}", counted(fault.disk_calls, "call")))
-                }
-                FaultKind::Kill if !fault.targets.is_empty() => Some(format!(
-                    "erased its memory, interrupted {}, dropped {messages}",
-                    counted(fault.requests, "request")
-                )),
-                FaultKind::Power if !fault.targets.is_empty() => Some(format!(
-                    "lost {writes} and {names}, interrupted {}",
-                    counted(fault.requests, "request")
-                )),
-                FaultKind::SlowDisk if fault.disk_calls > 0 => {
-                    Some(format!("delayed {}", counted(fault.disk_calls, "sync")))
-                }
-                FaultKind::DiskError if fault.disk_calls > 0 => Some(format!(
-                    "failed {}; the reboot lost {writes} and {names}",
-                    counted(fault.disk_calls, "call")
-                )),
-                FaultKind::Pause if fault.requests > 0 => {
-                    Some(format!("delayed {messages} and {}", counted(fault.requests, "request")))
-                }
-                _ if fault.messages == 0 => None,
-                FaultKind::Pause => Some(format!("delayed {messages}")),
-                FaultKind::Duplicate => Some(format!("duplicated {messages}")),
-                FaultKind::Reorder => Some(format!("reordered {messages}")),
-                _ => Some(format!("dropped {messages}")),
-            };
-            InjectedFault { effect, to: fault.report.to.min(end), ..fault.report.clone() }
-        };
-        self.started.iter().map(report).collect()
+        let mut reports = Vec::new();
+        for fault in &self.started {
+            let effect = fault.effect(unit);
+            let to = fault.report.to.min(end);
+            reports.push(InjectedFault { effect, to, ..fault.report.clone() });
+        }
+        reports
     }
 }

@@ -1,4 +1,8 @@
-//! The messages that are delayed, and the count of all traffic.
+//! The simulated network among nodes, clients and services: it resolves names, gives each message
+//! its latency, keeps delayed messages until they are due, and counts the traffic.
+//!
+//! [`super::routing`] moves the messages through it, and [`super::nemesis`] adds the faults. All
+//! times are measured from the start of the run.
 
 use std::collections::{BTreeMap, HashMap};
 use std::time::Duration;
@@ -13,14 +17,27 @@ use crate::message;
 /// A message without its body.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Envelope {
+    /// Messages are numbered in the order of sending. A duplicate keeps the number.
     pub(super) id: u64,
     /// Who really sent it. A node that forwards a request may keep the client as `src`.
     pub(super) from: Address,
+    /// The sender that the message names, and to which a reply goes.
     pub(super) src: Address,
     pub(super) dest: Address,
     pub(super) sent: Duration,
-    /// The reorder fault that has delayed it.
+    /// The reorder fault that has delayed it, as a position among the started faults.
     pub(super) held_by: Option<usize>,
+}
+
+impl Envelope {
+    /// The sender and the receiver of a message from one node to another. Only such a message is
+    /// subject to network faults.
+    pub(super) fn link(&self) -> Option<(usize, usize)> {
+        match (self.from, self.dest) {
+            (Address::Node(from), Address::Node(to)) if from != to => Some((from, to)),
+            _ => None,
+        }
+    }
 }
 
 /// Counts of messages.
@@ -30,17 +47,22 @@ pub(super) struct Traffic {
     pub(super) clients: u64,
     /// Among nodes and services.
     pub(super) servers: u64,
+    /// The messages of both kinds that have arrived, including duplicates.
     pub(super) delivered: u64,
 }
 
 pub(super) struct Network {
+    /// The nodes and services by their names.
     addresses: HashMap<String, Address>,
+    /// The mean latency.
     latency: Duration,
     distribution: Distribution,
     rng: Rng,
-    /// By the time of delivery, then in the order of sending.
+    /// The delayed messages with their bodies, by the time of delivery and then by `delay_count`.
     delayed: BTreeMap<(Duration, u64), (Envelope, Box<str>)>,
-    delays: u64,
+    /// How many messages have been delayed. It keeps those that are due at the same time in order.
+    delay_count: u64,
+    /// The memory that the delayed messages take.
     pub(super) delayed_bytes: usize,
     pub(super) traffic: Traffic,
 }
@@ -50,33 +72,35 @@ const OVERHEAD_BYTES: usize = 256;
 
 impl Network {
     pub(super) fn new(program: &Program, rng: Rng) -> Network {
-        let nodes = program
-            .nodes
-            .iter()
-            .enumerate()
-            .map(|(number, name)| (name.clone(), Address::Node(number)));
-        let services =
-            (0..).zip(SERVICES).map(|(number, name)| (name.to_owned(), Address::Service(number)));
+        let mut addresses = HashMap::new();
+        for (node, name) in program.nodes.iter().enumerate() {
+            addresses.insert(name.clone(), Address::Node(node));
+        }
+        for (service, name) in SERVICES.into_iter().enumerate() {
+            addresses.insert(name.to_owned(), Address::Service(service));
+        }
         Network {
-            addresses: nodes.chain(services).collect(),
+            addresses,
             latency: program.args.latency.unwrap_or_default(),
             distribution: program.args.latency_dist.unwrap_or_default(),
             rng,
             delayed: BTreeMap::new(),
-            delays: 0,
+            delay_count: 0,
             delayed_bytes: 0,
             traffic: Traffic::default(),
         }
     }
 
+    /// Resolves a name. Any name such as `c7` is a client's, whether that client exists or not.
     pub(super) fn address(&self, name: &str) -> Option<Address> {
-        self.addresses
-            .get(name)
-            .copied()
-            .or_else(|| message::client_number(name).map(Address::Client))
+        match self.addresses.get(name) {
+            Some(address) => Some(*address),
+            None => message::client_number(name).map(Address::Client),
+        }
     }
 
-    /// Counts a new message, and returns it with its latency. As in Maelstrom, clients have none.
+    /// Counts a new message, and returns its envelope and its latency. As in Maelstrom, messages
+    /// from and to clients have no latency.
     pub(super) fn admit(
         &mut self,
         from: Address,
@@ -91,27 +115,37 @@ impl Network {
             return (envelope, Duration::ZERO);
         }
         self.traffic.servers += 1;
-        let latency = match self.distribution {
+        (envelope, self.draw_latency())
+    }
+
+    /// Draws from a distribution whose mean is `--latency`.
+    fn draw_latency(&mut self) -> Duration {
+        match self.distribution {
             Distribution::Constant => self.latency,
             Distribution::Uniform => self.latency.mul_f64(2.0 * self.rng.unit()),
+            // Inverse transform sampling. `1 - unit` is never 0, so its logarithm is finite.
             Distribution::Exponential => self.latency.mul_f64((1.0 - self.rng.unit()).ln().abs()),
-        };
-        (envelope, latency)
+        }
     }
 
+    /// Keeps a message until `delay` after it was sent.
     pub(super) fn delay(&mut self, envelope: Envelope, body: &str, delay: Duration) {
-        self.delays += 1;
+        self.delay_count += 1;
         self.delayed_bytes += body.len() + OVERHEAD_BYTES;
-        self.delayed.insert((envelope.sent + delay, self.delays), (envelope, body.into()));
+        self.delayed.insert((envelope.sent + delay, self.delay_count), (envelope, body.into()));
     }
 
+    /// When the next delayed message must be delivered.
     pub(super) fn next_due(&self) -> Option<Duration> {
         self.delayed.first_key_value().map(|((due, _), _)| *due)
     }
 
+    /// Removes the next delayed message if it is due, and returns it with its body.
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<(Envelope, Box<str>)> {
-        let (envelope, body) =
-            self.delayed.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
+        if self.next_due()? > now {
+            return None;
+        }
+        let (_, (envelope, body)) = self.delayed.pop_first()?;
         self.delayed_bytes -= body.len() + OVERHEAD_BYTES;
         Some((envelope, body))
     }

@@ -1,5 +1,8 @@
-//! One node: its process, its three non-blocking pipes, and its files. With `--server`, the process
-//! is the client.
+//! One node: its process, its three pipes, and its files. With `--server`, the process is a client
+//! program, and [`super::server`] holds the node's server.
+//!
+//! The pipes never block, so that a node that hangs cannot stall the test. Input that the process
+//! does not take waits in a *backlog*. All times are measured from the start of the run.
 
 use std::collections::VecDeque;
 use std::fs;
@@ -15,15 +18,18 @@ use mio::{Interest, Registry};
 use synod_rig::Signal;
 use synod_rig::disk::{Activity, Disk};
 
-use super::address::Channel;
+use super::channel::Channel;
 use super::output::{Lines, Log, READ_BYTES};
 
 /// The longest line that a node of `synod test` may print.
 pub(super) const LINE_BYTES_MAX: usize = 8 << 20;
 
+/// A running program with its pipes.
 struct Process {
+    /// The process and its descendants. Dropping it kills its process group.
     group: synod_rig::Process,
     stdin: Sender,
+    /// Events are edge-triggered, so this stays set until a write has found `stdin` full.
     writable: bool,
     stdout: Lines,
     stderr: Lines,
@@ -32,6 +38,7 @@ struct Process {
 /// How far a node is from serving clients.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Stage {
+    /// It has not been started, or was killed.
     Down,
     /// Its server runs, but is not ready, or its client has failed.
     Booting,
@@ -39,7 +46,16 @@ pub(super) enum Stage {
     Starting,
     /// It has answered `init`, and may still need the workload's setup.
     Initialized,
+    /// It gets the workload's requests.
     Ready,
+}
+
+/// A request that has timed out, kept for the message about a node that hangs.
+#[derive(Clone, Default)]
+pub(super) struct UnansweredRequest {
+    pub(super) sent: Duration,
+    /// An excerpt of its body.
+    pub(super) body: String,
 }
 
 /// A node's program, and what the run knows about it across its restarts.
@@ -47,35 +63,45 @@ pub(super) struct NodeProcess {
     pub(super) name: String,
     pub(super) stage: Stage,
     pub(super) paused: bool,
+    /// It was killed at least once, so any later start is a restart.
     pub(super) was_killed: bool,
+    /// When it went down; `None` while it runs, and before its first start.
+    pub(super) down_since: Option<Duration>,
+
     /// Messages from peers that wait while the node starts. Few programs expect one before they
-    /// have handled `init`.
-    pub(super) held: Option<VecDeque<u8>>,
+    /// have handled `init`. It is `None` once such messages go straight to the backlog.
+    pub(super) held_from_peers: Option<VecDeque<u8>>,
     /// Input that the process has not taken yet.
     pub(super) backlog: VecDeque<u8>,
     /// When it last took input or had none to take.
     pub(super) last_input: Duration,
+    /// When it last printed a message.
     pub(super) last_output: Duration,
+    /// The last complete line that it has printed.
     pub(super) last_line: Vec<u8>,
-    pub(super) sent: u64,
+
+    pub(super) sent_messages: u64,
     pub(super) sent_bytes: u64,
-    /// Messages to nodes and services, halved every second.
+    /// Its messages to nodes and services, or its server's packets with data. The count is halved
+    /// every second, so that it shows which node is the busiest now.
     pub(super) activity: u64,
-    /// The time and body of the first request that has timed out since its last reply.
-    pub(super) unanswered: Option<(Duration, String)>,
+    /// The first request that has timed out since its last reply.
+    pub(super) unanswered: Option<UnansweredRequest>,
     /// How many of its messages to clients answered no pending request.
     pub(super) stray_count: u64,
     /// An excerpt of the last such message that was not merely late; empty if there is none.
     pub(super) last_stray: String,
-    pub(super) down_since: Option<Duration>,
+
+    /// Its standard error.
     pub(super) log: Log,
     pub(super) directory: PathBuf,
     /// The disk under `directory`, in a run with disk faults.
     pub(super) disk: Option<Disk>,
-    /// The calls that have been counted for the faults.
-    pub(super) disk_activity: Activity,
+    /// The disk's calls up to the last time that they were credited to the faults.
+    pub(super) counted_activity: Activity,
+    /// How many errors the disk had returned when the node last lost power.
     pub(super) errors_at_boot: u64,
-    /// When a power loss that has seen an acknowledgement of this node strikes.
+    /// When the power fails, if a power loss has seen the acknowledgement that it was waiting for.
     pub(super) power_due: Option<Duration>,
     process: Option<Process>,
 }
@@ -91,56 +117,60 @@ impl NodeProcess {
             stage: Stage::Down,
             paused: false,
             was_killed: false,
-            held: None,
+            down_since: None,
+            held_from_peers: None,
             backlog: VecDeque::new(),
             last_input: Duration::ZERO,
             last_output: Duration::ZERO,
             last_line: Vec::new(),
-            sent: 0,
+            sent_messages: 0,
             sent_bytes: 0,
             activity: 0,
             unanswered: None,
             stray_count: 0,
             last_stray: String::new(),
-            down_since: None,
             log,
             directory,
             disk: None,
-            disk_activity: Activity::default(),
+            counted_activity: Activity::default(),
             errors_at_boot: 0,
             power_due: None,
             process: None,
         })
     }
 
-    /// Spawns the process, and registers its pipes under the endpoint's `number`.
+    /// Spawns the process. The event loop gets the events of its pipes under the number `endpoint`.
     pub(super) fn start(
         &mut self,
         mut command: Command,
         disk: Option<&Disk>,
         registry: &Registry,
-        number: usize,
+        endpoint: usize,
     ) -> anyhow::Result<()> {
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(Stdio::piped());
         let mut group = spawn(&mut command, disk)
             .map_err(|error| cannot_start(command.get_program().as_ref(), &error))?;
         let child = &mut group.child;
-        let pipes = child.stdin.take().zip(child.stdout.take()).zip(child.stderr.take());
-        let ((stdin, stdout), stderr) = pipes.context("the node has no pipes")?;
+        let (Some(stdin), Some(stdout), Some(stderr)) =
+            (child.stdin.take(), child.stdout.take(), child.stderr.take())
+        else {
+            anyhow::bail!("the node has no pipes");
+        };
         let mut stdin = Sender::from(stdin);
         stdin.set_nonblocking(true)?;
-        registry.register(&mut stdin, Channel::Stdin.token(number), Interest::WRITABLE)?;
-        let stdout = Lines::new(stdout.into(), registry, Channel::Stdout.token(number))?;
-        let stderr = Lines::new(stderr.into(), registry, Channel::Stderr.token(number))?;
+        registry.register(&mut stdin, Channel::Stdin.token(endpoint), Interest::WRITABLE)?;
+        let stdout = Lines::new(stdout.into(), registry, Channel::Stdout.token(endpoint))?;
+        let stderr = Lines::new(stderr.into(), registry, Channel::Stderr.token(endpoint))?;
         self.process = Some(Process { group, stdin, writable: true, stdout, stderr });
         self.stage = Stage::Starting;
-        self.held = Some(VecDeque::new());
+        self.held_from_peers = Some(VecDeque::new());
         Ok(())
     }
 
     /// Kills the process. Its unread input and output are lost.
     pub(super) fn kill(&mut self) {
         if let Some(mut process) = self.process.take() {
+            // This reaches descendants that have left the group. The drop kills the others.
             process.group.signal_descendants(Signal::KILL);
         }
         self.stage = Stage::Down;
@@ -148,18 +178,19 @@ impl NodeProcess {
         self.was_killed = true;
         self.unanswered = None;
         self.backlog = VecDeque::new();
-        self.held = None;
+        self.held_from_peers = None;
     }
 
-    /// Passes on the held messages, and holds no more.
-    pub(super) fn admit_peers(&mut self) {
-        if let Some(mut held) = self.held.take() {
+    /// Passes on the messages from peers that were held during the start, and holds no more.
+    pub(super) fn release_peer_messages(&mut self) {
+        if let Some(mut held) = self.held_from_peers.take() {
             self.backlog.append(&mut held);
         }
     }
 
+    /// The size of all input that waits for the process.
     pub(super) fn queued_bytes(&self) -> usize {
-        self.backlog.len() + self.held.as_ref().map_or(0, VecDeque::len)
+        self.backlog.len() + self.held_from_peers.as_ref().map_or(0, VecDeque::len)
     }
 
     pub(super) fn pause(&mut self) {
@@ -176,13 +207,13 @@ impl NodeProcess {
         }
     }
 
-    /// Notes that one of its pipes is ready.
-    pub(super) fn wake(&mut self, pipe: Channel) {
-        match (&mut self.process, pipe) {
-            (Some(process), Channel::Stdin) => process.writable = true,
-            (Some(process), Channel::Stdout) => process.stdout.readable = true,
-            (Some(process), _) => process.stderr.readable = true,
-            (None, _) => {}
+    /// Notes that one of its pipes can be read or written.
+    pub(super) fn mark_ready(&mut self, pipe: Channel) {
+        let Some(process) = &mut self.process else { return };
+        match pipe {
+            Channel::Stdin => process.writable = true,
+            Channel::Stdout => process.stdout.readable = true,
+            _ => process.stderr.readable = true,
         }
     }
 
@@ -210,10 +241,12 @@ impl NodeProcess {
         }
         if self.backlog.is_empty() {
             self.last_input = now;
+            // Give back the memory of a burst, but keep enough for ordinary traffic.
             self.backlog.shrink_to(4 * READ_BYTES);
         }
     }
 
+    /// Reads some standard output, for [`NodeProcess::next_line`].
     pub(super) fn read_output(&mut self) {
         if !self.paused
             && let Some(process) = &mut self.process
@@ -236,21 +269,25 @@ impl NodeProcess {
         self.process.as_ref().map_or(&[], |process| process.stdout.partial())
     }
 
+    /// Copies new standard error to the log, as [`Log::read`] does.
     pub(super) fn read_log(&mut self, limit: usize, each: impl FnMut(&str)) -> anyhow::Result<()> {
         let Some(process) = &mut self.process else { return Ok(()) };
         self.log.read(&mut process.stderr, limit, each)
     }
 
+    /// The process ID; `None` before the start and after a kill.
     pub(super) fn pid(&self) -> Option<u32> {
         self.process.as_ref().map(|process| process.group.id())
     }
 
-    /// How the process has ended, if it has.
-    pub(super) fn exit(&mut self) -> Option<String> {
+    /// How the process has ended, as in "exited with status 1"; `None` unless it has ended by
+    /// itself.
+    pub(super) fn poll_exit(&mut self) -> Option<String> {
         self.process.as_mut()?.group.exit_status().map(describe_exit)
     }
 }
 
+/// Spawns a process. With a disk, its calls to files are subject to that disk's faults.
 pub(super) fn spawn(command: &mut Command, disk: Option<&Disk>) -> io::Result<synod_rig::Process> {
     match disk {
         Some(disk) => disk.spawn(command),
@@ -258,14 +295,15 @@ pub(super) fn spawn(command: &mut Command, disk: Option<&Disk>) -> io::Result<sy
     }
 }
 
-/// "exited with status 1".
+/// The rest of a sentence about a process: "exited with status 1", or "was killed by SIGSEGV".
 pub(super) fn describe_exit(status: ExitStatus) -> String {
-    match (status.code(), status.signal()) {
-        (Some(code), _) => format!("exited with status {code}"),
-        (None, signal) => match signal.and_then(signal_hook::low_level::signal_name) {
-            Some(name) => format!("was killed by {name}"),
-            None => format!("was killed by signal {}", signal.unwrap_or_default()),
-        },
+    if let Some(code) = status.code() {
+        return format!("exited with status {code}");
+    }
+    let signal = status.signal();
+    match signal.and_then(signal_hook::low_level::signal_name) {
+        Some(name) => format!("was killed by {name}"),
+        None => format!("was killed by signal {}", signal.unwrap_or_default()),
     }
 }
 
@@ -274,12 +312,16 @@ pub(super) fn describe_exit(status: ExitStatus) -> String {
 pub(super) fn is_fatal_signal(how: &str) -> bool {
     use signal_hook::consts::{SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV};
     [SIGABRT, SIGBUS, SIGFPE, SIGILL, SIGSEGV].into_iter().any(|signal| {
-        // A shell reports the signal of its child as an exit status.
-        let statuses = [ExitStatus::from_raw(signal), ExitStatus::from_raw((128 + signal) << 8)];
-        statuses.into_iter().any(|status| describe_exit(status) == how)
+        let by_signal = ExitStatus::from_raw(signal);
+        // A shell reports the signal of its child as the exit status 128 + signal. A raw status has
+        // the exit status in its second byte.
+        let by_shell = ExitStatus::from_raw((128 + signal) << 8);
+        describe_exit(by_signal) == how || describe_exit(by_shell) == how
     })
 }
 
+/// Explains why a program could not be spawned. Its file is known to exist, so "not found" is about
+/// its interpreter.
 fn cannot_start(path: &Path, error: &io::Error) -> anyhow::Error {
     let advice = match error.kind() {
         ErrorKind::PermissionDenied => "it is not executable; run chmod +x on it".to_owned(),
@@ -296,8 +338,8 @@ fn cannot_start(path: &Path, error: &io::Error) -> anyhow::Error {
     anyhow!("cannot start {}: {advice}", path.display())
 }
 
-/// The disk for the directory of a node. The logs and the temporary files of the run are not the
-/// node's data.
+/// Creates the disk for the directory of a node. The logs, temporary files and clocks in the
+/// directory `run` are not the node's data, so writes to them cause no warning.
 pub(super) fn create_disk(directory: &Path, run: &Path) -> std::io::Result<Disk> {
     let disk = Disk::new(directory)?;
     for name in ["node-logs", "temporary", "clocks"] {

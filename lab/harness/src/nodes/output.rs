@@ -1,4 +1,7 @@
 //! The output of a process: the lines of a non-blocking pipe, and the log file that keeps them.
+//!
+//! A process under test may print without end, or never print a newline. So each read, each line
+//! and the log file have a limit.
 
 use std::collections::VecDeque;
 use std::fs::{self, File};
@@ -17,7 +20,7 @@ pub(super) const LOG_BYTES_MAX: u64 = 64 << 20;
 /// How many of a node's last log lines a verdict quotes.
 const TAIL_LINES: usize = 20;
 
-/// One read takes a full pipe.
+/// How much is read from a pipe at a time. It is the default capacity of a pipe on Linux.
 pub(super) const READ_BYTES: usize = 64 << 10;
 
 /// The lines of an output pipe.
@@ -26,8 +29,9 @@ pub(super) struct Lines {
     /// Events are edge-triggered, so this stays set until a read has emptied the pipe.
     pub(super) readable: bool,
     buffer: Vec<u8>,
+    /// Where the next line starts in `buffer`. The bytes before it have been returned.
     start: usize,
-    /// There is no newline between `start` and here.
+    /// There is no newline between `start` and here, so a long line is searched only once.
     scanned: usize,
 }
 
@@ -45,12 +49,15 @@ impl Lines {
             return &[];
         }
         self.buffer.drain(..self.start);
-        self.scanned -= std::mem::take(&mut self.start);
-        let old = self.buffer.len();
-        // It keeps what it has read when the pipe runs empty.
+        self.scanned -= self.start;
+        self.start = 0;
+
+        let old_length = self.buffer.len();
+        // An empty pipe ends the read with an error. The bytes before that stay in the buffer.
         _ = (&self.pipe).take(READ_BYTES as u64).read_to_end(&mut self.buffer);
-        self.readable = self.buffer.len() - old == READ_BYTES;
-        &self.buffer[old..]
+        let may_have_more = self.buffer.len() - old_length == READ_BYTES;
+        self.readable = may_have_more;
+        &self.buffer[old_length..]
     }
 
     /// Output that lacks its newline so far.
@@ -58,21 +65,27 @@ impl Lines {
         &self.buffer[self.start..]
     }
 
-    /// The next line. One that exceeds `limit` is returned without waiting for its end.
+    /// The next line, with its newline. One that exceeds `limit` bytes is returned without waiting
+    /// for its end.
     pub(super) fn next(&mut self, limit: usize) -> Option<&[u8]> {
-        self.scanned += (&self.buffer[self.scanned..]).skip_until(b'\n').unwrap_or(0);
+        let mut unscanned = &self.buffer[self.scanned..];
+        self.scanned += unscanned.skip_until(b'\n').unwrap_or(0);
         let line = &self.buffer[self.start..self.scanned];
-        (line.ends_with(b"\n") || line.len() > limit).then(|| {
-            self.start = self.scanned;
-            line
-        })
+        if !line.ends_with(b"\n") && line.len() <= limit {
+            return None;
+        }
+        self.start = self.scanned;
+        Some(line)
     }
 }
 
+/// The log file of a node, a server or a client process. It continues across restarts.
 pub(super) struct Log {
     pub(super) path: PathBuf,
+    /// How much the process has printed, including what the file had no room for.
     pub(super) bytes: u64,
     pub(super) lines: u64,
+    /// Excerpts of the last [`TAIL_LINES`] lines.
     pub(super) tail: VecDeque<String>,
     file: File,
 }
@@ -86,8 +99,8 @@ impl Log {
         Ok(Log { path, bytes: 0, lines: 0, tail: VecDeque::new(), file })
     }
 
-    /// Copies new output to the file, and passes on its lines; one longer than `limit` even if it
-    /// is incomplete.
+    /// Copies new output to the file, and calls `each` with each of its lines. A line of more than
+    /// `limit` bytes is passed on even if it is incomplete.
     pub(super) fn read(
         &mut self,
         output: &mut Lines,
@@ -113,10 +126,16 @@ impl Log {
         Ok(())
     }
 
-    /// Its last lines under a heading, or nothing.
+    /// Its last lines under a heading. The text is empty if the log is.
     pub(super) fn quote(&self) -> String {
-        let heading = (!self.tail.is_empty())
-            .then(|| format!("The end of its log ({}):", self.path.display()));
-        heading.into_iter().chain(self.tail.iter().map(|line| format!("\n  {line}"))).collect()
+        if self.tail.is_empty() {
+            return String::new();
+        }
+        let mut text = format!("The end of its log ({}):", self.path.display());
+        for line in &self.tail {
+            text += "\n  ";
+            text += line;
+        }
+        text
     }
 }

@@ -1,5 +1,13 @@
 //! Counts the operations that ran at the same time as a conflicting one. Only those can show an
-//! anomaly of concurrency.
+//! anomaly of concurrency, so [`super::exercise`] does not let a run without any pass.
+//!
+//! Two operations *conflict* if they use a common key, and at least one of them writes it. If an
+//! append to key 1 takes from 1 to 5 ms, and a read of key 1 from 2 to 9 ms, both are counted.
+//!
+//! The method is our own. Operations are recorded in the order of their replies. A new one is
+//! compared with the earlier ones, from the newest back to the first that had ended before it was
+//! sent. So it costs one comparison for each reply that arrived while it was in flight, and at most
+//! [`RECENT_OPERATIONS_MAX`].
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -20,17 +28,23 @@ struct Access {
 }
 
 impl Access {
+    fn of_key(key: &Value, is_write: bool) -> Access {
+        Access { key: Some(key.to_string()), is_write }
+    }
+
+    /// The accesses of a request of any workload, told by the fields of its body.
     fn all_of(request: &Request) -> Vec<Access> {
         let body = &request.body;
-        let access = |key: &Value, is_write| Access { key: Some(key.to_string()), is_write };
+        // A step of a transaction is `[function, key, value]`, and only "r" does not write.
         if let Some(steps) = body["txn"].as_array() {
-            return steps.iter().map(|step| access(&step[1], step[0] != "r")).collect();
+            return steps.iter().map(|step| Access::of_key(&step[1], step[0] != "r")).collect();
         }
+        // Polls and commits of offsets do not change the logs that they name.
         if let Some(offsets) = body["offsets"].as_object() {
-            return offsets.keys().map(|key| access(&json!(key), false)).collect();
+            return offsets.keys().map(|key| Access::of_key(&json!(key), false)).collect();
         }
         if request.kind == "transfer" {
-            return vec![access(&body["from"], true), access(&body["to"], true)];
+            return vec![Access::of_key(&body["from"], true), Access::of_key(&body["to"], true)];
         }
         vec![Access { key: body.get("key").map(Value::to_string), is_write: request.is_update }]
     }
@@ -41,12 +55,19 @@ impl Access {
     }
 }
 
+/// Whether any access of one operation conflicts with any access of another.
+fn have_conflict(first: &[Access], second: &[Access]) -> bool {
+    first.iter().any(|access| second.iter().any(|other| access.conflicts_with(other)))
+}
+
 struct Operation {
+    /// The client process that has got the request.
     endpoint: usize,
     sent: Duration,
     received: Duration,
     accesses: Vec<Access>,
-    overlaps: bool,
+    /// It is in the count already. An operation counts once, however many others it overlaps.
+    is_counted: bool,
 }
 
 /// Counts the successful operations that ran at the same time as another one that conflicts with
@@ -59,6 +80,8 @@ pub(super) struct Overlaps {
 }
 
 impl Overlaps {
+    /// Adds a successful operation of the client process `endpoint`. Call it in the order of the
+    /// replies.
     pub(super) fn record(
         &mut self,
         endpoint: usize,
@@ -68,26 +91,30 @@ impl Overlaps {
     ) {
         let accesses = Access::all_of(request);
         let mut overlaps = false;
-        for earlier in self.recent.iter_mut().rev().take_while(|earlier| earlier.received > sent) {
+        for earlier in self.recent.iter_mut().rev() {
+            if earlier.received <= sent {
+                break;
+            }
             // A request may only have waited in the input of its client process. It has certainly
             // run at the same time as another request of that process only if it was overtaken.
-            if earlier.endpoint == endpoint && earlier.sent <= sent {
+            let may_have_queued = earlier.endpoint == endpoint && earlier.sent <= sent;
+            if may_have_queued || !have_conflict(&accesses, &earlier.accesses) {
                 continue;
             }
-            if accesses
-                .iter()
-                .any(|own| earlier.accesses.iter().any(|other| own.conflicts_with(other)))
-            {
-                overlaps = true;
-                self.count += u64::from(!earlier.overlaps);
-                earlier.overlaps = true;
+            overlaps = true;
+            if !earlier.is_counted {
+                earlier.is_counted = true;
+                self.count += 1;
             }
         }
-        self.count += u64::from(overlaps);
+        if overlaps {
+            self.count += 1;
+        }
         if self.recent.len() == RECENT_OPERATIONS_MAX {
             self.recent.pop_front();
         }
-        self.recent.push_back(Operation { endpoint, sent, received, accesses, overlaps });
+        let operation = Operation { endpoint, sent, received, accesses, is_counted: overlaps };
+        self.recent.push_back(operation);
     }
 }
 

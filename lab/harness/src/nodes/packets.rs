@@ -1,5 +1,10 @@
 //! Routes the packets of servers past the same faults as the messages of other nodes.
 //!
+//! Each server runs on a *host* with the number of its node, and all clients share one more host.
+//! The hosts send Ethernet frames to the [switch](super::switch). A frame passes `route_frame`,
+//! which finds its receivers, `send_packet`, which may delay or lose it, and `deliver_packet`. A
+//! *link* is the pair of a sending and a receiving node.
+//!
 //! TCP doubles its wait after each lost segment, so after a long partition a connection would stay
 //! silent for about as long again. To keep that from deciding a verdict, the last dropped segment
 //! of each connection is delivered when a fault ends. Its acknowledgement ends the sender's wait. A
@@ -11,7 +16,7 @@ use synod_rig::host::{Frame, Packet};
 
 use super::address::Address;
 use super::network::Envelope;
-use super::run::{ProgramRun, Step, link, print_log};
+use super::run::{ProgramRun, Step, print_log};
 use super::switch::Flow;
 use crate::events::Kind;
 use crate::schedule::FaultKind;
@@ -26,36 +31,12 @@ const SHOWN_BYTES: usize = 240;
 const DROPPED_SEGMENTS_MAX: usize = 1024;
 
 impl ProgramRun<'_> {
-    /// Keeps a TCP segment that was dropped, and forgets the kept one when a later segment of its
-    /// flow gets through.
-    fn track_segment(
-        &mut self,
-        link: (usize, usize),
-        packet: &Packet<'_>,
-        frame: &[u8],
-        is_dropped: bool,
-    ) {
-        if packet.protocol != "tcp" {
-            return;
-        }
-        let flow = Flow { link, ports: packet.ports, has_data: !packet.payload.is_empty() };
-        let dropped = &mut self.switch.dropped;
-        dropped.remove(&flow);
-        if is_dropped && dropped.len() < DROPPED_SEGMENTS_MAX {
-            dropped.insert(flow, frame.to_vec());
-        }
+    /// The number of the host on which all client processes run.
+    pub(super) fn clients_host(&self) -> usize {
+        self.nodes.len()
     }
 
-    /// Sends the kept segments again. The faults that are still active apply to them.
-    pub(super) fn resend_dropped_segments(&mut self) {
-        for (flow, frame) in std::mem::take(&mut self.switch.dropped) {
-            let sender = Address::Node(flow.link.0);
-            let (envelope, _) =
-                self.network.admit(sender, sender, Address::Node(flow.link.1), self.now());
-            self.deliver_packet(&envelope, &frame);
-        }
-    }
-
+    /// Routes the frames that the hosts have sent, and delivers the delayed ones that are due.
     pub(super) fn route_packets(&mut self, now: Duration) -> Step {
         for host in 0..self.switch.readable.len() {
             for _ in 0..FRAMES_PER_TURN {
@@ -69,22 +50,29 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
+    /// Passes a frame to the host that it is addressed to, or to all others if it is a broadcast.
     fn route_frame(&mut self, from: usize, frame: &[u8]) -> Step {
-        let (address, packet) = match Frame::parse(frame) {
+        let (destination, packet) = match Frame::parse(frame) {
             Some(Frame::Arp(address)) => (Some(address), None),
-            // The kernel closes the connections of a killed process, which a machine without power
-            // cannot do.
+            // The kernel closes the connections of a killed process. A machine without power cannot
+            // do that, so its packets are dropped.
             Some(Frame::Packet(packet)) if self.has_power(from) => (packet.to, Some(packet)),
             _ => return Ok(()),
         };
-        let clients = self.nodes.len();
-        for to in (0..=clients).filter(|to| *to != from) {
+        let clients = self.clients_host();
+        for to in 0..=clients {
+            let is_addressed =
+                destination.is_none_or(|address| address == self.switch.addresses[to]);
+            if to == from || !is_addressed {
+                continue;
+            }
+            let is_between_servers = from != clients && to != clients;
             match &packet {
-                _ if address.is_some_and(|address| address != self.switch.addresses[to]) => {}
-                Some(packet) if from != clients && to != clients => {
+                Some(packet) if is_between_servers => {
                     self.send_packet((from, to), packet, frame)?
                 }
-                // Without ARP a sender would get an error, where a partition must be silent.
+                // Faults spare the clients' packets, and ARP. Without ARP a sender would get an
+                // error, where a partition must be silent.
                 _ => self.switch.transmit(to, frame),
             }
         }
@@ -92,68 +80,101 @@ impl ProgramRun<'_> {
     }
 
     fn has_power(&self, host: usize) -> bool {
-        self.nemesis.holding(FaultKind::Power, host).is_none()
+        self.nemesis.active_fault(FaultKind::Power, host).is_none()
     }
 
-    fn send_packet(
-        &mut self,
-        (from, to): (usize, usize),
-        packet: &Packet<'_>,
-        frame: &[u8],
-    ) -> Step {
+    /// Gives a packet between two servers its latency, and lets the faults lose, duplicate or delay
+    /// it. `packet` is the parsed `frame`.
+    fn send_packet(&mut self, link: (usize, usize), packet: &Packet<'_>, frame: &[u8]) -> Step {
+        let (from, to) = link;
         let now = self.now();
         let sender = Address::Node(from);
         let (mut envelope, latency) = self.network.admit(sender, sender, Address::Node(to), now);
         if self.program.args.log_net_send {
-            self.log_packet("send", (from, to), packet);
+            self.log_packet("send", link, packet);
         }
-        let Some((extra, duplicate)) = self.nemesis.disturb(&mut envelope, from, to) else {
-            self.events.message(Kind::Lost, (from, to), now, now, &describe(packet, Some("loss")));
-            self.track_segment((from, to), packet, frame, true);
+        let Some(disturbance) = self.nemesis.disturb(&mut envelope, from, to) else {
+            self.events.message(Kind::Lost, link, now, now, &describe(packet, Some("loss")));
+            self.keep_dropped_segment(link, packet, frame);
             return Ok(());
         };
-        if let Some(later) = duplicate {
-            self.switch.delay(Envelope { held_by: None, ..envelope }, frame, latency + later);
+        if let Some(delay) = disturbance.duplicate_delay {
+            // Only the original counts as held by a reorder fault.
+            self.switch.delay(Envelope { held_by: None, ..envelope }, frame, latency + delay);
         }
-        match latency + extra {
+        match latency + disturbance.extra_delay {
             Duration::ZERO => self.deliver_packet(&envelope, frame),
             delay => self.switch.delay(envelope, frame, delay),
         }
+        // A bare acknowledgement makes no node busy, and replicates no write.
         if packet.payload.is_empty() {
             return Ok(());
         }
         self.nodes[from].activity += 1;
-        self.sent_to_peer(from)
+        self.on_send_to_peer(from)
     }
 
+    /// Hands a packet that is due to its server, unless a partition or a power loss is in the way.
     fn deliver_packet(&mut self, envelope: &Envelope, frame: &[u8]) {
-        let (Some(link), Some(Frame::Packet(packet))) = (link(envelope), Frame::parse(frame))
-        else {
-            return;
-        };
+        let Some(link) = envelope.link() else { return };
+        let Some(Frame::Packet(packet)) = Frame::parse(frame) else { return };
+        let (_, to) = link;
         let now = self.now();
-        let lost = match self.nemesis.passes(envelope, link, now) {
-            true => (!self.has_power(link.1)).then_some("no power"),
-            false => Some("partition"),
+        // The host of a killed or paused server still gets the packet, and its kernel answers.
+        let drop_reason = if !self.nemesis.passes(envelope, link, now) {
+            Some("partition")
+        } else if !self.has_power(to) {
+            Some("no power")
+        } else {
+            None
         };
         for kind in [FaultKind::Kill, FaultKind::Power, FaultKind::Pause] {
-            self.nemesis.count_message(kind, link.1);
+            self.nemesis.count_message(kind, to);
         }
-        self.track_segment(link, &packet, frame, lost.is_some());
+        if drop_reason.is_some() {
+            self.keep_dropped_segment(link, &packet, frame);
+            let text = describe(&packet, drop_reason);
+            self.events.message(Kind::Lost, link, envelope.sent, now, &text);
+            return;
+        }
+
+        // This segment gets through, so an earlier one of its flow need not be sent again.
+        if let Some(flow) = tcp_flow(link, &packet) {
+            self.switch.dropped_segments.remove(&flow);
+        }
         // Bare acknowledgements would double the page.
-        if lost.is_some() || !packet.payload.is_empty() {
-            let kind = if lost.is_some() { Kind::Lost } else { Kind::Message };
-            self.events.message(kind, link, envelope.sent, now, &describe(&packet, lost));
+        if !packet.payload.is_empty() {
+            self.events.message(Kind::Message, link, envelope.sent, now, &describe(&packet, None));
         }
-        if lost.is_none() {
-            self.network.traffic.delivered += 1;
-            self.switch.transmit(link.1, frame);
-            if self.program.args.log_net_recv {
-                self.log_packet("recv", link, &packet);
-            }
+        self.network.traffic.delivered += 1;
+        self.switch.transmit(to, frame);
+        if self.program.args.log_net_recv {
+            self.log_packet("recv", link, &packet);
         }
     }
 
+    /// Keeps a dropped TCP segment until a fault ends. It replaces the earlier one of its flow.
+    fn keep_dropped_segment(&mut self, link: (usize, usize), packet: &Packet<'_>, frame: &[u8]) {
+        let Some(flow) = tcp_flow(link, packet) else { return };
+        let segments = &mut self.switch.dropped_segments;
+        segments.remove(&flow);
+        if segments.len() < DROPPED_SEGMENTS_MAX {
+            segments.insert(flow, frame.to_vec());
+        }
+    }
+
+    /// Delivers the kept segments, without latency. A partition or power loss that is still active
+    /// drops them again.
+    pub(super) fn resend_dropped_segments(&mut self) {
+        for (flow, frame) in std::mem::take(&mut self.switch.dropped_segments) {
+            let (from, to) = flow.link;
+            let sender = Address::Node(from);
+            let (envelope, _) = self.network.admit(sender, sender, Address::Node(to), self.now());
+            self.deliver_packet(&envelope, &frame);
+        }
+    }
+
+    /// Prints a packet for `--log-net-send` or `--log-net-recv`.
     fn log_packet(&self, verb: &str, (from, to): (usize, usize), packet: &Packet<'_>) {
         let names = &self.program.nodes;
         print_log(
@@ -163,9 +184,17 @@ impl ProgramRun<'_> {
     }
 }
 
-/// `tcp/6379 31B`, and the readable parts of the data.
-fn describe(packet: &Packet<'_>, lost: Option<&str>) -> String {
-    let lost = lost.map(|why| format!(" (lost: {why})")).unwrap_or_default();
+/// The flow that a packet belongs to; `None` unless it is a TCP segment.
+fn tcp_flow(link: (usize, usize), packet: &Packet<'_>) -> Option<Flow> {
+    if packet.protocol != "tcp" {
+        return None;
+    }
+    Some(Flow { link, ports: packet.ports, has_data: !packet.payload.is_empty() })
+}
+
+/// A packet in words, for the page and the log: `tcp/6379 31B`, and the readable parts of the data.
+fn describe(packet: &Packet<'_>, drop_reason: Option<&str>) -> String {
+    let lost = drop_reason.map(|why| format!(" (lost: {why})")).unwrap_or_default();
     let mut text = format!("{}/{}{lost} {}B", packet.protocol, packet.port, packet.payload.len());
     let shown = &packet.payload[..packet.payload.len().min(SHOWN_BYTES)];
     for word in shown.split(|byte| !byte.is_ascii_graphic()).filter(|word| !word.is_empty()) {

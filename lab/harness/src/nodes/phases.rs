@@ -1,9 +1,21 @@
-//! The course of a run: startup, load under faults, recovery, and the final reads.
+//! The course of a run. [`ProgramRun::execute`] takes it through these steps:
+//!
+//! 1. **Startup.** All nodes start, and answer `init`.
+//! 2. **Load.** Clients send requests at `--rate` until the time limit, while the faults occur.
+//! 3. **Recovery.** All faults end, and requests continue until the nodes
+//!    [serve again](super::recovery).
+//! 4. **Final reads.** The nodes are [asked for their data](super::final_reads), to find lost
+//!    writes.
+//!
+//! The code reads as if it blocked. Each wait calls [`ProgramRun::turn`], which routes messages,
+//! times out requests and injects faults in the meantime.
+//!
+//! A consistent history is not enough to pass: a cluster that stays down has one too. So the steps
+//! return why the run *shows too little*, if it does, and the verdict is then unknown.
 
 use std::time::Duration;
 
 use serde_json::json;
-use synod_rig::disk::Disk;
 
 use super::history::HISTORY_BYTES_MAX;
 use super::node::{NodeProcess, Stage};
@@ -12,26 +24,21 @@ use crate::events::Kind;
 use crate::outcome::Figure;
 use crate::workloads::{Conditions, FinalReaders, Name};
 
-/// How often a final read is tried.
-const FINAL_ATTEMPTS: u32 = 3;
-
-/// How often the final reads are repeated while they lack acknowledged writes.
+/// Into how many waits the time for repeating stale final reads is divided.
 const READ_BACK_ROUNDS: u32 = 10;
-
-/// The wait before a failed final read is repeated.
-const RETRY_DELAY: Duration = Duration::from_secs(1);
 
 /// How long the final reads of `synod test` may take, or `--time-limit` if that is longer. The run
 /// then ends without them, and says so.
 const FINAL_READS_TIME_MAX: Duration = Duration::from_secs(120);
 
-/// How many rounds of requests restarted nodes get after the load.
+/// How many rounds of requests restarted nodes get after the load. In a *round*, each idle client
+/// sends one request.
 const CLOSING_ROUNDS: usize = 10;
 
-/// The time after which no further closing round starts.
+/// For how long requests are sent after the load, to show what restarted nodes have lost.
 const CLOSING_TIME: Duration = Duration::from_secs(2);
 
-/// The pace of requests while a cluster that has refused them recovers.
+/// The shortest time between two rounds of requests while the cluster recovers.
 const ROUND_INTERVAL: Duration = Duration::from_millis(100);
 
 /// How far the load may fall behind its rate and still catch up.
@@ -41,6 +48,7 @@ const CATCH_UP: Duration = Duration::from_millis(50);
 const BURST_REQUESTS_MAX: usize = 8;
 
 /// How many rounds of requests may pass beyond the recovery time, as long as none of them fails.
+/// Requests are random, so the kind that is still missing may need some rounds to come up.
 const SPARE_ROUNDS: usize = 30;
 
 /// A run that reaches less than this share of `--rate` gets a warning.
@@ -58,59 +66,36 @@ const SLOW_RESTART: Duration = Duration::from_secs(10);
 /// The end of a recovery time, which has passed as soon as one of its two times has.
 #[derive(Clone, Copy)]
 pub(super) struct Deadline {
-    /// The end on the clock of timeouts, which stands still while the nodes wait for a CPU.
+    /// The end on the timeout clock, which stands still while the nodes wait for a CPU.
     on_timeout_clock: Duration,
     /// The end in real time, so that a busy machine cannot extend the run without bound.
-    latest: Duration,
-}
-
-/// The progress of one node's final reads.
-struct FinalReader {
-    node: usize,
-    /// How often the current read has failed.
-    failures: u32,
-    /// When the failed read is repeated.
-    retry_at: Option<Duration>,
-}
-
-enum FinalReadStatus {
-    InProgress,
-    /// Nothing is left to read, or the node has been abandoned.
-    Done,
-    /// A read has failed too often, the last time with this error.
-    Failed(String),
+    in_real_time: Duration,
 }
 
 impl ProgramRun<'_> {
     /// Runs all phases. Returns why the run shows too little, if it does.
     pub(super) fn execute(&mut self) -> Step<Option<String>> {
-        self.plan_startup_losses();
-        (0..self.nodes.len()).try_for_each(|node| self.start_node(node))?;
-        self.settle()?;
+        self.start_cluster()?;
+        // The failures of the servers become the verdict.
         if self.are_all_abandoned() {
             return Ok(None);
         }
-        // Only the faults during the load can harm the clients' data.
-        self.recovery.faults_ended = Duration::ZERO;
-        // The machines were set up long ago: installations rarely sync, and the kernel would have
-        // done it.
-        self.nodes.iter().filter_map(|node| node.disk.as_ref()).for_each(Disk::sync);
-        if self.program.workload.has_reads() {
-            self.recovery.expect_reads_and_writes();
-        }
+        self.prepare_load();
         self.phase = Phase::Load;
         let start = self.now();
-        let waited = self.cpu_wait.total();
+        let cpu_wait_at_start = self.cpu_wait.total();
         self.load()?;
-        self.measure_load(self.now() - start, self.cpu_wait.total() - waited);
+        self.measure_load(self.now() - start, self.cpu_wait.total() - cpu_wait_at_start);
+
         self.heal()?;
         self.phase = Phase::Recovery;
         self.recovery.load_ended = self.now();
         self.events.mark(Kind::Note, None, self.now(), "the load and all faults end");
-        if self.is_lost_already()? {
+        if self.is_invalid_before_recovery()? {
             return Ok(None);
         }
         self.settle()?;
+        // Without operations there is nothing to verify, and the verdict says so.
         if self.history.operations == 0 {
             return Ok(None);
         }
@@ -122,35 +107,63 @@ impl ProgramRun<'_> {
         self.verify_recovery()
     }
 
+    /// Starts all nodes, and waits until each is ready or has been given up.
+    fn start_cluster(&mut self) -> Step {
+        self.plan_startup_losses();
+        for node in 0..self.nodes.len() {
+            self.start_node(node)?;
+        }
+        self.settle()
+    }
+
+    fn prepare_load(&mut self) {
+        // Only the faults during the load can harm the clients' data, so those of the startup are
+        // forgotten.
+        self.recovery.faults_ended = Duration::ZERO;
+        // Installations rarely sync, and need not: on a real machine the kernel has written their
+        // files long before a power loss.
+        for disk in self.nodes.iter().filter_map(|node| node.disk.as_ref()) {
+            disk.sync();
+        }
+        if self.program.workload.has_reads() {
+            self.recovery.expect_reads_and_writes();
+        }
+    }
+
     /// Waits until the nodes serve again, and makes the final reads. Returns why the run shows too
     /// little, if it does.
     fn verify_recovery(&mut self) -> Step<Option<String>> {
         let readers = self.program.workload.final_readers();
         let deadline = self.deadline_after(self.program.recovery_time);
-        if readers != FinalReaders::All && self.program.workload.name != Name::LinKv {
+        // Where every node must answer the final reads, those reads show its losses and hangs.
+        let all_must_answer = readers == FinalReaders::All;
+        if !all_must_answer && self.program.workload.name != Name::LinKv {
             self.exercise_restarted_nodes()?;
         }
         self.await_recovery(deadline)?;
-        if readers != FinalReaders::All && self.servers.is_empty() {
+        if !all_must_answer && self.servers.is_empty() {
             self.probe_unresponsive_nodes(deadline)?;
         }
-        let (unrecovered, warnings) = self.recovery.findings(&self.program.nodes);
-        self.warnings.extend(warnings);
+        let findings = self.recovery.findings(&self.program.nodes);
+        self.warnings.extend(findings.warnings);
         if readers == FinalReaders::None {
-            return Ok(unrecovered);
+            return Ok(findings.objection);
         }
-        let converged = self.deadline_after(self.program.recovery_time);
-        while self.program.workload.needs_quiet_time() && !self.has_passed(converged) {
+
+        // Replicas that are only eventually consistent get time to agree before they are read.
+        let quiet_end = self.deadline_after(self.program.recovery_time);
+        while self.program.workload.needs_quiet_time() && !self.has_passed(quiet_end) {
             self.turn(Duration::MAX)?;
         }
         self.await_convergence()?;
         self.events.mark(Kind::Note, None, self.now(), "the final reads start");
-        let unread = self.read_back(readers)?;
-        if unrecovered.is_none() {
-            return Ok(unread);
+        let incomplete_reads = self.read_back(readers)?;
+        if findings.objection.is_none() {
+            return Ok(incomplete_reads);
         }
-        self.warnings.extend(unread);
-        Ok(unrecovered)
+        // A cluster that has not recovered explains its failed reads, so they are only a warning.
+        self.warnings.extend(incomplete_reads);
+        Ok(findings.objection)
     }
 
     /// Makes the final reads. Where they may be stale, it repeats them until they have all
@@ -159,13 +172,14 @@ impl ProgramRun<'_> {
     fn read_back(&mut self, readers: FinalReaders) -> Step<Option<String>> {
         let patience = self.program.recovery_time + self.convergence_time();
         let deadline = self.deadline_after(patience);
+        let time_limit = FINAL_READS_TIME_MAX.max(self.trial.time_limit);
         loop {
-            let unread = self.final_reads(readers)?;
-            if unread.is_some()
-                || !self.program.workload.allows_stale_final_reads()
-                || self.has_passed(deadline)
-            {
-                return Ok(unread);
+            let incomplete_reads = self.final_reads(readers, time_limit)?;
+            let may_repeat = incomplete_reads.is_none()
+                && self.program.workload.allows_stale_final_reads()
+                && !self.has_passed(deadline);
+            if !may_repeat {
+                return Ok(incomplete_reads);
             }
             let audit = self.audit();
             if audit.lost + audit.late == 0 {
@@ -182,14 +196,17 @@ impl ProgramRun<'_> {
 
     /// Reports the rate that was reached and the waits for a CPU, since both distort the other
     /// figures.
-    fn measure_load(&mut self, duration: Duration, waited: Duration) {
+    fn measure_load(&mut self, duration: Duration, cpu_wait: Duration) {
         let sent = (self.history.operations - self.clients.reader_requests) as f64;
         let wanted = self.program.rate;
         let rate = sent / duration.as_secs_f64();
-        let busy = waited.div_duration_f64(duration).min(1.0);
+        let busy = cpu_wait.div_duration_f64(duration).min(1.0);
         let waits = format!("threads waited for a CPU {:.0} % of the time", busy * 100.0);
-        // The intervals between requests are random, so a short run may fall short by chance.
-        if sent + 2.0 * sent.sqrt() < LOW_RATE * wanted * duration.as_secs_f64() {
+        // The intervals between requests are random, so a short run may fall short by chance. The
+        // margin is two standard deviations of a Poisson count.
+        let margin = 2.0 * sent.sqrt();
+        let is_too_slow = sent + margin < LOW_RATE * wanted * duration.as_secs_f64();
+        if is_too_slow {
             self.warnings.push(format!(
                 "the clients reached {rate:.1} requests a second instead of --rate {wanted}, because replies were slow or nodes down; \
                  figures per operation are too high. More clients (--concurrency) may help"
@@ -208,15 +225,16 @@ impl ProgramRun<'_> {
         });
     }
 
+    /// The end of a wait that starts now. A busy machine extends it, by a bounded factor.
     pub(super) fn deadline_after(&self, time: Duration) -> Deadline {
         Deadline {
             on_timeout_clock: self.timeout_clock() + time,
-            latest: self.now() + time * RECOVERY_STRETCH_MAX,
+            in_real_time: self.now() + time * RECOVERY_STRETCH_MAX,
         }
     }
 
     pub(super) fn has_passed(&self, deadline: Deadline) -> bool {
-        self.timeout_clock() >= deadline.on_timeout_clock || self.now() >= deadline.latest
+        self.timeout_clock() >= deadline.on_timeout_clock || self.now() >= deadline.in_real_time
     }
 
     /// Waits a while for the restarts. If a server is still missing then, returns whether the
@@ -224,17 +242,18 @@ impl ProgramRun<'_> {
     ///
     /// A server that has lost data often cannot rejoin. If the others show the loss, the wait for
     /// it would add nothing.
-    fn is_lost_already(&mut self) -> Step<bool> {
+    fn is_invalid_before_recovery(&mut self) -> Step<bool> {
         let end = self.now() + SLOW_RESTART;
         while !self.is_settled() && self.now() < end {
             self.turn(end)?;
         }
-        if self.is_settled()
-            || self.servers.is_empty()
-            || !self.program.workload.is_linearizable_register()
-        {
+        // In a linearizable register any read shows a loss, so it needs no final reads.
+        let can_judge_early =
+            !self.servers.is_empty() && self.program.workload.is_linearizable_register();
+        if self.is_settled() || !can_judge_early {
             return Ok(false);
         }
+        // Ask the servers that are back, so that the history shows what they have.
         let end = self.now() + CLOSING_TIME;
         while self.now() < end && self.program.rate > 0.0 {
             self.send_next(|_| true)?;
@@ -250,6 +269,7 @@ impl ProgramRun<'_> {
         Ok(verdict.is_invalid())
     }
 
+    /// Whether all nodes are ready or given up, and no request is in flight.
     fn is_settled(&self) -> bool {
         self.clients.are_idle()
             && !self.awaits_extra_clients()
@@ -272,10 +292,12 @@ impl ProgramRun<'_> {
         let rate = self.program.rate;
         let end = start + self.trial.time_limit;
         let mut faults = self.trial.schedule.0.clone();
-        faults.iter_mut().for_each(|fault| self.program.apply_own_target(fault));
+        for fault in &mut faults {
+            self.program.apply_own_target(fault);
+        }
         self.nemesis.plan(&faults, start);
         self.advance_faults(start)?;
-        let mut next = if rate > 0.0 { start } else { end };
+        let mut next_send = if rate > 0.0 { start } else { end };
         loop {
             let now = self.now();
             if now >= end {
@@ -291,21 +313,27 @@ impl ProgramRun<'_> {
             }
             // Without this bound, all requests that a stall has delayed would follow it in one
             // burst.
-            next = next.max(now.saturating_sub(CATCH_UP));
-            while next <= now {
+            next_send = next_send.max(now.saturating_sub(CATCH_UP));
+            while next_send <= now {
                 let sent = self.send_burst()?;
                 if sent == 0 {
                     break;
                 }
-                // The intervals are uniform, with a mean of 1 / rate. The cap keeps a tiny rate
-                // from overflowing the duration.
                 for _ in 0..sent {
-                    next += Duration::from_secs_f64((2.0 * self.rng.unit() / rate).min(1e9));
+                    next_send += self.draw_request_interval();
                 }
             }
             // If no client is free, a reply or a timeout ends the wait.
-            self.turn(if next > now { next.min(end) } else { end })?;
+            let wake = if next_send > now { next_send.min(end) } else { end };
+            self.turn(wake)?;
         }
+    }
+
+    /// The time between two requests of the load. It is uniform, with a mean of 1 / `--rate`.
+    fn draw_request_interval(&mut self) -> Duration {
+        let seconds = 2.0 * self.rng.unit() / self.program.rate;
+        // The cap keeps a tiny rate from overflowing the duration.
+        Duration::from_secs_f64(seconds.min(1e9))
     }
 
     /// Sends the next requests of the load, and returns their number.
@@ -313,10 +341,11 @@ impl ProgramRun<'_> {
     /// Servers get several at once. They answer in a millisecond or two, so evenly spaced requests
     /// would rarely overlap.
     fn send_burst(&mut self) -> Step<u64> {
-        let mut wanted = 1;
-        if !self.servers.is_empty() {
-            wanted = self.rng.between(1, self.program.clients.min(BURST_REQUESTS_MAX) as u64);
-        }
+        let wanted = if self.servers.is_empty() {
+            1
+        } else {
+            self.rng.between(1, self.program.clients.min(BURST_REQUESTS_MAX) as u64)
+        };
         let mut sent = 0;
         while sent < wanted && self.send_next(|_| true)? {
             sent += 1;
@@ -325,12 +354,13 @@ impl ProgramRun<'_> {
     }
 
     /// Lets a random idle client send a request, if there is one whose node is ready and
-    /// `eligible`.
+    /// `eligible`. Returns whether there was one.
     fn send_next(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step<bool> {
         let idle = &self.clients.idle;
         if idle.is_empty() {
             return Ok(false);
         }
+        // The search starts at a random place in the list, and wraps around.
         let first = self.rng.below(idle.len() as u64) as usize;
         let can_send = |place: &usize| {
             let client = idle[*place];
@@ -343,12 +373,12 @@ impl ProgramRun<'_> {
         };
         let client = self.clients.idle.swap_remove(place);
         let request = self.workload.next(client);
-        self.request(client, request)?;
+        self.send_request(client, request)?;
         Ok(true)
     }
 
-    /// A node that starts slowly may have got no request since its restart, and then nothing shows
-    /// what it has lost.
+    /// Sends some requests to each node that was killed. A node that starts slowly may have got no
+    /// request since its restart, and then nothing shows what it has lost.
     fn exercise_restarted_nodes(&mut self) -> Step {
         let end = self.now() + CLOSING_TIME;
         for _ in 0..CLOSING_ROUNDS {
@@ -364,15 +394,15 @@ impl ProgramRun<'_> {
     fn await_recovery(&mut self, deadline: Deadline) -> Step {
         for round in 0.. {
             let lacks_success = self.history.tallies.values().any(|tally| tally.ok == 0);
-            let has_recovered = !lacks_success && !self.recovery.is_open();
+            let has_recovered = !lacks_success && !self.recovery.needs_more_requests();
             let has_spare_round = round < SPARE_ROUNDS && !self.recovery.has_failures();
             let is_late = self.has_passed(deadline) && !has_spare_round;
             if has_recovered || is_late {
                 break;
             }
-            let next = self.now() + ROUND_INTERVAL;
+            let next_round = self.now() + ROUND_INTERVAL;
             self.send_round(|_| true)?;
-            self.wait(next.saturating_sub(self.now()))?;
+            self.wait(next_round.saturating_sub(self.now()))?;
         }
         Ok(())
     }
@@ -383,125 +413,29 @@ impl ProgramRun<'_> {
         self.settle()
     }
 
-    /// A timeout under faults is normal. A node whose last request timed out now gets more, to show
-    /// that it is alive.
+    /// Sends more requests to each node whose last request timed out, to see whether it is alive. A
+    /// timeout under faults is normal, but a node that stays silent without faults hangs.
     fn probe_unresponsive_nodes(&mut self, deadline: Deadline) -> Step {
         let start = self.now();
         loop {
             self.send_round(|node| node.unanswered.is_some())?;
-            if self.has_passed(deadline) || self.nodes.iter().all(|node| node.unanswered.is_none())
-            {
+            let all_answer = self.nodes.iter().all(|node| node.unanswered.is_none());
+            if all_answer || self.has_passed(deadline) {
                 break;
             }
             self.turn(Duration::MAX)?;
         }
-        let unresponsive =
-            || (0..self.nodes.len()).filter(|&node| self.nodes[node].unanswered.is_some());
-        if let Some(silent) = unresponsive().find(|&node| self.nodes[node].last_output < start) {
-            return Err(self.hangs(silent));
+        let is_silent = |node: &NodeProcess| node.unanswered.is_some() && node.last_output < start;
+        if let Some(silent) = self.nodes.iter().position(is_silent) {
+            return Err(self.blame_for_hang(silent));
         }
-        // It may be waiting for a leader, which no workload requires it to find.
-        let warning = |node: usize| {
-            let name = &self.nodes[node].name;
-            let what = self.nodes[node].unanswered_request();
-            format!("{name} may hang: it still sends messages, but {what}")
-        };
-        let warnings: Vec<String> = unresponsive().map(warning).collect();
-        self.warnings.extend(warnings);
+        // A node that still prints may be waiting for a leader, which no workload requires it to
+        // find.
+        for node in self.nodes.iter().filter(|node| node.unanswered.is_some()) {
+            let name = &node.name;
+            let what = node.describe_unanswered();
+            self.warnings.push(format!("{name} may hang: it still sends messages, but {what}"));
+        }
         Ok(())
-    }
-
-    /// Lets each node's own client make the final reads. Returns why they are incomplete, if they
-    /// are.
-    fn final_reads(&mut self, readers: FinalReaders) -> Step<Option<String>> {
-        let limit = FINAL_READS_TIME_MAX.max(self.trial.time_limit);
-        let end = self.timeout_clock() + limit;
-        let mut open: Vec<FinalReader> = (0..self.nodes.len())
-            .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
-            .map(|node| FinalReader { node, failures: 0, retry_at: None })
-            .collect();
-        let asked = open.len();
-        let mut given_up = Vec::new();
-        while !open.is_empty() {
-            let now = self.now();
-            if self.timeout_clock() > end {
-                return Ok(Some(format!(
-                    "the final reads did not end within {} s",
-                    limit.as_secs()
-                )));
-            }
-            for mut reader in std::mem::take(&mut open) {
-                match self.advance_final_reader(&mut reader, now)? {
-                    FinalReadStatus::InProgress => open.push(reader),
-                    FinalReadStatus::Done => {}
-                    FinalReadStatus::Failed(error) => given_up.push((reader.node, error)),
-                }
-            }
-            self.turn(Duration::MAX)?;
-        }
-        if readers == FinalReaders::Any && given_up.len() < asked {
-            return Ok(None);
-        }
-        // Silence proves a hang only if the workload requires every node to answer. Otherwise a
-        // node may be waiting for a leader. With `--server`, the client may be the silent one.
-        let must_answer = readers == FinalReaders::All && self.servers.is_empty();
-        let hanging = given_up
-            .iter()
-            .map(|(node, _)| *node)
-            .filter(|&node| must_answer && self.nodes[node].unanswered.is_some());
-        if let Some(node) = hanging.min_by_key(|&node| self.nodes[node].last_output) {
-            return Err(self.hangs(node));
-        }
-        let reason = |(node, error): &(usize, String)| {
-            format!(
-                "{} failed its final read {FINAL_ATTEMPTS} times, last with {error}",
-                self.nodes[*node].name
-            )
-        };
-        let reasons: Vec<String> = given_up.iter().map(reason).collect();
-        self.warnings.extend(reasons.iter().skip(1).cloned());
-        Ok(reasons.into_iter().next())
-    }
-
-    /// Sends a node's next final read, or repeats the failed one after a delay.
-    fn advance_final_reader(
-        &mut self,
-        reader: &mut FinalReader,
-        now: Duration,
-    ) -> Step<FinalReadStatus> {
-        let node = reader.node;
-        if self.is_abandoned(node) {
-            return Ok(FinalReadStatus::Done);
-        }
-        let client = &mut self.clients.all[node];
-        if client.pending.is_some() || self.nodes[node].stage != Stage::Ready {
-            return Ok(FinalReadStatus::InProgress);
-        }
-        if let Some((_, error)) = &client.failed {
-            // A failure is counted once, when it is first seen.
-            if reader.retry_at.is_none() {
-                reader.failures += 1;
-                if reader.failures == FINAL_ATTEMPTS {
-                    return Ok(FinalReadStatus::Failed(error.clone()));
-                }
-                reader.retry_at = Some(now + RETRY_DELAY);
-            }
-            if reader.retry_at.is_some_and(|at| now < at) {
-                return Ok(FinalReadStatus::InProgress);
-            }
-        }
-        let request = match client.failed.take() {
-            Some((failed, _)) => failed,
-            None => {
-                reader.failures = 0;
-                let Some(next) = self.workload.final_read(node) else {
-                    return Ok(FinalReadStatus::Done);
-                };
-                next
-            }
-        };
-        reader.retry_at = None;
-        self.request(node, request)?;
-        Ok(FinalReadStatus::InProgress)
     }
 }

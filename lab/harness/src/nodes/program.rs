@@ -1,4 +1,9 @@
-//! The program under test: its executable, its nodes' names, and the defaults of its flags.
+//! Turns the flags into the description of the program under test: it finds the executable or reads
+//! the server file, names the nodes, and fills in the defaults.
+//!
+//! With `--bin` the defaults are Maelstrom's, so that its command lines work unchanged. Real
+//! servers get longer timeouts and a higher rate. A mistake in the flags is reported here, before
+//! any node starts.
 
 use std::ffi::OsString;
 use std::path::{Path, PathBuf};
@@ -19,20 +24,29 @@ pub(crate) struct Program {
     pub(super) args: Args,
     /// The executable of `--bin`; empty with a server.
     pub(super) path: PathBuf,
+    /// The file of `--server`; `None` with `--bin`.
     pub(super) server: Option<ServerFile>,
-    /// Why the servers cannot have namespaces.
-    pub(super) without_namespaces: Option<String>,
-    /// Servers preallocate large files, so the data of many valid runs would fill the disk.
+    /// Why the servers cannot have namespaces; `None` if they can, or if there are no servers.
+    pub(super) namespace_error: Option<String>,
+    /// Whether the nodes' directories are deleted after a valid run. Servers preallocate large
+    /// files, so the data of many valid runs would fill the disk.
     pub(super) discards_valid_data: bool,
     /// The faults of `--nemesis all`.
     pub(super) fault_kinds: Vec<FaultKind>,
+    /// The arguments for the program, or for the commands of the server file.
     pub(super) arguments: Vec<OsString>,
+    /// The names of the nodes. Elsewhere a node is its position in this list.
     pub(super) nodes: Vec<String>,
     pub(super) workload: workloads::Options,
+    /// How many clients produce the load.
     pub(super) clients: usize,
+    /// The requests per second of all those clients together.
     pub(super) rate: f64,
+    /// How long a client waits for a reply.
     pub(super) timeout: Duration,
+    /// How long a node may take to start and answer `init`.
     pub(super) init_timeout: Duration,
+    /// How long the nodes may take to serve again after the faults.
     pub(super) recovery_time: Duration,
 }
 
@@ -50,62 +64,39 @@ impl Program {
         );
         let server = args.server.as_deref().map(ServerFile::read).transpose()?;
         let nodes = node_names(common, args, server.as_ref())?;
-        if let Some(server) = &server {
+        if let Some(file) = &server {
             ensure!(
                 nodes.len() <= SERVERS_MAX,
                 "too many nodes; the limit with --server is {SERVERS_MAX}"
             );
-            let uses_arguments = |script: &String| {
-                ["$@", "$*", "$1", "${@", "${*", "${1"].iter().any(|it| script.contains(it))
-            };
+            // Arguments that no command uses would be ignored, and the default settings tested.
             ensure!(
-                arguments.is_empty()
-                    || uses_arguments(&server.start)
-                    || uses_arguments(&server.client),
+                arguments.is_empty() || uses_arguments(&file.start) || uses_arguments(&file.client),
                 "nothing takes the arguments `{}`; add \"$@\" to start in the file of --server",
                 arguments.join(" ")
             );
         }
-        let workload = workload.or_else(|| server.as_ref()?.workload.as_deref());
-        let workload = workloads::Options {
-            name: workload.map_or(Ok(Name::LinKv), Name::parse)?,
-            topology: args.topology,
-            key_count: args.key_count,
-            max_writes_per_key: args.max_writes_per_key,
-            max_txn_length: args.max_txn_length,
-            models: args.consistency_models.clone(),
-        };
-        workload.validate()?;
-        let timeout = match workload.name {
-            _ if server.is_some() => Duration::from_secs(3) + args.latency.unwrap_or_default() * 10,
-            Name::LinKv => (args.latency.unwrap_or_default() * 10).max(Duration::from_secs(1)),
-            _ => Duration::from_secs(5),
-        };
-        // Nodes that start together share the CPU.
+        let workload = workload_options(args, workload, server.as_ref())?;
+        warn_of_dash(arguments);
+
+        let is_server = server.is_some();
         let is_parallel =
             common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
-        let start_seconds =
-            nodes.len().max(if is_parallel || server.is_some() { 40 } else { 10 }) as u64;
-        // Web pages turn `--` into a dash. Maelstrom passes such a word on as well, silently.
-        if let Some(word) = arguments.iter().find(|word| word.starts_with(['–', '—'])) {
-            eprintln!(
-                "synod test: warning: `{word}` starts with a dash instead of two hyphens, so it is not a flag; it is passed to the program"
-            );
-        }
-        // A node runs in its own directory, where a relative name such as that of a script would
-        // not be found.
-        let argument = |word: &String| match std::path::absolute(word) {
-            Ok(path) if path.is_file() => path.into_os_string(),
-            _ => word.into(),
+        let timeout = default_timeout(args, workload.name);
+        // Nodes that start together share the CPU, and a server may first create its files.
+        let start_seconds = nodes.len().max(if is_parallel || is_server { 40 } else { 10 }) as u64;
+        let path = match &args.bin {
+            Some(bin) => locate(bin)?,
+            None => PathBuf::new(),
         };
         Ok(Program {
-            path: args.bin.as_deref().map(locate).transpose()?.unwrap_or_default(),
-            without_namespaces: None,
-            discards_valid_data: server.is_some() && (is_parallel || common.test_count.is_some()),
+            path,
+            namespace_error: None,
+            discards_valid_data: is_server && (is_parallel || common.test_count.is_some()),
             fault_kinds: Vec::new(),
-            arguments: arguments.iter().map(argument).collect(),
+            arguments: arguments.iter().map(|word| absolute_if_file(word)).collect(),
             clients: common.concurrency.unwrap_or(Concurrency::PerNode(1)).clients(nodes.len())?,
-            rate: common.rate.unwrap_or(if server.is_some() { 50.0 } else { 5.0 }),
+            rate: common.rate.unwrap_or(if is_server { 50.0 } else { 5.0 }),
             timeout: args.timeout.unwrap_or(timeout),
             init_timeout: args.init_timeout.unwrap_or(Duration::from_secs(start_seconds)),
             recovery_time: args.recovery_time.unwrap_or(Duration::from_secs(10)),
@@ -117,30 +108,91 @@ impl Program {
     }
 }
 
-/// The absolute path of the program. A bare name is looked up in the current directory first, then
-/// in `PATH`.
-fn locate(bin: &Path) -> anyhow::Result<PathBuf> {
-    let search =
-        std::env::var_os("PATH").filter(|_| bin.components().count() == 1).unwrap_or_default();
-    let in_path = std::env::split_paths(&search).map(|directory| directory.join(bin));
-    match [bin.to_owned()].into_iter().chain(in_path).find(|path| path.is_file()) {
-        Some(path) => Ok(std::path::absolute(path)?),
-        None if bin.is_dir() => {
-            bail!("--bin {} is a directory; name the executable file", bin.display())
-        }
-        None if bin.to_string_lossy().contains(' ') => {
-            bail!(
-                "--bin '{}' does not exist; put the program's arguments last, after --",
-                bin.display()
-            )
-        }
-        None => bail!(
-            "--bin {} does not exist; check the path, or build the program first",
-            bin.display()
-        ),
+/// Whether a shell script mentions its arguments.
+fn uses_arguments(script: &str) -> bool {
+    ["$@", "$*", "$1", "${@", "${*", "${1"].iter().any(|variable| script.contains(variable))
+}
+
+/// The workload and its flags. `name` is `--workload`, which overrides the server file.
+fn workload_options(
+    args: &Args,
+    name: Option<&str>,
+    server: Option<&ServerFile>,
+) -> anyhow::Result<workloads::Options> {
+    let name_in_file = server.and_then(|file| file.workload.as_deref());
+    let name = match name.or(name_in_file) {
+        Some(name) => Name::parse(name)?,
+        None => Name::LinKv,
+    };
+    let options = workloads::Options {
+        name,
+        topology: args.topology,
+        key_count: args.key_count,
+        max_writes_per_key: args.max_writes_per_key,
+        max_txn_length: args.max_txn_length,
+        models: args.consistency_models.clone(),
+    };
+    options.validate()?;
+    Ok(options)
+}
+
+/// How long a client waits without `--timeout`. A request to a replicated store takes several
+/// messages in a row, so the time grows with `--latency`.
+fn default_timeout(args: &Args, workload: Name) -> Duration {
+    let ten_messages = args.latency.unwrap_or_default() * 10;
+    if args.server.is_some() {
+        Duration::from_secs(3) + ten_messages
+    } else if workload == Name::LinKv {
+        ten_messages.max(Duration::from_secs(1))
+    } else {
+        Duration::from_secs(5)
     }
 }
 
+/// Warns of a flag that was copied from a web page, which has turned its `--` into a dash.
+/// Maelstrom passes such a word on to the program as well, but silently.
+fn warn_of_dash(arguments: &[String]) {
+    if let Some(word) = arguments.iter().find(|word| word.starts_with(['–', '—'])) {
+        eprintln!(
+            "synod test: warning: `{word}` starts with a dash instead of two hyphens, so it is not a flag; it is passed to the program"
+        );
+    }
+}
+
+/// Makes an argument absolute if it names a file. A node runs in its own directory, where a
+/// relative name such as that of a script would not be found.
+fn absolute_if_file(word: &str) -> OsString {
+    match std::path::absolute(word) {
+        Ok(path) if path.is_file() => path.into_os_string(),
+        _ => word.into(),
+    }
+}
+
+/// The absolute path of the program. A bare name is looked up in the current directory first, then
+/// in `PATH`.
+fn locate(bin: &Path) -> anyhow::Result<PathBuf> {
+    let mut candidates = vec![bin.to_owned()];
+    let is_bare_name = bin.components().count() == 1;
+    if is_bare_name && let Some(search_path) = std::env::var_os("PATH") {
+        candidates.extend(std::env::split_paths(&search_path).map(|directory| directory.join(bin)));
+    }
+    if let Some(path) = candidates.iter().find(|path| path.is_file()) {
+        return Ok(std::path::absolute(path)?);
+    }
+    if bin.is_dir() {
+        bail!("--bin {} is a directory; name the executable file", bin.display());
+    }
+    if bin.to_string_lossy().contains(' ') {
+        bail!(
+            "--bin '{}' does not exist; put the program's arguments last, after --",
+            bin.display()
+        );
+    }
+    bail!("--bin {} does not exist; check the path, or build the program first", bin.display())
+}
+
+/// The names of the nodes: from `--node-count`, else from `--nodes` and `--nodes-file`, else the
+/// default ones.
 fn node_names(
     common: &Common,
     args: &Args,
@@ -148,38 +200,27 @@ fn node_names(
 ) -> anyhow::Result<Vec<String>> {
     if let Some(count) = common.node_count {
         // Only Maelstrom counts from 0.
-        return Ok((usize::from(server.is_some())..)
-            .take(count)
-            .map(|number| format!("n{number}"))
-            .collect());
+        let first = if server.is_some() { 1 } else { 0 };
+        return Ok(numbered_names(first, count));
     }
     if args.nodes.is_empty() && args.nodes_file.is_none() {
-        return Ok((1..=server.map_or(5, |server| server.nodes.unwrap_or(3)))
-            .map(|number| format!("n{number}"))
-            .collect());
+        let count = match server {
+            Some(file) => file.nodes.unwrap_or(3),
+            None => 5,
+        };
+        return Ok(numbered_names(1, count));
     }
     let file = match &args.nodes_file {
         Some(file) => std::fs::read_to_string(file)
             .with_context(|| format!("cannot read {}", file.display()))?,
         None => String::new(),
     };
+    // Some editors begin a file with a byte order mark.
     let given =
         file.trim_start_matches('\u{feff}').lines().chain(args.nodes.iter().map(String::as_str));
     let mut names: Vec<String> = Vec::new();
     for name in given.map(str::trim).filter(|name| !name.is_empty()) {
-        let is_plain =
-            name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
-        ensure!(
-            is_plain && !name.starts_with('.'),
-            "invalid node name {name:?}; use letters, digits, - and _"
-        );
-        let is_reserved = name == CLIENTS_ROW
-            || message::client_number(name).is_some()
-            || SERVICES.contains(&name);
-        ensure!(
-            !is_reserved,
-            "the node name {name} belongs to a client or a service; choose another"
-        );
+        check_node_name(name)?;
         ensure!(!names.iter().any(|known| known == name), "the node name {name} is given twice");
         ensure!(names.len() < NODES_MAX, "too many nodes; the limit is {NODES_MAX}");
         names.push(name.to_owned());
@@ -189,4 +230,24 @@ fn node_names(
         "the list of nodes is empty; give at least one name, or use --node-count"
     );
     Ok(names)
+}
+
+/// So many names such as `n1`, from the number `first` on.
+fn numbered_names(first: usize, count: usize) -> Vec<String> {
+    (first..).take(count).map(|number| format!("n{number}")).collect()
+}
+
+fn check_node_name(name: &str) -> anyhow::Result<()> {
+    // The name becomes part of paths, and is written into JSON without escaping.
+    let is_plain =
+        name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
+    ensure!(
+        is_plain && !name.starts_with('.'),
+        "invalid node name {name:?}; use letters, digits, - and _"
+    );
+    // A message to such a name would have two receivers, and the page two rows of one name.
+    let is_reserved =
+        name == CLIENTS_ROW || message::client_number(name).is_some() || SERVICES.contains(&name);
+    ensure!(!is_reserved, "the node name {name} belongs to a client or a service; choose another");
+    Ok(())
 }

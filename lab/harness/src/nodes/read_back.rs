@@ -1,4 +1,9 @@
 //! Turns the comparison of acknowledged writes and final reads into a verdict and a figure.
+//!
+//! No isolation level below strict serializability forbids losing a commit, so the checker alone
+//! would pass a database that forgets its data. The workload's *ledger* therefore records the
+//! writes, and its [`Audit`] compares them with the final reads. An acknowledged write is *lost* if
+//! no node has it, and *late* if some final read lacks it, but it may still arrive there.
 
 use serde_json::json;
 
@@ -6,8 +11,8 @@ use super::run::ProgramRun;
 use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 use crate::workloads::{Audit, Name};
 
-/// A store with stale reads may keep its newest writes from an idle client. A server that keeps
-/// more writes than this makes the verdict unknown.
+/// How many late writes cause only a warning; more make the verdict unknown. A correct store with
+/// stale reads may never show its newest writes to an idle client.
 const TOLERATED_LATE_WRITES: u64 = 50;
 
 impl ProgramRun<'_> {
@@ -16,7 +21,8 @@ impl ProgramRun<'_> {
         self.ledger.as_ref().map(|ledger| ledger.audit(&self.program.nodes)).unwrap_or_default()
     }
 
-    /// Judges the writes that the final reads lack, where the checker accepts such reads.
+    /// Judges the writes that the final reads lack, if the checker accepts such reads. A lost write
+    /// makes the run invalid. Late writes make it unknown, or only add a warning.
     pub(super) fn durability_objection(&mut self, audit: &Audit) -> Option<TrialVerdict> {
         if !self.program.workload.allows_stale_final_reads() {
             return None;
@@ -35,6 +41,7 @@ impl ProgramRun<'_> {
         );
         // Maelstrom does not demand that transactions reach every node.
         let may_diverge = self.servers.is_empty() && self.nodes.len() > 1;
+        // If nothing at all was read back, the run has shown no durability, however few the writes.
         let is_slightly_behind = audit.read_back > 0 && audit.late <= TOLERATED_LATE_WRITES;
         if may_diverge || is_slightly_behind {
             self.warnings.push(sentence);
@@ -43,32 +50,30 @@ impl ProgramRun<'_> {
         Some(TrialVerdict::new(Validity::Unknown, sentence))
     }
 
-    /// The counts of the writes that are gone, if any are.
+    /// The counts of the writes that are gone, in words; `None` if there are none.
     pub(super) fn describe_losses(&self, audit: &Audit) -> Option<String> {
         let Audit { acknowledged, lost, vanished, .. } = *audit;
         if lost + vanished == 0 {
             return None;
         }
+        // Balances show that some transfer is missing, but not how many.
         let bound = if self.program.workload.name == Name::Bank { "at least " } else { "" };
         let mut text =
             format!("{bound}{lost} of {} lost", counted(acknowledged, "acknowledged write"));
         if vanished > 0 {
-            text += &format!(
-                ", {} appeared and then vanished",
-                counted(vanished, "unacknowledged write")
-            );
+            let writes = counted(vanished, "unacknowledged write");
+            text += &format!(", {writes} appeared and then vanished");
         }
         Some(text)
     }
 
-    /// The first line says how many writes were read back.
+    /// The figure `writes` of the report; `None` without a ledger. Its first line says how many
+    /// writes were read back, and may be quoted in the verdict.
     pub(super) fn writes_figure(&self, audit: &Audit) -> Option<Figure> {
         self.ledger.as_ref()?;
         let Audit { acknowledged, read_back, lost, vanished, late, .. } = *audit;
-        let mut lines = vec![format!(
-            "{read_back} of {} read back",
-            counted(acknowledged, "acknowledged write")
-        )];
+        let writes = counted(acknowledged, "acknowledged write");
+        let mut lines = vec![format!("{read_back} of {writes} read back")];
         lines.extend(self.describe_losses(audit));
         let json = json!({
             "acknowledged": acknowledged,

@@ -4,6 +4,8 @@
 //! `init`. A stale read would then go unseen. So each node has a *reader*: a client that never
 //! writes, and that was initialized before the fault. A stale read also needs a newer write
 //! on another node, so one client of each node is kept out of the first moments of an outage.
+//!
+//! A `client` is a position in `clients.all`; [`super::clients`] explains their order.
 
 use std::time::Duration;
 
@@ -20,20 +22,25 @@ const READER_GRACE: Duration = Duration::from_millis(500);
 /// sooner.
 const RESERVE_WAIT: Duration = Duration::from_secs(2);
 
+/// A node keeps a client in reserve only if it has this many. With fewer, the reserve would take
+/// away the node's concurrency.
+const CLIENTS_FOR_RESERVE: usize = 3;
+
 impl ProgramRun<'_> {
     /// Whether an idle client of the load must wait, because all others of its node have just sent
     /// a request. Servers drop requests during an election, and nobody would be left to write
     /// after it.
     pub(super) fn is_in_reserve(&self, client: usize) -> bool {
         let nodes = self.nodes.len();
-        let has_spare_clients = self.program.clients >= 3 * nodes;
+        let has_spare_clients = self.program.clients >= CLIENTS_FOR_RESERVE * nodes;
         if self.servers.len() < 2 || self.nemesis.active.is_empty() || !has_spare_clients {
             return false;
         }
         let now = self.now();
-        let of_node =
-            (nodes + self.clients.all[client].node..self.clients.readers.start).step_by(nodes);
-        of_node.filter(|other| *other != client).all(|other| {
+        // The clients of the load follow the nodes' own clients, and go to the nodes in turn.
+        let first_of_node = nodes + self.clients.all[client].node;
+        let clients_of_node = (first_of_node..self.clients.readers.start).step_by(nodes);
+        clients_of_node.filter(|other| *other != client).all(|other| {
             let pending = self.clients.all[other].pending.as_ref();
             pending.is_some_and(|pending| !pending.is_startup && now < pending.sent + RESERVE_WAIT)
         })
@@ -47,35 +54,36 @@ impl ProgramRun<'_> {
         if !is_due {
             return Ok(());
         }
-        self.clients.next_reads =
-            now + Duration::from_secs_f64(1.0 / self.program.rate.clamp(1.0, READER_RATE));
+        let rate = self.program.rate.clamp(1.0, READER_RATE);
+        self.clients.next_reads = now + Duration::from_secs_f64(1.0 / rate);
         for reader in self.clients.readers.clone() {
             if self.clients.all[reader].pending.is_none()
                 && self.can_send(reader)
                 && let Some(request) = self.workload.next_read(reader)
             {
                 self.clients.reader_requests += 1;
-                self.request(reader, request)?;
+                self.send_request(reader, request)?;
             }
         }
         Ok(())
     }
 
-    /// Keeps the request of a reader from timing out during a fault. `now` is on the clock of
-    /// timeouts.
+    /// Keeps the request of a reader from timing out during a fault. `clock` is the time on the
+    /// timeout clock.
     ///
     /// A timeout replaces the process, and the new one may hang in `init` until the fault ends. A
     /// slow reader is better than none, so it stays until another client shows that `init` works.
-    pub(super) fn extend_readers_deadline(&mut self, client: usize, now: Duration) {
+    pub(super) fn extend_readers_deadline(&mut self, client: usize, clock: Duration) {
         if !self.clients.readers.contains(&client) || self.nemesis.active.is_empty() {
             return;
         }
         let reader = &mut self.clients.all[client];
         let Some(pending) = &mut reader.pending else { return };
+        // A process that the reader shares with other clients must be replaced for their sake.
         let has_own_process = reader.endpoint >= self.nodes.len();
         let is_replaceable = self.servers[reader.node].last_init > pending.sent;
         if has_own_process && !pending.is_startup && !is_replaceable {
-            pending.deadline = pending.deadline.max(now + READER_GRACE);
+            pending.deadline = pending.deadline.max(clock + READER_GRACE);
         }
     }
 }

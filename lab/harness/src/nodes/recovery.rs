@@ -1,5 +1,13 @@
-//! Whether reads, writes and nodes work again after the last fault. A cluster that stays down
-//! violates no level.
+//! Tracks whether reads, writes and nodes work again after the last fault. A cluster that stays
+//! down violates no consistency level, and would otherwise pass.
+//!
+//! Each request counts for several *parts* of the service: its node, its type, and reads or writes
+//! as a whole. After the load, [`super::phases`] sends requests until all parts work again. A part
+//! that has only failed by then makes the verdict unknown.
+//!
+//! A request counts at the time when it was sent, because one that was sent during a fault may fail
+//! long after it. All times are measured from the start of the run. The comparisons rely on `None`,
+//! for "never", being less than any time.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,7 +20,9 @@ use crate::workloads::Request;
 enum Part {
     Writes,
     Reads,
+    /// The requests with this `type`.
     Type(&'static str),
+    /// The requests to this node.
     Node(usize),
 }
 
@@ -21,7 +31,27 @@ enum Part {
 struct Record {
     success: Option<Duration>,
     failure: Option<Duration>,
+    /// The error of the failure that was recorded last.
     error: String,
+}
+
+/// What has not recovered, in sentences.
+#[derive(Default)]
+pub(super) struct Findings {
+    /// The reason for an unknown verdict, if there is one.
+    pub(super) objection: Option<String>,
+    pub(super) warnings: Vec<String>,
+}
+
+impl Findings {
+    /// Adds a reason for an unknown verdict. Any after the first becomes a warning.
+    fn add_objection(&mut self, sentence: String) {
+        if self.objection.is_none() {
+            self.objection = Some(sentence);
+        } else {
+            self.warnings.push(sentence);
+        }
+    }
 }
 
 #[derive(Default)]
@@ -29,15 +59,20 @@ pub(super) struct Recovery {
     records: BTreeMap<Part, Record>,
     /// When the first successful write was sent.
     first_write: Option<Duration>,
+    /// When the last fault ended. It is zero if none has since the load began.
     pub(super) faults_ended: Duration,
+    /// When the load and all its faults were over. It is zero until then.
     pub(super) load_ended: Duration,
 }
 
 impl Recovery {
+    /// Demands a successful read and a successful write, even if the load sends none.
     pub(super) fn expect_reads_and_writes(&mut self) {
-        self.records.extend([Part::Writes, Part::Reads].map(|part| (part, Record::default())));
+        self.records.insert(Part::Writes, Record::default());
+        self.records.insert(Part::Reads, Record::default());
     }
 
+    /// Notes how a request to a node has ended.
     pub(super) fn record(
         &mut self,
         node: usize,
@@ -48,53 +83,69 @@ impl Recovery {
         if request.is_update && matches!(completion, Completion::Ok(_)) {
             self.first_write.get_or_insert(sent);
         }
-        let is_refused = matches!(completion, Completion::Mismatch(..));
-        let parts = [
-            Some(Part::Node(node)),
-            Some(Part::Type(request.kind)),
-            request.is_query.then_some(Part::Reads),
-            (request.is_update && !is_refused).then_some(Part::Writes),
-        ];
-        for part in parts.into_iter().flatten() {
-            let record = self.records.entry(part).or_default();
-            match completion {
-                Completion::Ok(_) | Completion::Mismatch(..) => {
-                    record.success = record.success.max(Some(sent))
-                }
-                Completion::Failed(error) | Completion::Unknown(error) => {
-                    record.failure = record.failure.max(Some(sent));
-                    record.error.clone_from(error);
-                }
+        self.record_part(Part::Node(node), completion, sent);
+        self.record_part(Part::Type(request.kind), completion, sent);
+        if request.is_query {
+            self.record_part(Part::Reads, completion, sent);
+        }
+        // A compare-and-set that finds another value shows that the node answers, but not that it
+        // can write.
+        let is_mismatch = matches!(completion, Completion::Mismatch { .. });
+        if request.is_update && !is_mismatch {
+            self.record_part(Part::Writes, completion, sent);
+        }
+    }
+
+    fn record_part(&mut self, part: Part, completion: &Completion, sent: Duration) {
+        let record = self.records.entry(part).or_default();
+        match completion {
+            Completion::Ok(_) | Completion::Mismatch { .. } => {
+                record.success = record.success.max(Some(sent))
+            }
+            Completion::Failed(error) | Completion::Unknown(error) => {
+                record.failure = record.failure.max(Some(sent));
+                record.error.clone_from(error);
             }
         }
     }
 
+    /// Whether a part has succeeded since the load ended, or else since the last fault and without
+    /// a failure after that.
     fn works(&self, record: &Record) -> bool {
-        record.success >= Some(self.load_ended)
-            || (record.success >= Some(self.faults_ended) && record.success > record.failure)
+        let has_succeeded_after_load = record.success >= Some(self.load_ended);
+        let has_succeeded_after_faults = record.success >= Some(self.faults_ended);
+        has_succeeded_after_load || (has_succeeded_after_faults && record.success > record.failure)
     }
 
+    /// Whether a node works. One that has got no request is assumed to.
     pub(super) fn serves(&self, node: usize) -> bool {
         self.records.get(&Part::Node(node)).is_none_or(|record| self.works(record))
     }
 
-    /// In some programs only the leader serves. If two nodes do, all should.
+    /// Whether every node is expected to work. In some programs only the leader serves. If two
+    /// nodes do, the program is not one of those.
     fn all_nodes_should_serve(&self) -> bool {
-        self.records
+        let serving_nodes = self
+            .records
             .iter()
-            .filter(|(part, record)| matches!(part, Part::Node(_)) && self.works(record))
-            .count()
-            > 1
+            .filter(|(part, record)| matches!(part, Part::Node(_)) && self.works(record));
+        serving_nodes.count() > 1
     }
 
-    /// Whether more requests are needed to show that all works.
-    pub(super) fn is_open(&self) -> bool {
-        self.records.iter().any(|(part, record)| match part {
-            _ if self.works(record) => false,
+    /// Whether some part has yet to show that it works.
+    pub(super) fn needs_more_requests(&self) -> bool {
+        self.records.iter().any(|(part, record)| !self.works(record) && self.awaits(part, record))
+    }
+
+    /// Whether the run should wait for a part that does not work yet.
+    fn awaits(&self, part: &Part, record: &Record) -> bool {
+        match part {
+            // A node that has never served may be a follower that refuses all requests.
             Part::Node(_) => record.success.is_some() || self.all_nodes_should_serve(),
+            // A rare type may just not have come up again. It matters if it was failing.
             Part::Type(_) => record.failure > record.success,
             Part::Reads | Part::Writes => true,
-        })
+        }
     }
 
     /// The parts that have only failed since the load ended.
@@ -104,42 +155,52 @@ impl Recovery {
             .filter(|(_, record)| !self.works(record) && record.failure >= Some(self.load_ended))
     }
 
+    /// Whether some part has only failed since the load ended.
     pub(super) fn has_failures(&self) -> bool {
         self.failing().next().is_some()
     }
 
-    /// What has not recovered: the reason for an unknown verdict, and warnings.
-    pub(super) fn findings(&self, names: &[String]) -> (Option<String>, Vec<String>) {
-        let (mut objection, mut warnings) = (None, Vec::new());
+    /// Judges the recovery once its time is over. `names` are those of the nodes.
+    pub(super) fn findings(&self, names: &[String]) -> Findings {
+        let mut findings = Findings::default();
         for (part, record) in self.failing() {
-            let what = match part {
-                Part::Writes => "write".to_owned(),
-                Part::Reads => "read".to_owned(),
-                Part::Type(kind) => format!("{kind} request"),
-                Part::Node(node) => format!("request to {}", names[*node]),
-            };
-            let since = record
-                .success
-                .map_or(String::new(), |at| format!(" after {:.2} s", at.as_secs_f64()));
-            let sentence = format!(
-                "no {what} succeeded{since}, not even without faults (--recovery-time); the last one got {}",
-                record.error
-            );
+            let sentence = describe_failing(part, record, names);
             let is_required = !matches!(part, Part::Node(_)) || self.all_nodes_should_serve();
-            if is_required && objection.is_none() {
-                objection = Some(sentence);
+            if is_required {
+                findings.add_objection(sentence);
             } else {
-                warnings.push(sentence);
+                findings.warnings.push(sentence);
             }
         }
-        if !self.faults_ended.is_zero() && self.first_write > Some(self.faults_ended) {
+
+        // Faults cannot lose data that is written only after them.
+        let had_faults = !self.faults_ended.is_zero();
+        if had_faults && self.first_write > Some(self.faults_ended) {
             let sentence = "no write succeeded before the last fault ended, so the faults had no data to harm; raise --time-limit and --nemesis-interval";
-            if self.first_write > Some(self.load_ended) && objection.is_none() {
-                objection = Some(sentence.to_owned());
+            let load_wrote_nothing = self.first_write > Some(self.load_ended);
+            if load_wrote_nothing {
+                findings.add_objection(sentence.to_owned());
             } else {
-                warnings.push(sentence.to_owned());
+                findings.warnings.push(sentence.to_owned());
             }
         }
-        (objection, warnings)
+        findings
     }
+}
+
+fn describe_failing(part: &Part, record: &Record, names: &[String]) -> String {
+    let what = match part {
+        Part::Writes => "write".to_owned(),
+        Part::Reads => "read".to_owned(),
+        Part::Type(kind) => format!("{kind} request"),
+        Part::Node(node) => format!("request to {}", names[*node]),
+    };
+    let since = match record.success {
+        Some(time) => format!(" after {:.2} s", time.as_secs_f64()),
+        None => String::new(),
+    };
+    format!(
+        "no {what} succeeded{since}, not even without faults (--recovery-time); the last one got {}",
+        record.error
+    )
 }

@@ -1,7 +1,14 @@
 //! Sends the workload's requests for the clients, matches the replies, and times them out.
 //!
-//! `at` is always a client's position in `clients.all`. The client's number, which messages carry,
-//! changes after each request with an unknown outcome.
+//! Every request of the workload ends in [`ProgramRun::complete`], with a reply, a timeout or the
+//! death of its process. It counts as failed only if the node promises that it had no effect.
+//! Otherwise its outcome is unknown: calling it failed would accuse a correct node that applies it
+//! later.
+//!
+//! `position` is always a client's position in `clients.all`. The client's number, which messages
+//! carry, changes after each request with an unknown outcome. An *endpoint* is the process that
+//! gets a client's requests: its node, or one of the [client processes](super::client_processes) of
+//! a server. Deadlines are on the [timeout clock](ProgramRun::timeout_clock).
 
 use std::ops::Range;
 use std::time::Duration;
@@ -12,72 +19,54 @@ use super::address::Address;
 use super::clients::Pending;
 use super::history::Completion;
 use super::network::Envelope;
-use super::node::Stage;
+use super::node::{Stage, UnansweredRequest};
 use super::run::{ProgramRun, Step};
 use crate::events::{Answer, Exchange, Kind, excerpt};
 use crate::message::Object;
 use crate::schedule::{Aim, FaultKind};
 use crate::workloads::{Origin, Reply, Request};
 
-/// The error codes that promise that the request had no effect.
-const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, 20, 21, 22, 30];
+/// The error codes of Maelstrom's protocol that promise that the request had no effect.
+/// `docs/reference/test.md` gives their meanings.
+const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, NO_SUCH_KEY, 21, PRECONDITION_FAILED, 30];
+
+const NO_SUCH_KEY: i64 = 20;
+const PRECONDITION_FAILED: i64 = 22;
 
 /// Replies without a request that a node may send, before `synod test` reports a flood.
 const STRAY_MESSAGES_MAX: u64 = 100_000;
 
+/// How many more such replies each operation allows. With duplicated messages, a correct node
+/// answers some requests several times.
+const STRAYS_PER_OPERATION: u64 = 10;
+
 impl ProgramRun<'_> {
     /// A client's name in the history: `c7@n2`.
-    fn process(&self, at: usize) -> String {
-        let client = &self.clients.all[at];
+    fn process_name(&self, position: usize) -> String {
+        let client = &self.clients.all[position];
         format!("c{}@{}", client.number, self.nodes[client.node].name)
     }
 
-    pub(super) fn send_init(&mut self, endpoint: usize) -> Step {
-        let fields =
-            json!({"node_id": self.endpoint(endpoint).name, "node_ids": self.program.nodes});
-        self.request(self.first_client_of(endpoint), Request::new("init", fields))
-    }
-
-    /// Sends an initialized node the workload's setup; without one it is ready.
-    pub(super) fn send_setup(&mut self, node: usize) -> Step {
-        match self.workload.setup(&self.program.nodes) {
-            Some(request) => return self.request(node, request),
-            None => self.set_ready(node),
-        }
-        Ok(())
-    }
-
-    fn set_ready(&mut self, node: usize) {
-        self.nodes[node].stage = Stage::Ready;
-        self.nodes[node].admit_peers();
-        if let Some(server) = self.servers.get_mut(node) {
-            server.has_served = true;
-        }
-    }
-
-    /// Lets an idle client send a request.
-    pub(super) fn request(&mut self, at: usize, mut request: Request) -> Step {
+    /// Lets an idle client send a request. If its endpoint is not ready, the request is part of the
+    /// [handshake](super::handshake), and stays out of the history.
+    pub(super) fn send_request(&mut self, position: usize, mut request: Request) -> Step {
         let now = self.now();
-        let process = self.process(at);
-        let clock = self.timeout_clock();
-        let is_ready = self.endpoint(self.endpoint_of_client(at)).stage == Stage::Ready;
-        let client = &mut self.clients.all[at];
+        let is_startup = !self.can_send(position);
+        let timeout = if is_startup { self.handshake_timeout() } else { self.program.timeout };
+        let deadline = self.timeout_clock() + timeout;
+        let node = self.clients.all[position].node;
+        // The client of a paused server keeps running, so no message shows this effect of a pause.
         if !self.servers.is_empty()
-            && let Some(pause) = self.nemesis.holding(FaultKind::Pause, client.node)
+            && let Some(fault_index) = self.nemesis.active_fault(FaultKind::Pause, node)
         {
-            self.nemesis.started[pause].requests += 1;
+            self.nemesis.started[fault_index].requests += 1;
         }
-        if is_ready {
+        if !is_startup {
+            let process = self.process_name(position);
             self.history.invoke(&process, &request, now)?;
         }
-        let timeout = if is_ready {
-            self.program.timeout
-        } else if self.program.server.is_some() {
-            // A client that hangs on a connection gets a second try.
-            self.program.init_timeout / 2
-        } else {
-            self.program.init_timeout
-        };
+
+        let client = &mut self.clients.all[position];
         client.last_msg_id += 1;
         let mut body = None;
         if let Some(fields) = request.body.as_object_mut() {
@@ -85,208 +74,182 @@ impl ProgramRun<'_> {
             body = Some(request.body.to_string());
         }
         let from = Address::Client(client.number);
-        let to = Address::Node(client.node);
         let value = request.value.clone();
-        client.pending =
-            Some(Pending { request, sent: now, deadline: clock + timeout, is_startup: !is_ready });
+        client.pending = Some(Pending { request, sent: now, deadline, is_startup });
         match body {
-            Some(body) => self.send(from, from, to, &body),
+            Some(body) => self.send(from, from, Address::Node(node), &body),
             // A request without a body concerns only the client, and succeeds at once.
-            None => self.complete(at, Completion::Ok(value)),
+            None => self.complete(position, Completion::Ok(value)),
         }
     }
 
-    /// Handles a message to a client.
-    pub(super) fn reply(&mut self, number: u64, envelope: &Envelope, body: &str) -> Step {
-        let reply = Object::parse(body);
-        let in_reply_to = reply.as_ref().and_then(|reply| reply.get::<u64>("in_reply_to"));
-        let at = self.clients.by_number.get(&number).copied();
-        let awaits = |at: &usize| {
-            self.clients.all[*at].pending.is_some()
-                && Some(self.clients.all[*at].last_msg_id) == in_reply_to
+    /// How long `init` or the setup may take.
+    fn handshake_timeout(&self) -> Duration {
+        if self.program.server.is_some() {
+            // A client that hangs on a connection gets a second try.
+            self.program.init_timeout / 2
+        } else {
+            self.program.init_timeout
+        }
+    }
+
+    /// Handles a message to the client with this number in its name.
+    pub(super) fn on_reply(&mut self, number: u64, envelope: &Envelope, body: &str) -> Step {
+        let Some(reply) = Object::parse(body) else { return self.on_stray(envelope, body) };
+        let Some(in_reply_to) = reply.get::<u64>("in_reply_to") else {
+            return self.on_stray(envelope, body);
         };
-        let (Some(at), Some(reply)) = (at.filter(awaits), reply) else {
-            return self.stray(envelope, at.is_none() && in_reply_to.is_some(), body);
+        // A client gives up its name when it gives up a request.
+        let Some(&position) = self.clients.by_number.get(&number) else {
+            return self.on_late_reply(envelope, body);
         };
-        let node = self.clients.all[at].node;
+        let client = &self.clients.all[position];
+        let is_awaited = client.pending.is_some() && client.last_msg_id == in_reply_to;
+        if !is_awaited {
+            return self.on_stray(envelope, body);
+        }
+
+        let node = client.node;
+        let endpoint = client.endpoint;
+        let is_update = client.has_pending_update();
+        // A node may forward a request, and let another node reply to the client.
         let sender = if let Address::Node(sender) = envelope.from { sender } else { node };
         self.nodes[node].unanswered = None;
-        let is_update =
-            self.clients.all[at].pending.as_ref().is_some_and(|pending| pending.request.is_update);
-        let completion = self.interpret(at, &reply).map_err(|problem| {
-            self.misbehaved(sender, "protocol", &format!("{problem}: {}", excerpt(body)))
+        let completion = self.interpret(position, &reply).map_err(|problem| {
+            self.blame(sender, "protocol", &format!("{problem}: {}", excerpt(body)))
         })?;
-        let endpoint = self.endpoint_of_client(at);
         if self.endpoint(endpoint).stage != Stage::Ready {
-            return self.advance_startup(endpoint, &completion);
+            return self.on_handshake_reply(endpoint, &completion);
         }
-        let acknowledges = is_update && matches!(completion, Completion::Ok(_));
-        self.complete(at, completion)?;
-        // What the node printed after this reply has not been routed yet.
-        if acknowledges {
-            self.acknowledged(sender)?;
+        let is_acknowledgement = is_update && matches!(completion, Completion::Ok(_));
+        self.complete(position, completion)?;
+        // What the node printed after this reply has not been routed yet. A fault that starts now
+        // catches a node that acknowledges before it replicates.
+        if is_acknowledgement {
+            self.on_acknowledgement(sender)?;
             // A power loss of all nodes waits for the same moment.
-            self.strike(&Aim::All, sender, |_| true)?;
+            self.trigger_fault(&Aim::All, sender, |_| true)?;
         }
         Ok(())
     }
 
-    /// A message that no client waits for. A late reply is normal, and shows that the node is
-    /// alive.
-    fn stray(&mut self, envelope: &Envelope, is_late: bool, body: &str) -> Step {
+    /// Handles a reply to a request that its client has given up. That is normal, and shows that
+    /// the node is alive.
+    fn on_late_reply(&mut self, envelope: &Envelope, body: &str) -> Step {
         let Address::Node(sender) = envelope.from else { return Ok(()) };
+        self.nodes[sender].unanswered = None;
+        self.count_stray(sender, body)
+    }
+
+    /// Handles a message that matches no request. It is kept, because it may explain a timeout.
+    fn on_stray(&mut self, envelope: &Envelope, body: &str) -> Step {
+        let Address::Node(sender) = envelope.from else { return Ok(()) };
+        self.nodes[sender].last_stray = excerpt(body);
+        self.count_stray(sender, body)
+    }
+
+    /// Counts a message that no client waits for, and ends the run if they have become a flood.
+    fn count_stray(&mut self, sender: usize, body: &str) -> Step {
         let node = &mut self.nodes[sender];
         node.stray_count += 1;
-        if is_late {
-            node.unanswered = None;
-        } else {
-            node.last_stray = excerpt(body);
-        }
-        if node.stray_count > STRAY_MESSAGES_MAX + 10 * self.history.operations {
+        if node.stray_count > STRAY_MESSAGES_MAX + STRAYS_PER_OPERATION * self.history.operations {
             let what = format!(
                 "floods the clients with {} messages that answer no request: {}",
                 node.stray_count,
                 excerpt(body)
             );
-            return Err(self.misbehaved(sender, "flood", &what));
+            return Err(self.blame(sender, "flood", &what));
         }
         Ok(())
     }
 
-    /// What a reply means. The error continues a sentence that starts with the node's name.
-    fn interpret(&mut self, at: usize, body: &Object<'_>) -> Result<Completion, String> {
+    /// What the reply to a client's request means. An error is a violation of the protocol, and
+    /// continues a sentence that starts with the node's name.
+    fn interpret(&mut self, position: usize, body: &Object<'_>) -> Result<Completion, String> {
         let now = self.now();
-        let Some(Pending { request, sent, is_startup, .. }) = &self.clients.all[at].pending else {
+        let Some(pending) = &self.clients.all[position].pending else {
             return Err("answered twice".into());
         };
-        let asked = request.kind;
-        let kind = body.text("type").unwrap_or_default();
-        if kind == "error" {
-            // Go's library leaves out the code 0, a timeout.
-            let code = match body.raw("code") {
-                None | Some("null") => 0,
-                Some(_) => body.get("code").ok_or(format!(
-                    "answered {asked} with an error whose \"code\" is not an integer"
-                ))?,
-            };
-            let text =
-                body.text("text").map(|text| format!(" ({})", excerpt(&text))).unwrap_or_default();
-            let error = format!("error {code}{text}");
-            return Ok(match (asked, code) {
-                // For a register this is a result: it was never written.
-                ("read", 20) if request.key.is_some() => Completion::Ok(Value::Null),
-                ("cas", 20 | 22) => {
-                    // Only linearizability says what a failed comparison may see.
-                    let is_judged = self.program.workload.is_linearizable_register();
-                    Completion::Mismatch(
-                        error,
-                        is_judged.then_some(if code == 20 { "absent" } else { "mismatch" }),
-                    )
-                }
-                _ if DEFINITE_ERRORS.contains(&code) => Completion::Failed(error),
-                _ => Completion::Unknown(error),
-            });
+        let asked = pending.request.kind;
+        let reply_type = body.text("type").unwrap_or_default();
+        if reply_type == "error" {
+            return self.interpret_error(&pending.request, body);
         }
-        if kind.strip_suffix("_ok") != Some(asked) {
+        if reply_type.strip_suffix("_ok") != Some(asked) {
             return Err(format!("answered {asked} with a \"type\" other than {asked}_ok or error"));
         }
-        if *is_startup {
+        if pending.is_startup {
             return Ok(Completion::Ok(Value::Null));
         }
-        let process = &self.process(at);
-        let result =
-            self.workload.result(at, request, &Reply { body, process, sent: *sent, received: now });
-        result
-            .map(Completion::Ok)
-            .map_err(|expected| format!("answered {asked} without {expected}"))
+        let process = &self.process_name(position);
+        let reply = Reply { body, process, sent: pending.sent, received: now };
+        match self.workload.result(position, &pending.request, &reply) {
+            Ok(value) => Ok(Completion::Ok(value)),
+            Err(expected) => Err(format!("answered {asked} without {expected}")),
+        }
     }
 
-    /// Takes a node from `init` through the setup to being ready. An extra client needs only
-    /// `init`.
-    fn advance_startup(&mut self, endpoint: usize, completion: &Completion) -> Step {
-        let node = endpoint % self.nodes.len();
-        let client = self.first_client_of(endpoint);
-        let Some(pending) = self.clients.all[client].pending.take() else { return Ok(()) };
-        if let Completion::Failed(error) | Completion::Unknown(error) = completion {
-            let what = format!("answered {} with {error}", pending.request.kind);
-            if self.servers.is_empty() {
-                return Err(self.misbehaved(node, "protocol", &what));
+    /// Like [`ProgramRun::interpret`], for a reply of the type `error`.
+    fn interpret_error(&self, request: &Request, body: &Object<'_>) -> Result<Completion, String> {
+        let asked = request.kind;
+        // Go's library leaves out the code 0, a timeout.
+        let code = match body.raw("code") {
+            None | Some("null") => 0,
+            Some(_) => body.get("code").ok_or(format!(
+                "answered {asked} with an error whose \"code\" is not an integer"
+            ))?,
+        };
+        let error = match body.text("text") {
+            Some(text) => format!("error {code} ({})", excerpt(&text)),
+            None => format!("error {code}"),
+        };
+        Ok(match (asked, code) {
+            // For a register this is a result: it was never written.
+            ("read", NO_SUCH_KEY) if request.key.is_some() => Completion::Ok(Value::Null),
+            ("cas", NO_SUCH_KEY | PRECONDITION_FAILED) => {
+                let observation = if code == NO_SUCH_KEY { "absent" } else { "mismatch" };
+                // Only linearizability says what a failed comparison may see.
+                let is_judged = self.program.workload.is_linearizable_register();
+                let refusal = if is_judged { Some(observation) } else { None };
+                Completion::Mismatch { error, refusal }
             }
-            self.retry_init(endpoint, &what);
-            return Ok(());
-        }
-        let now = self.now();
-        if let Some(server) = self.servers.get_mut(node) {
-            server.last_init = now;
-        }
-        if let Some(extra) = endpoint.checked_sub(self.nodes.len()) {
-            self.extra_clients[extra].process.stage = Stage::Ready;
-            self.extra_clients[extra].retry_at = None;
-            return Ok(());
-        }
-        // Many nodes that start at once slow each other down, so each success extends the wait for
-        // the others.
-        let deadline = self.timeout_clock() + self.program.init_timeout;
-        for (client, other) in self.clients.all.iter_mut().zip(&self.nodes) {
-            if other.stage == Stage::Starting
-                && !self.nodes[node].was_killed
-                && let Some(pending) = &mut client.pending
-            {
-                pending.deadline = deadline;
-            }
-        }
-        match self.nodes[node].stage {
-            Stage::Starting => self.nodes[node].stage = Stage::Initialized,
-            _ => self.set_ready(node),
-        }
-        // A peer may need this node's answer for its own `init`, and the first setup waits for that
-        // peer.
-        if !self.nodes[node].was_killed {
-            self.nodes[node].admit_peers();
-        }
-        Ok(())
+            _ if DEFINITE_ERRORS.contains(&code) => Completion::Failed(error),
+            _ => Completion::Unknown(error),
+        })
     }
 
     /// Records the outcome of a client's request, and frees the client for its next one.
-    fn complete(&mut self, at: usize, completion: Completion) -> Step {
+    fn complete(&mut self, position: usize, completion: Completion) -> Step {
         let now = self.now();
-        let process = self.process(at);
-        let Some(Pending { request, sent, .. }) = self.clients.all[at].pending.take() else {
-            return Ok(());
-        };
+        let process = self.process_name(position);
+        let client = &mut self.clients.all[position];
+        let node = client.node;
+        let Some(Pending { request, sent, .. }) = client.pending.take() else { return Ok(()) };
         self.history.complete(&process, &request, &completion, sent, now)?;
-        self.account(at, &request, &completion, sent..now);
-        if !request.is_final && !request.body.is_null() {
-            self.recovery.record(self.clients.all[at].node, &request, &completion, sent);
-        }
-        let has_result = matches!(completion, Completion::Ok(_) | Completion::Mismatch(..));
-        let accesses_data = request.is_update || request.is_query;
-        if has_result && accesses_data && self.needs_overlap() {
-            self.overlaps.record(self.endpoint_of_client(at), &request, sent, now);
-        }
-        let key = request.key.map(|key| format!(" key {key}")).unwrap_or_default();
-        let text = match &completion {
-            Completion::Ok(value) => format!("ok {value}"),
-            Completion::Mismatch(error, _) | Completion::Failed(error) => {
-                format!("{} failed: {error}", request.value)
+        // A request without a body has not reached the node, and says nothing about it.
+        if !request.body.is_null() {
+            self.record_exchange(position, &request, &completion, sent..now);
+            if !request.is_final {
+                self.recovery.record(node, &request, &completion, sent);
             }
-            Completion::Unknown(error) => format!("{} unknown: {error}", request.value),
-        };
-        let node = self.clients.all[at].node;
-        let name = request.function.unwrap_or(request.kind);
-        self.events.mark(
-            Kind::Operation,
-            Some(node),
-            now,
-            &format!("{process} {name}{key}: {text}"),
-        );
+        }
+        let accesses_data = request.is_update || request.is_query;
+        if completion.has_result() && accesses_data && self.needs_overlap() {
+            self.overlaps.record(self.endpoint_of_client(position), &request, sent, now);
+        }
+        let text = describe_operation(&process, &request, &completion);
+        self.events.mark(Kind::Operation, Some(node), now, &text);
+        self.free_client(position, request, completion)
+    }
+
+    /// Keeps the outcome of a client's request for the final reads, and lets the client continue.
+    fn free_client(&mut self, position: usize, request: Request, completion: Completion) -> Step {
         // The request may still take effect. A process of the history has only one request open, so
         // the client continues under a new name.
         if matches!(completion, Completion::Unknown(_)) {
-            self.clients.rename(at);
-            self.workload.forget(at);
+            self.start_new_session(position);
         }
-        let client = &mut self.clients.all[at];
+        let client = &mut self.clients.all[position];
         client.failed = None;
         client.answer = None;
         match completion {
@@ -294,32 +257,41 @@ impl ProgramRun<'_> {
                 client.failed = Some((request, error))
             }
             Completion::Ok(value) => client.answer = Some(value),
-            Completion::Mismatch(..) => {}
+            Completion::Mismatch { .. } => {}
         }
+
         // Only the clients of the load wait among the idle ones.
-        if (self.nodes.len()..self.clients.readers.start).contains(&at) {
-            match self.workload.follow_up(at) {
-                Some(request) if self.can_send(at) => return self.request(at, request),
-                _ => self.clients.idle.push(at),
-            }
+        let is_load_client = (self.nodes.len()..self.clients.readers.start).contains(&position);
+        if !is_load_client {
+            return Ok(());
         }
+        if let Some(follow_up) = self.workload.follow_up(position)
+            && self.can_send(position)
+        {
+            return self.send_request(position, follow_up);
+        }
+        self.clients.idle.push(position);
         Ok(())
     }
 
-    /// Notes a completed request for the rows of the faults, and for reading its writes back.
-    fn account(
+    /// Gives a client a new name, and drops what the workload knows about it.
+    fn start_new_session(&mut self, position: usize) {
+        self.clients.rename(position);
+        self.workload.forget(position);
+    }
+
+    /// Notes a completed request for the report's rows of the faults, and in the ledger, against
+    /// which the final reads are compared.
+    fn record_exchange(
         &mut self,
-        at: usize,
+        position: usize,
         request: &Request,
         completion: &Completion,
         time: Range<Duration>,
     ) {
-        if request.body.is_null() {
-            return;
-        }
-        let node = self.clients.all[at].node;
+        let node = self.clients.all[position].node;
         let answer = match completion {
-            Completion::Ok(_) | Completion::Mismatch(..) => Answer::Ok,
+            Completion::Ok(_) | Completion::Mismatch { .. } => Answer::Ok,
             Completion::Failed(_) => Answer::Refused,
             Completion::Unknown(_) => Answer::Unknown,
         };
@@ -332,9 +304,10 @@ impl ProgramRun<'_> {
         let result = match completion {
             Completion::Ok(value) => Some(value),
             Completion::Unknown(_) => None,
-            Completion::Mismatch(..) | Completion::Failed(_) => return,
+            // It has had no effect, so no read can show it.
+            Completion::Mismatch { .. } | Completion::Failed(_) => return,
         };
-        let origin = Origin { node, client: self.clients.all[at].number, time };
+        let origin = Origin { node, client: self.clients.all[position].number, time };
         if let Some(ledger) = &mut self.ledger {
             ledger.record(request, result, &origin);
         }
@@ -343,70 +316,99 @@ impl ProgramRun<'_> {
     /// Ends the requests to an endpoint that was killed, and returns their number.
     pub(super) fn disconnect(&mut self, endpoint: usize, reason: &str) -> Step<u64> {
         let mut interrupted = 0;
-        for at in 0..self.clients.all.len() {
-            if self.endpoint_of_client(at) != endpoint {
+        for position in 0..self.clients.all.len() {
+            let client = &mut self.clients.all[position];
+            if client.endpoint != endpoint {
                 continue;
             }
-            self.clients.all[at].pending.take_if(|pending| pending.is_startup);
-            if self.clients.all[at].pending.is_some() {
+            // The handshake is not in the history, and starts again with the next process.
+            client.pending.take_if(|pending| pending.is_startup);
+            let is_own_client = position == endpoint;
+            if client.pending.is_some() {
                 interrupted += 1;
-                self.complete(at, Completion::Unknown(reason.into()))?;
-            } else if at == endpoint || !self.servers.is_empty() {
+                self.complete(position, Completion::Unknown(reason.into()))?;
+            } else if is_own_client || !self.servers.is_empty() {
                 // A session lives in its client's process. Under the old name, the next process
                 // would be expected to have seen all that this one saw.
-                self.clients.rename(at);
-                self.workload.forget(at);
+                self.start_new_session(position);
             }
         }
         Ok(interrupted)
     }
 
-    /// Ends the requests whose deadline has passed. `now` is on the clock of timeouts.
-    pub(super) fn expire_requests(&mut self, now: Duration) -> Step {
-        for at in 0..self.clients.all.len() {
-            self.extend_readers_deadline(at, now);
-            let number = self.endpoint_of_client(at);
-            let Some(pending) = &mut self.clients.all[at].pending else { continue };
-            let node = match number.checked_sub(self.nodes.len()) {
-                Some(extra) => &mut self.extra_clients[extra].process,
-                None => &mut self.nodes[number],
-            };
-            // A pause must not use up the time that a node has for its start.
-            if node.stage != Stage::Ready && node.paused {
-                pending.deadline = now + self.program.init_timeout;
+    /// Ends the requests whose deadline has passed. `clock` is the time on the timeout clock.
+    pub(super) fn expire_requests(&mut self, clock: Duration) -> Step {
+        for position in 0..self.clients.all.len() {
+            self.extend_readers_deadline(position, clock);
+            self.allow_for_slow_start(position, clock);
+            let pending = self.clients.all[position].pending.as_ref();
+            if pending.is_some_and(|pending| pending.deadline <= clock) {
+                self.time_out(position)?;
             }
-            // It may be waiting for a peer's message before it answers.
-            if pending.deadline < now + self.program.init_timeout / 4 {
-                node.admit_peers();
-            }
-            if pending.deadline > now {
-                continue;
-            }
-            // With `--server`, a client process that is silent or out of step is replaced.
-            let is_stuck = node.stage != Stage::Ready
-                || node.last_output < pending.sent
-                || !node.last_stray.is_empty();
-            if self.program.server.is_some() && is_stuck {
-                let mut what = format!("did not answer {} in time", pending.request.kind);
-                if !node.last_stray.is_empty() {
-                    what += &format!(" (this reply matches no request: {})", node.last_stray);
-                }
-                self.restart_client(number, &what)?;
-                continue;
-            }
-            node.unanswered
-                .get_or_insert_with(|| (pending.sent, excerpt(&pending.request.body.to_string())));
-            if node.stage != Stage::Ready {
-                return Err(self.hangs(number));
-            }
-            self.complete(
-                at,
-                Completion::Unknown(format!(
-                    "no reply within {} s",
-                    self.program.timeout.as_secs_f64()
-                )),
-            )?;
         }
         Ok(())
     }
+
+    /// Keeps a starting node from being accused of a hang that the test itself has caused.
+    fn allow_for_slow_start(&mut self, position: usize, clock: Duration) {
+        let endpoint = self.endpoint_of_client(position);
+        let process = self.endpoint(endpoint);
+        let is_paused_in_start = process.stage != Stage::Ready && process.paused;
+        let Some(pending) = &mut self.clients.all[position].pending else { return };
+        // A pause must not use up the time that a node has for its start.
+        if is_paused_in_start {
+            pending.deadline = clock + self.program.init_timeout;
+        }
+        // Messages from peers are held during the start, but the node may be waiting for one before
+        // it answers. It gets them for the last quarter of its time.
+        if pending.deadline < clock + self.program.init_timeout / 4 {
+            self.endpoint_mut(endpoint).release_peer_messages();
+        }
+    }
+
+    /// Handles a client's request that has passed its deadline.
+    fn time_out(&mut self, position: usize) -> Step {
+        let endpoint = self.endpoint_of_client(position);
+        let process = self.endpoint(endpoint);
+        let Some(pending) = &self.clients.all[position].pending else { return Ok(()) };
+        let is_ready = process.stage == Stage::Ready;
+
+        // With `--server`, a client process that is silent or out of step is replaced. It may hang
+        // on a dead connection, and would fail all later requests too.
+        let is_silent = process.last_output < pending.sent;
+        let is_out_of_step = !process.last_stray.is_empty();
+        if self.program.server.is_some() && (!is_ready || is_silent || is_out_of_step) {
+            let mut what = format!("did not answer {} in time", pending.request.kind);
+            if is_out_of_step {
+                what += &format!(" (this reply matches no request: {})", process.last_stray);
+            }
+            return self.restart_client(endpoint, &what);
+        }
+
+        if process.unanswered.is_none() {
+            let body = excerpt(&pending.request.body.to_string());
+            let request = UnansweredRequest { sent: pending.sent, body };
+            self.endpoint_mut(endpoint).unanswered = Some(request);
+        }
+        // Faults excuse a missing reply to an operation, but not one to the handshake.
+        if !is_ready {
+            return Err(self.blame_for_hang(endpoint));
+        }
+        let reason = format!("no reply within {} s", self.program.timeout.as_secs_f64());
+        self.complete(position, Completion::Unknown(reason))
+    }
+}
+
+/// A completed operation in words, for the page: `c7@n2 read key 1: ok 5`.
+fn describe_operation(process: &str, request: &Request, completion: &Completion) -> String {
+    let name = request.function.unwrap_or(request.kind);
+    let key = request.key.map(|key| format!(" key {key}")).unwrap_or_default();
+    let outcome = match completion {
+        Completion::Ok(value) => format!("ok {value}"),
+        Completion::Mismatch { error, .. } | Completion::Failed(error) => {
+            format!("{} failed: {error}", request.value)
+        }
+        Completion::Unknown(error) => format!("{} unknown: {error}", request.value),
+    };
+    format!("{process} {name}{key}: {outcome}")
 }

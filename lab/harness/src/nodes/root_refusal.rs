@@ -1,4 +1,7 @@
 //! Starts a server again as the user `nobody` if it refuses to run as root, as PostgreSQL does.
+//!
+//! Tests in containers often run as root. No exit status stands for this refusal, so it is
+//! recognized by the last lines of the server's log. A wrong guess costs one more start.
 
 use anyhow::Context;
 use synod_rig::host::{NOBODY, User};
@@ -10,30 +13,30 @@ use crate::events::Kind;
 /// root of a tree.
 fn refuses_root(line: &str) -> bool {
     let line = line.to_lowercase();
-    let mut words = line.split(|letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter));
+    let is_separator = |letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter);
+    let names_root = line.split(is_separator).any(|word| word == "root");
     let topics = ["as root", "run", "exec", "user", "privilege", "refus", "permitted", "allowed"];
-    words.any(|word| word == "root") && topics.iter().any(|topic| line.contains(topic))
+    names_root && topics.iter().any(|topic| line.contains(topic))
 }
 
 impl ProgramRun<'_> {
     /// Prepares another first start of a server that has exited because it refuses root. Returns
     /// whether it did.
     pub(super) fn retry_without_root(&mut self, node: usize) -> Step<bool> {
+        // A node that runs as `nobody` already gets no further try.
         let is_root = rustix::process::geteuid().is_root()
             && self.switch.machines.user(node) == User::Unchanged;
         let has_complained = self.servers[node].log.tail.iter().any(|line| refuses_root(line));
         if self.phase != Phase::Startup || !is_root || !has_complained {
             return Ok(false);
         }
-        self.events.mark(
-            Kind::Note,
-            Some(node),
-            self.now(),
-            "refuses root, and is restarted as the user nobody",
-        );
+        let note = "refuses root, and is restarted as the user nobody";
+        self.events.mark(Kind::Note, Some(node), self.now(), note);
         self.switch.machines.set_user(node, User::Nobody);
+        // The next start must be a first start too, without the leftovers of this one.
         self.erase_files(node)?;
-        if self.program.without_namespaces.is_some() {
+        // In a user namespace, `nobody` owns the files of the real user already.
+        if self.program.namespace_error.is_some() {
             std::os::unix::fs::chown(&self.nodes[node].directory, Some(NOBODY), Some(NOBODY))
                 .context("cannot give a node's directory to the user nobody")?;
         }

@@ -1,11 +1,12 @@
-//! The event loop of a run: it reads what the nodes print, routes it, and watches for nodes that
-//! misbehave.
+//! The state of a run, and its event loop.
 //!
-//! Start at [`ProgramRun::turn`]. A message passes `route`, which parses it, `send`, which may
-//! delay or lose it, and `deliver`. Timeouts, exits and faults are handled by `tick`.
+//! Start at [`ProgramRun::turn`]. It writes the processes' input, waits for their output, and hands
+//! that to [`super::routing`]. Timeouts, exits and faults are announced by no pipe, so a periodic
+//! `tick` handles them.
 //!
 //! An *endpoint* is a process that gets requests: a node, or with `--server` one of the extra
-//! client processes of a node. All times are measured from the start of the run.
+//! client processes of a node. All times are measured from the start of the run. The *page* is
+//! `run.html`, which shows the run's events.
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
@@ -15,7 +16,8 @@ use mio::{Events, Poll};
 use synod_core::Rng;
 use synod_rig::{CpuWait, interrupted};
 
-use super::address::{Address, CLIENTS_ROW, Channel, SERVICES};
+use super::address::CLIENTS_ROW;
+use super::channel::Channel;
 use super::clients::Clients;
 use super::clocks::Clocks;
 use super::execution::Execution;
@@ -24,29 +26,29 @@ use super::history::History;
 use super::leaders::Leaders;
 use super::log_pattern::without_colors;
 use super::nemesis::{Nemesis, StartupLoss};
-use super::network::{Envelope, Network};
-use super::node::{LINE_BYTES_MAX, NodeProcess, Stage, create_disk};
+use super::network::Network;
+use super::node::{NodeProcess, create_disk};
 use super::output::Log;
 use super::overlaps::Overlaps;
 use super::program::Program;
 use super::recovery::Recovery;
 use super::server::Server;
-use super::services::{STORED_BYTES_MAX, Services};
+use super::services::Services;
 use super::switch::Switch;
 use crate::events::{EventLog, Kind, excerpt};
-use crate::message::{self, Message};
 use crate::outcome::{Figure, TrialVerdict};
 use crate::schedule::{Aim, FaultKind};
 use crate::subject::Trial;
 use crate::workloads::{Ledger, Workload};
 
 /// How many bytes of undelivered messages `synod test` holds before it reports a flood.
-const BACKLOG_BYTES_MAX: usize = 128 << 20;
+pub(super) const BACKLOG_BYTES_MAX: usize = 128 << 20;
 
 /// A log line that grows past this is shown in pieces.
 const LOG_PIECE_BYTES: usize = 64 << 10;
 
-/// The interval at which timeouts, faults and exits are checked.
+/// The interval at which timeouts, faults and exits are checked. A shorter one would make them more
+/// punctual, but each tick costs system calls for every process.
 const TICK: Duration = Duration::from_millis(10);
 
 /// Why a run ends early.
@@ -81,8 +83,10 @@ pub(super) enum Phase {
 pub(super) struct ProgramRun<'a> {
     pub(super) program: &'a Program,
     pub(super) trial: &'a Trial,
-    /// The row of a node on the page is its position here.
+    /// The program of each node, which with `--server` is the node's first client process. The row
+    /// of a node on the page is its position here.
     pub(super) nodes: Vec<NodeProcess>,
+    /// With `--server`, the further client processes.
     pub(super) extra_clients: Vec<ExtraClient>,
     /// The commands of the active faults of the server file.
     pub(super) executions: Vec<Execution<'a>>,
@@ -90,36 +94,45 @@ pub(super) struct ProgramRun<'a> {
     pub(super) servers: Vec<Server>,
     /// How the servers have failed, each with its node.
     pub(super) server_failures: Vec<(usize, TrialVerdict)>,
+    /// The hosts of the servers, and the packets among them.
     pub(super) switch: Switch,
+    /// The messages among nodes, clients and services.
     pub(super) network: Network,
     pub(super) clients: Clients,
     pub(super) workload: Box<dyn Workload>,
+    /// The record of the writes that the final reads must show, if the workload keeps one.
     pub(super) ledger: Option<Box<dyn Ledger>>,
     pub(super) nemesis: Nemesis,
     pub(super) history: History,
+    /// The events for the page.
     pub(super) events: EventLog,
     pub(super) warnings: Vec<String>,
+    /// Chooses when the load sends a request, and by which client.
     pub(super) rng: Rng,
     pub(super) phase: Phase,
     pub(super) leaders: Leaders,
     pub(super) recovery: Recovery,
     /// The servers' wall clocks, in a run with `clock` faults.
     pub(super) clocks: Option<Clocks>,
+    /// The `startup-power` faults that wait for their moment.
     pub(super) startup_losses: Vec<StartupLoss>,
     pub(super) overlaps: Overlaps,
     /// A replica that was still changing when the wait for convergence ended.
     pub(super) catching_up: Option<usize>,
+    /// How long the run's processes have waited for a CPU.
     pub(super) cpu_wait: CpuWait,
+    /// The rate that the load has reached, once it has ended.
     pub(super) load_figure: Option<Figure>,
     pub(super) poll: Poll,
     /// Whether a scheduled fault needs to know the leader. Only then is every message inspected.
-    awaits_leaders: bool,
-    services: Services,
+    pub(super) tracks_leader: bool,
+    pub(super) services: Services,
     start: Instant,
-    ready: Events,
+    /// The buffer for the results of `poll`.
+    poll_events: Events,
     next_tick: Duration,
     /// When the nodes' activity is halved next.
-    next_second: Duration,
+    next_decay: Duration,
 }
 
 impl<'a> ProgramRun<'a> {
@@ -135,28 +148,22 @@ impl<'a> ProgramRun<'a> {
         let mut nodes = Vec::new();
         let mut servers = Vec::new();
         for name in &program.nodes {
-            let mut log = name.clone();
             if program.server.is_some() {
                 servers.push(Server::create(name, directory)?);
-                log += ".client";
             }
-            let mut node = NodeProcess::create(name, Log::create(&log, directory)?, directory)?;
-            if faults.iter().any(|fault| fault.kind.is_of_disk()) {
-                node.disk = Some(
-                    create_disk(&node.directory, directory)
-                        .context("cannot prepare disk faults")?,
-                );
-            }
-            nodes.push(node);
+            nodes.push(create_node(program, trial, name)?);
         }
         let mut clocks = None;
         if faults.iter().any(|fault| fault.kind == FaultKind::Clock) {
-            clocks = Some(
-                Clocks::create(directory, nodes.len()).context("cannot prepare clock faults")?,
-            );
+            let created = Clocks::create(directory, nodes.len());
+            clocks = Some(created.context("cannot prepare clock faults")?);
         }
         let poll = Poll::new().context("cannot create an event queue")?;
         let clients = Clients::new(program, &trial.schedule);
+        let tracks_leader = faults
+            .iter()
+            .any(|fault| fault.kind == FaultKind::Leader || fault.aim == Aim::NewLeader);
+        // Each part gets its own generator, so that its draws do not shift those of the others.
         Ok(ProgramRun {
             program,
             trial,
@@ -187,15 +194,14 @@ impl<'a> ProgramRun<'a> {
             cpu_wait: CpuWait::default(),
             load_figure: None,
             poll,
-            awaits_leaders: faults
-                .iter()
-                .any(|fault| fault.kind == FaultKind::Leader || fault.aim == Aim::NewLeader),
-            ready: Events::with_capacity(256),
+            tracks_leader,
+            poll_events: Events::with_capacity(256),
             next_tick: Duration::ZERO,
-            next_second: Duration::ZERO,
+            next_decay: Duration::ZERO,
         })
     }
 
+    /// The real time since the start of the run.
     pub(super) fn now(&self) -> Duration {
         self.start.elapsed()
     }
@@ -212,21 +218,23 @@ impl<'a> ProgramRun<'a> {
     }
 
     /// Starts a node's server, or else its program, without waiting until it is ready.
-    pub(super) fn start_node(&mut self, number: usize) -> Step {
-        self.events.mark(Kind::Note, Some(number), self.now(), "starts");
+    pub(super) fn start_node(&mut self, node: usize) -> Step {
+        self.events.mark(Kind::Note, Some(node), self.now(), "starts");
         if let Some(file) = &self.program.server {
-            return self.start_server(file, number);
+            return self.start_server(file, node);
         }
-        let node = &mut self.nodes[number];
+        let process = &mut self.nodes[node];
         let mut command = std::process::Command::new(&self.program.path);
-        command.args(&self.program.arguments).current_dir(&node.directory);
-        command.env("PWD", &node.directory).env("SYNOD_DATA_DIR", &node.directory);
-        node.start(command, node.disk.clone().as_ref(), self.poll.registry(), number)?;
-        self.send_init(number)
+        command.args(&self.program.arguments).current_dir(&process.directory);
+        command.env("PWD", &process.directory).env("SYNOD_DATA_DIR", &process.directory);
+        let disk = process.disk.clone();
+        process.start(command, disk.as_ref(), self.poll.registry(), node)?;
+        self.send_init(node)
     }
 
     /// Kills a node, and keeps the rest of its logs.
     pub(super) fn stop_node(&mut self, node: usize) -> anyhow::Result<()> {
+        // The processes are killed even if a log cannot be written.
         let result = self.finish_logs(node);
         if let Some(server) = self.servers.get_mut(node) {
             server.kill();
@@ -241,15 +249,15 @@ impl<'a> ProgramRun<'a> {
     /// Reads a node's logs now, including a last line without a newline.
     pub(super) fn finish_logs(&mut self, node: usize) -> anyhow::Result<()> {
         for endpoint in self.endpoints_of_node(node) {
-            self.endpoint_mut(endpoint).wake(Channel::Stderr);
+            self.endpoint_mut(endpoint).mark_ready(Channel::Stderr);
         }
         if let Some(server) = self.servers.get_mut(node) {
-            server.wake();
+            server.mark_readable();
         }
         self.read_log(node, 0)
     }
 
-    /// Waits for something to happen, at most until `wake`, and handles it.
+    /// Waits for something to happen, at most until `wake` or the next tick, and handles it.
     pub(super) fn turn(&mut self, wake: Duration) -> Step {
         if interrupted() {
             return Err(anyhow!("interrupted").into());
@@ -280,35 +288,6 @@ impl<'a> ProgramRun<'a> {
         Ok(())
     }
 
-    /// Sleeps until a pipe is ready, a delivery or tick is due, or `wake`. Marks the ready pipes.
-    fn poll_until(&mut self, wake: Duration) -> Step {
-        let due = [self.network.next_due(), self.switch.next_due(), Some(self.next_tick)];
-        let wake = due.into_iter().flatten().fold(wake, Duration::min);
-        // Events are edge-triggered: none will come for output that the last turn has left unread.
-        let has_unread_output = (0..self.endpoint_count())
-            .any(|endpoint| self.endpoint(endpoint).has_output())
-            || self.servers.iter().any(Server::has_output)
-            || self.switch.readable.contains(&true);
-        let wait = if has_unread_output { Duration::ZERO } else { wake.saturating_sub(self.now()) };
-        let polled = self.poll.poll(&mut self.ready, Some(wait));
-        if let Err(error) = polled
-            && error.kind() != ErrorKind::Interrupted
-        {
-            return Err(anyhow!("cannot wait for the nodes: {error}").into());
-        }
-        for event in &self.ready {
-            match Channel::of(event.token()) {
-                (host, Channel::Cable) => self.switch.readable[host] = true,
-                (node, Channel::ServerLog) => self.servers[node].wake(),
-                (endpoint, pipe) => match endpoint.checked_sub(self.nodes.len()) {
-                    Some(extra) => self.extra_clients[extra].process.wake(pipe),
-                    None => self.nodes[endpoint].wake(pipe),
-                },
-            }
-        }
-        Ok(())
-    }
-
     /// Handles all that happens for some time.
     pub(super) fn wait(&mut self, time: Duration) -> Step {
         let end = self.now() + time;
@@ -318,21 +297,53 @@ impl<'a> ProgramRun<'a> {
         Ok(())
     }
 
+    /// Sleeps until a pipe is ready, a delivery or tick is due, or `wake`. Marks the ready pipes.
+    fn poll_until(&mut self, wake: Duration) -> Step {
+        let wait = if self.has_unread_output() {
+            Duration::ZERO
+        } else {
+            let due = [self.network.next_due(), self.switch.next_due(), Some(self.next_tick)];
+            let earliest = due.into_iter().flatten().fold(wake, Duration::min);
+            earliest.saturating_sub(self.now())
+        };
+        let polled = self.poll.poll(&mut self.poll_events, Some(wait));
+        if let Err(error) = polled
+            && error.kind() != ErrorKind::Interrupted
+        {
+            return Err(anyhow!("cannot wait for the nodes: {error}").into());
+        }
+        for event in &self.poll_events {
+            match Channel::from_token(event.token()) {
+                (host, Channel::Cable) => self.switch.readable[host] = true,
+                (node, Channel::ServerLog) => self.servers[node].mark_readable(),
+                // `endpoint_mut` would borrow `poll_events` too.
+                (endpoint, pipe) => match self.extra_client_index(endpoint) {
+                    Some(extra) => self.extra_clients[extra].process.mark_ready(pipe),
+                    None => self.nodes[endpoint].mark_ready(pipe),
+                },
+            }
+        }
+        Ok(())
+    }
+
+    /// Whether the last turn has left output unread. Events are edge-triggered, so none will come
+    /// for that output.
+    fn has_unread_output(&self) -> bool {
+        (0..self.endpoint_count()).any(|endpoint| self.endpoint(endpoint).has_output())
+            || self.servers.iter().any(Server::has_output)
+            || self.switch.readable.contains(&true)
+    }
+
     /// Handles what no pipe announces: exits of processes, timeouts, and faults that are due.
     fn tick(&mut self, now: Duration) -> Step {
-        let servers = self.servers.iter().filter_map(Server::pid);
-        let extra_clients = self.extra_clients.iter().map(|client| &client.process);
-        self.cpu_wait.sample(
-            now,
-            self.nodes.iter().chain(extra_clients).filter_map(NodeProcess::pid).chain(servers),
-        );
+        self.sample_cpu_wait(now);
         self.cut_power_at_startup()?;
         for node in 0..self.nodes.len() {
             if let Some(file) = &self.program.server {
                 self.supervise(file, node)?;
             }
-            if let Some(how) = self.nodes[node].exit() {
-                self.node_exited(node, &how)?;
+            if let Some(how) = self.nodes[node].poll_exit() {
+                self.on_node_exit(node, &how)?;
             }
             if self.is_setup_due(node) {
                 self.send_setup(node)?;
@@ -341,47 +352,50 @@ impl<'a> ProgramRun<'a> {
         if let Some(file) = &self.program.server {
             self.supervise_extra_clients(file)?;
         }
-        if now >= self.next_second {
-            self.next_second = now + Duration::from_secs(1);
-            // Faults aim at the node that is the busiest now, so old messages must count less.
-            self.nodes.iter_mut().for_each(|node| node.activity /= 2);
+        self.decay_activity(now);
+        if self.tracks_leader && !self.servers.is_empty() {
+            self.detect_new_leader_among_servers()?;
         }
-        if self.awaits_leaders && !self.servers.is_empty() {
-            self.compare_activity()?;
-        }
-        self.expire_requests(now.saturating_sub(self.cpu_wait.total()))?;
+        // This is the timeout clock as it was before this turn read the replies.
+        let clock = now.saturating_sub(self.cpu_wait.total());
+        self.expire_requests(clock)?;
         self.advance_faults(now)?;
         self.advance_readers(now)
     }
 
-    /// Handles the exit of a node's program, which with `--server` is only its client.
-    fn node_exited(&mut self, node: usize, how: &str) -> Step {
-        // A line that is not JSON may be the better explanation.
-        self.nodes[node].wake(Channel::Stdout);
-        self.read_messages(node)?;
-        if self.program.server.is_some() {
-            // The client's last reply may have set off a fault, which has killed the node by now.
-            if self.nodes[node].pid().is_some() {
-                self.client_exited(node, how)?;
-            }
-            return Ok(());
+    fn sample_cpu_wait(&mut self, now: Duration) {
+        let extra_clients = self.extra_clients.iter().map(|client| &client.process);
+        let endpoints = self.nodes.iter().chain(extra_clients).filter_map(NodeProcess::pid);
+        let servers = self.servers.iter().filter_map(Server::pid);
+        self.cpu_wait.sample(now, endpoints.chain(servers));
+    }
+
+    /// Halves the nodes' activity once a second. Faults aim at the node that is the busiest now, so
+    /// old messages must count less.
+    fn decay_activity(&mut self, now: Duration) {
+        if now < self.next_decay {
+            return;
         }
+        self.next_decay = now + Duration::from_secs(1);
+        for node in &mut self.nodes {
+            node.activity /= 2;
+        }
+    }
+
+    /// Handles the exit of a node's program, which with `--server` is only its client.
+    fn on_node_exit(&mut self, node: usize, how: &str) -> Step {
+        if self.program.server.is_some() {
+            return self.on_client_process_exit(node, how);
+        }
+        // Read its last output first: a line that is not JSON may be the better explanation.
+        self.nodes[node].mark_ready(Channel::Stdout);
+        self.read_messages(node)?;
         // A program is right to stop when its disk fails.
         if self.had_disk_error(node) {
             self.kill_node(node)?;
             return Ok(());
         }
-        Err(self.crashed(node, how))
-    }
-
-    /// Whether a node has answered `init`, and should now get the workload's setup.
-    fn is_setup_due(&self, node: usize) -> bool {
-        if self.nodes[node].stage != Stage::Initialized || self.clients.all[node].pending.is_some()
-        {
-            return false;
-        }
-        // At the start of the run, the setup waits until all nodes are initialized.
-        self.nodes[node].was_killed || self.nodes.iter().all(|other| other.stage != Stage::Starting)
+        Err(self.blame_for_crash(node, how))
     }
 
     /// Copies the new log lines of a node's processes to the page, and looks for a fatal one. An
@@ -398,301 +412,43 @@ impl<'a> ProgramRun<'a> {
             }
         };
         let Some(file) = &program.server else { return self.nodes[node].read_log(limit, show) };
+
+        // With `--server` the node has the server's log, and one for each client process.
         let mut fatal_line = None;
         self.servers[node].read_log(file, limit, |line| {
-            if fatal_line.is_none()
-                && file.fatal_log.as_ref().is_some_and(|pattern| pattern.matches(line))
-            {
+            if fatal_line.is_none() && file.is_fatal(line) {
                 fatal_line = Some(excerpt(&without_colors(line)));
             }
             show(line);
         })?;
         let mut show_client = |line: &str| show(&format!("client: {line}"));
         self.nodes[node].read_log(limit, &mut show_client)?;
-        for client in self.extra_clients.iter_mut().skip(node).step_by(self.nodes.len()) {
+        let extra_clients_of_node =
+            self.extra_clients.iter_mut().skip(node).step_by(self.nodes.len());
+        for client in extra_clients_of_node {
             client.process.read_log(limit, &mut show_client)?;
         }
         if let Some(line) = fatal_line {
-            self.logged_fatal_line(node, &line);
+            self.on_fatal_log_line(node, &line);
         }
         Ok(())
     }
-
-    /// Routes the complete lines that an endpoint has printed.
-    pub(super) fn read_messages(&mut self, endpoint: usize) -> Step {
-        self.endpoint_mut(endpoint).read_output();
-        let mut line = Vec::new();
-        while let Some(next) = self.endpoint_mut(endpoint).next_line() {
-            line.clear();
-            line.extend_from_slice(next);
-            self.route(endpoint, &line)?;
-        }
-        if !line.is_empty() {
-            self.endpoint_mut(endpoint).last_line = line;
-        }
-        Ok(())
-    }
-
-    /// Parses a line of an endpoint's output; `None` if it is blank. Anything but a message between
-    /// known addresses ends the run.
-    fn parse_line<'line>(
-        &self,
-        endpoint: usize,
-        line: &'line [u8],
-    ) -> Step<Option<AddressedMessage<'line>>> {
-        let refuse = |class, what: &str| {
-            let start = String::from_utf8_lossy(line[..line.len().min(1024)].trim_ascii_end());
-            self.misbehaved(endpoint, class, &format!("{what}: {}", excerpt(&start)))
-        };
-        if line.len() > LINE_BYTES_MAX {
-            let what =
-                format!("floods its output with a line of more than {} MiB", LINE_BYTES_MAX >> 20);
-            return Err(refuse("flood", &what));
-        }
-        let Ok(text) = str::from_utf8(line) else {
-            return Err(refuse("protocol", "printed a line that is not UTF-8, and so not JSON"));
-        };
-        // Some runtimes begin their output with a byte order mark.
-        let text = text.trim_start_matches('\u{feff}').trim_ascii();
-        if text.is_empty() {
-            return Ok(None);
-        }
-        let message =
-            Message::parse(text).map_err(|what| refuse("protocol", &format!("printed {what}")))?;
-        let unknown = |field: &str| {
-            let what =
-                format!("printed a message whose \"{field}\" is not a node, client or service");
-            refuse("protocol", &what)
-        };
-        let src = self.known_address(&message.src).ok_or_else(|| unknown("src"))?;
-        let dest = self.known_address(&message.dest).ok_or_else(|| unknown("dest"))?;
-        Ok(Some(AddressedMessage { src, dest, body: message.body }))
-    }
-
-    /// Resolves the name of a node, of a service, or of a client that has existed in this run.
-    fn known_address(&self, name: &str) -> Option<Address> {
-        match self.network.address(name)? {
-            Address::Client(number) if number >= self.clients.named => None,
-            address => Some(address),
-        }
-    }
-
-    /// Sends the message that an endpoint has printed, and starts a fault that has waited for it.
-    fn route(&mut self, endpoint: usize, line: &[u8]) -> Step {
-        let Some(AddressedMessage { src, dest, body }) = self.parse_line(endpoint, line)? else {
-            return Ok(());
-        };
-        let node = endpoint % self.nodes.len();
-        let now = self.now();
-        self.endpoint_mut(endpoint).last_output = now;
-        let sender = &mut self.nodes[node];
-        sender.sent += 1;
-        sender.sent_bytes += line.len() as u64;
-        sender.activity += u64::from(!matches!(dest, Address::Client(_)));
-        let Address::Node(peer) = dest else {
-            return self.send(Address::Node(node), src, dest, body);
-        };
-        // A node that writes to a peer may need the answer to finish its start.
-        sender.admit_peers();
-        if self.awaits_leaders {
-            let is_new_leader = self.leaders.observe(node, peer, body, now);
-            if is_new_leader {
-                self.strike(&Aim::NewLeader, node, |_| true)?;
-            }
-        }
-        self.send(Address::Node(node), src, dest, body)?;
-        self.sent_to_peer(node)
-    }
-
-    /// Puts a message into the network. `from` is the real sender, which decides the link and its
-    /// faults; `src` is the sender that the message names.
-    pub(super) fn send(&mut self, from: Address, src: Address, dest: Address, body: &str) -> Step {
-        let now = self.now();
-        let (mut envelope, mut delay) = self.network.admit(from, src, dest, now);
-        if self.program.args.log_net_send {
-            print_log(now, format_args!("send {} → {} {body}", self.name(src), self.name(dest)));
-        }
-        if let Some((from, to)) = link(&envelope) {
-            let Some((extra, duplicate)) = self.nemesis.disturb(&mut envelope, from, to) else {
-                self.draw(&envelope, body, now, Some("loss"));
-                return Ok(());
-            };
-            if let Some(later) = duplicate {
-                self.network.delay(Envelope { held_by: None, ..envelope }, body, delay + later);
-            }
-            delay += extra;
-        }
-        if delay.is_zero() {
-            return self.deliver(&envelope, body, now);
-        }
-        self.network.delay(envelope, body, delay);
-        Ok(())
-    }
-
-    /// Hands a message to its node, client or service, unless a fault is in the way.
-    fn deliver(&mut self, envelope: &Envelope, body: &str, now: Duration) -> Step {
-        let lost = self.obstacle(envelope, now);
-        self.draw(envelope, body, now, lost);
-        if lost.is_some() {
-            return Ok(());
-        }
-        self.network.traffic.delivered += 1;
-        let src = self.name(envelope.src);
-        let dest = self.name(envelope.dest);
-        if self.program.args.log_net_recv {
-            print_log(now, format_args!("recv {src} → {dest} {body}"));
-        }
-        match envelope.dest {
-            Address::Node(node) => {
-                let id = envelope.id;
-                let NodeProcess { backlog, held, .. } =
-                    self.endpoint_mut(self.receiving_endpoint(envelope, node));
-                // A starting node gets `init` at once, but the messages of its peers wait.
-                let backlog = match held {
-                    Some(held) if link(envelope).is_some() => held,
-                    _ => backlog,
-                };
-                _ = writeln!(
-                    backlog,
-                    r#"{{"id":{id},"src":"{src}","dest":"{dest}","body":{body}}}"#
-                );
-                Ok(())
-            }
-            Address::Client(number) => self.reply(number, envelope, body),
-            Address::Service(service) => {
-                let Address::Node(caller) = envelope.from else { return Ok(()) };
-                let reply = self.services.call(service, envelope.src, body);
-                if self.services.stored_bytes > STORED_BYTES_MAX {
-                    let what = format!(
-                        "floods {dest}, which holds more than {} MiB: {}",
-                        STORED_BYTES_MAX >> 20,
-                        excerpt(body)
-                    );
-                    return Err(self.misbehaved(caller, "flood", &what));
-                }
-                // Replies are larger than requests, so the backlog can grow a lot within one turn.
-                self.check_backlog(now)?;
-                self.send(envelope.dest, envelope.dest, envelope.src, &reply)
-            }
-        }
-    }
-
-    /// The process that gets a message to a node: for a request, the process of its client.
-    fn receiving_endpoint(&self, envelope: &Envelope, node: usize) -> usize {
-        let Address::Client(number) = envelope.from else { return node };
-        self.clients.by_number.get(&number).map_or(node, |&client| self.endpoint_of_client(client))
-    }
-
-    /// Why a message cannot be delivered now.
-    fn obstacle(&mut self, envelope: &Envelope, now: Duration) -> Option<&'static str> {
-        let Address::Node(to) = envelope.dest else { return None };
-        if link(envelope).is_some_and(|link| !self.nemesis.passes(envelope, link, now)) {
-            return Some("partition");
-        }
-        let node = self.endpoint(self.receiving_endpoint(envelope, to));
-        if matches!(node.stage, Stage::Down | Stage::Booting) {
-            self.nemesis.count_message(FaultKind::Kill, to);
-            return Some("the node is down");
-        }
-        if node.paused {
-            let queued_bytes = node.queued_bytes();
-            self.nemesis.count_message(FaultKind::Pause, to);
-            // The senders are not to blame for this backlog, so it must stay below the limit for
-            // floods.
-            if queued_bytes > BACKLOG_BYTES_MAX / 2 / self.nodes.len() {
-                return Some("the paused node's input is full");
-            }
-        }
-        None
-    }
-
-    /// Ends the run before undelivered messages exhaust the memory. It blames the node with the
-    /// longest queue if that node neither reads nor prints, and otherwise the one that has sent the
-    /// most.
-    fn check_backlog(&self, now: Duration) -> Step {
-        let queued: usize = self.nodes.iter().map(NodeProcess::queued_bytes).sum();
-        if queued + self.network.delayed_bytes <= BACKLOG_BYTES_MAX {
-            return Ok(());
-        }
-        let most = |measure: fn(&NodeProcess) -> u64| {
-            (0..self.nodes.len()).max_by_key(|&node| measure(&self.nodes[node])).unwrap_or(0)
-        };
-        let sender = most(|node| node.sent_bytes);
-        let receiver = most(|node| node.queued_bytes() as u64);
-        let limit = BACKLOG_BYTES_MAX >> 20;
-        let stalled = now.saturating_sub(self.nodes[receiver].last_input);
-        let is_silent = now.saturating_sub(self.nodes[receiver].last_output) > self.program.timeout;
-        if stalled > self.program.timeout && is_silent && !self.nodes[receiver].paused {
-            let what = format!(
-                "hangs: it has read no input for {} s, and {limit} MiB of messages wait",
-                stalled.as_secs()
-            );
-            return Err(self.misbehaved(receiver, "hang", &what));
-        }
-        let node = &self.nodes[sender];
-        let what = format!(
-            "floods the network: it has sent {} messages, and {limit} MiB wait for delivery",
-            node.sent
-        );
-        Err(self.misbehaved(sender, "flood", &format!("{what}{}", node.last_message())))
-    }
-
-    fn name(&self, address: Address) -> Name<'a> {
-        match address {
-            Address::Node(node) => Name::Fixed(&self.program.nodes[node]),
-            Address::Service(service) => Name::Fixed(SERVICES[service]),
-            Address::Client(number) => Name::Client(number),
-        }
-    }
-
-    /// Records a message for the page.
-    fn draw(&mut self, envelope: &Envelope, body: &str, now: Duration, lost: Option<&str>) {
-        let mut row = |address| match address {
-            Address::Node(node) => node,
-            Address::Client(_) => self.nodes.len(),
-            Address::Service(service) => self.events.row(SERVICES[service]),
-        };
-        let rows = (row(envelope.from), row(envelope.dest));
-        let label = message::label(body);
-        let body = &body[..body.floor_char_boundary(512)];
-        let (kind, text) = match lost {
-            Some(why) => (Kind::Lost, [label, " (lost: ", why, ") ", body].concat()),
-            None => (Kind::Message, [label, " ", body].concat()),
-        };
-        self.events.message(kind, rows, envelope.sent, now, &text);
-    }
 }
 
-/// A message whose `src` and `dest` have been resolved.
-struct AddressedMessage<'line> {
-    src: Address,
-    dest: Address,
-    body: &'line str,
-}
-
-/// The two nodes of a message that crosses the network between them.
-pub(super) fn link(envelope: &Envelope) -> Option<(usize, usize)> {
-    match (envelope.from, envelope.dest) {
-        (Address::Node(from), Address::Node(to)) if from != to => Some((from, to)),
-        _ => None,
+/// Creates a node's directory and log, and its disk if the trial has disk faults.
+fn create_node(program: &Program, trial: &Trial, name: &str) -> anyhow::Result<NodeProcess> {
+    let run = &trial.directory;
+    // A server has the log with the node's plain name.
+    let log_name = if program.server.is_some() { format!("{name}.client") } else { name.into() };
+    let mut node = NodeProcess::create(name, Log::create(&log_name, run)?, run)?;
+    if trial.schedule.0.iter().any(|fault| fault.kind.is_of_disk()) {
+        let disk = create_disk(&node.directory, run).context("cannot prepare disk faults")?;
+        node.disk = Some(disk);
     }
+    Ok(node)
 }
 
-/// An address as it is written in messages.
-enum Name<'a> {
-    Fixed(&'a str),
-    Client(u64),
-}
-
-impl std::fmt::Display for Name<'_> {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        match self {
-            Name::Fixed(name) => f.write_str(name),
-            Name::Client(number) => write!(f, "c{number}"),
-        }
-    }
-}
-
+/// Prints a line of `--log-stderr`, `--log-net-send` or `--log-net-recv`, after its time.
 pub(super) fn print_log(now: Duration, text: std::fmt::Arguments<'_>) {
     // One write, so that the lines of parallel runs do not mix.
     _ = std::io::stderr().write_all(format!("{:8.3} {text}\n", now.as_secs_f64()).as_bytes());

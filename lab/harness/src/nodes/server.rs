@@ -1,4 +1,9 @@
 //! The server of one node: its process, its log, and the signs that it is ready.
+//! [`super::supervision`] starts it and restarts it.
+//!
+//! The server is the shell that runs `start` of the server file, with all its descendants. It is
+//! *ready* when all signs that the file names are there: `ready-log`, `ready-port` and
+//! `ready-command`. It *serves* once its client has then answered `init` and the workload's setup.
 
 use std::fs;
 use std::net::Ipv4Addr;
@@ -12,7 +17,6 @@ use mio::{Registry, Token};
 use synod_rig::disk::Disk;
 use synod_rig::{Process, Signal};
 
-use super::log_pattern::without_colors;
 use super::node::{describe_exit, spawn};
 use super::output::{Lines, Log};
 use super::server_file::ServerFile;
@@ -26,28 +30,40 @@ const SIGNAL_REPORTS: [&str; 5] = [
     "Floating point exception",
 ];
 
+/// In how many of the last log lines such a report is sought. Other stages of a pipeline may still
+/// print after it.
+const SIGNAL_REPORT_LINES: usize = 3;
+
+/// What belongs to one start of a server.
 struct Running {
     group: Process,
+    /// Its standard output and standard error, in one pipe so that they stay in order.
     output: Lines,
+    /// It has printed the text of `ready-log`.
     has_logged_ready: bool,
     /// The last run of `ready-command`.
     probe: Option<Process>,
 }
 
+/// A server across its restarts.
 pub(super) struct Server {
     pub(super) log: Log,
     /// The earliest time for the next step of its start.
     pub(super) next_attempt: Duration,
-    /// When it last served or had an excuse, on the clock of timeouts.
-    pub(super) excused: Duration,
-    /// Why it does not serve, as a sentence.
-    pub(super) obstacle: String,
-    /// Its exits since the load ended.
-    pub(super) final_exits: u32,
+    /// From when its `--init-timeout` counts, on the timeout clock: the last time that it served,
+    /// or that a fault was active.
+    pub(super) unready_since: Duration,
+    /// Why it does not serve, as a sentence such as "it exited with status 1".
+    pub(super) unready_reason: String,
+    /// The exits that count towards giving it up: those outside the load, and those after its data
+    /// was damaged.
+    pub(super) counted_exits: u32,
     /// The run continues without it.
     pub(super) is_abandoned: bool,
-    /// How often its client has exited, and the last words of that.
-    pub(super) client_exits: (u64, String),
+    /// How often one of its client processes has exited.
+    pub(super) client_exits: u64,
+    /// The last log line of the client that exited last, or how it exited if its log is empty.
+    pub(super) client_last_words: String,
     /// A client has completed `init` and the workload's setup since the server last started.
     pub(super) has_served: bool,
     /// When one of its clients last completed `init`.
@@ -58,15 +74,17 @@ pub(super) struct Server {
 }
 
 impl Server {
+    /// Creates its log in `run`, the directory of a run. It does not start the server.
     pub(super) fn create(name: &str, run: &Path) -> Result<Server> {
         Ok(Server {
             log: Log::create(name, run)?,
             next_attempt: Duration::ZERO,
-            excused: Duration::ZERO,
-            obstacle: String::new(),
-            final_exits: 0,
+            unready_since: Duration::ZERO,
+            unready_reason: String::new(),
+            counted_exits: 0,
             is_abandoned: false,
-            client_exits: (0, String::new()),
+            client_exits: 0,
+            client_last_words: String::new(),
             has_served: false,
             last_init: Duration::ZERO,
             disk_errors_at_start: 0,
@@ -74,6 +92,7 @@ impl Server {
         })
     }
 
+    /// Spawns the server. The event loop gets the events of its output under `token`.
     pub(super) fn start(
         &mut self,
         mut command: Command,
@@ -89,6 +108,7 @@ impl Server {
         Ok(())
     }
 
+    /// Kills all its processes at what looks like one instant.
     pub(super) fn kill(&mut self) {
         // No process must get the time to react to the death of another.
         self.pause();
@@ -98,6 +118,7 @@ impl Server {
         }
     }
 
+    /// Stops all its processes, including those that have left its process group.
     pub(super) fn pause(&mut self) {
         if let Some(running) = &mut self.running {
             running.group.pause();
@@ -112,32 +133,41 @@ impl Server {
         }
     }
 
+    /// The process ID of its shell; `None` while it is down.
     pub(super) fn pid(&self) -> Option<u32> {
         self.running.as_ref().map(|running| running.group.id())
     }
 
-    pub(super) fn exit(&mut self) -> Option<String> {
+    /// How it has ended, as in "exited with status 1"; `None` unless it has ended by itself.
+    pub(super) fn poll_exit(&mut self) -> Option<String> {
         self.running.as_mut()?.group.exit_status().map(describe_exit)
     }
 
     /// The shell's report of a fatal signal at the end of the log. The exit status does not show
     /// the signal if `start` is a pipeline, such as `server | tee log`.
     pub(super) fn reported_signal(&self) -> Option<&'static str> {
-        let mut last_lines = self.log.tail.iter().rev().take(3);
-        last_lines.find_map(|line| {
+        for line in self.log.tail.iter().rev().take(SIGNAL_REPORT_LINES) {
             let line = line.trim_end_matches(" (core dumped)");
-            SIGNAL_REPORTS.into_iter().find(|report| *report == line)
-        })
+            if let Some(report) = SIGNAL_REPORTS.into_iter().find(|report| *report == line) {
+                return Some(report);
+            }
+        }
+        None
     }
 
-    pub(super) fn wake(&mut self) {
-        self.running.iter_mut().for_each(|running| running.output.readable = true);
+    /// Notes that it may have printed something.
+    pub(super) fn mark_readable(&mut self) {
+        if let Some(running) = &mut self.running {
+            running.output.readable = true;
+        }
     }
 
+    /// Whether there is output left for which no further event will come.
     pub(super) fn has_output(&self) -> bool {
         self.running.as_ref().is_some_and(|running| running.output.readable)
     }
 
+    /// Copies new output to the log, as [`Log::read`] does, and watches it for `ready-log`.
     pub(super) fn read_log(
         &mut self,
         file: &ServerFile,
@@ -146,15 +176,15 @@ impl Server {
     ) -> Result<()> {
         let Some(running) = &mut self.running else { return Ok(()) };
         self.log.read(&mut running.output, limit, |line| {
-            running.has_logged_ready |= file.ready_log.as_ref().is_some_and(|text| {
-                line.contains(text.trim()) || without_colors(line).contains(text.trim())
-            });
+            if file.announces_readiness(line) {
+                running.has_logged_ready = true;
+            }
             each(line);
         })
     }
 
-    /// The first sign of readiness that is missing. `probe` is `ready-command`, which is repeated
-    /// until it succeeds.
+    /// Describes the first sign of readiness that is missing; `None` if the server is ready.
+    /// `probe` is `ready-command`, which is repeated until it succeeds.
     pub(super) fn missing_sign(
         &mut self,
         file: &ServerFile,
@@ -162,11 +192,13 @@ impl Server {
         probe: Option<Command>,
     ) -> Result<Option<String>> {
         let running = self.running.as_mut().context("the server is down")?;
-        if let Some(text) = file.ready_log.as_ref().filter(|_| !running.has_logged_ready) {
+        if let Some(text) = &file.ready_log
+            && !running.has_logged_ready
+        {
             return Ok(Some(format!("it has not printed {text:?} (ready-log)")));
         }
-        if let Some(port) =
-            file.ready_port.filter(|port| !listens(running.group.id(), address, port.get()))
+        if let Some(port) = file.ready_port
+            && !listens(running.group.id(), address, port.get())
         {
             return Ok(Some(format!(
                 "it does not listen on $ADDRESS, {address}, at TCP port {port} (ready-port)"
@@ -174,25 +206,50 @@ impl Server {
         }
         let Some(mut probe) = probe else { return Ok(None) };
         let log = self.log.path.with_extension("ready.log");
-        match running.probe.as_mut().map(Process::exit_status) {
-            Some(Some(status)) if status.success() => return Ok(None),
-            Some(None) => {}
-            _ => running.probe = Some(Process::spawn_logged(&mut probe, &log)?),
+        // The command runs in the background, so its result is seen by a later call.
+        let needs_new_probe = match &mut running.probe {
+            None => true,
+            Some(last) => match last.exit_status() {
+                Some(status) if status.success() => return Ok(None),
+                Some(_) => true,
+                None => false,
+            },
+        };
+        if needs_new_probe {
+            running.probe = Some(Process::spawn_logged(&mut probe, &log)?);
         }
         Ok(Some(format!("ready-command has not succeeded (its output is in {})", log.display())))
     }
 }
 
-/// Whether a socket listens at an address in the network of a process. This process cannot connect
-/// to it.
+/// Whether a TCP socket listens at this address, or at all addresses, in the network of the process
+/// `pid`. The test is outside that network and cannot connect, so it reads the kernel's tables.
 fn listens(pid: u32, address: Ipv4Addr, port: u16) -> bool {
-    const LISTEN: &str = "0A";
-    let ends = [u32::from_ne_bytes(address.octets()), 0]
-        .map(|address| format!("{address:08X}:{port:04X}"));
-    ["tcp", "tcp6"].iter().any(|table| {
+    let endings = [address, Ipv4Addr::UNSPECIFIED].map(|address| table_entry(address, port));
+    for table in ["tcp", "tcp6"] {
         let sockets = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
-        sockets.lines().any(|line| {
-            matches!(line.split_whitespace().collect::<Vec<_>>()[..], [_, local, _, LISTEN, ..] if ends.iter().any(|end| local.ends_with(end)))
-        })
-    })
+        for local in sockets.lines().filter_map(listening_address) {
+            // An IPv6 socket that takes IPv4 connections ends with the same digits.
+            if endings.iter().any(|ending| local.ends_with(ending)) {
+                return true;
+            }
+        }
+    }
+    false
+}
+
+/// An address as `/proc/net/tcp` shows it: `0100007F:0050` for 127.0.0.1:80 on x86-64.
+fn table_entry(address: Ipv4Addr, port: u16) -> String {
+    let address = u32::from_ne_bytes(address.octets());
+    format!("{address:08X}:{port:04X}")
+}
+
+/// The local address in a line of `/proc/net/tcp`, if that socket listens.
+fn listening_address(line: &str) -> Option<&str> {
+    const LISTEN: &str = "0A";
+    let columns: Vec<&str> = line.split_whitespace().collect();
+    match columns[..] {
+        [_slot, local, _remote, LISTEN, ..] => Some(local),
+        _ => None,
+    }
 }

@@ -1,5 +1,8 @@
-//! The file of `--server`: how to start a node, when it is ready, its client, and the user's own
-//! faults.
+//! The YAML file of `--server`: how to start a node, when it is ready, its client, and the user's
+//! own faults. `docs/reference/test-servers.md` describes the keys for users.
+//!
+//! Such a file is often pasted from a web page, so the parser forgives invisible characters. It
+//! refuses unknown keys, because a mistyped `fatal-log` would let a run pass unchecked.
 
 use std::collections::BTreeMap;
 use std::fs::File;
@@ -10,7 +13,7 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result, bail, ensure};
 use serde::Deserialize;
 
-use super::log_pattern::{LogPattern, is_folded};
+use super::log_pattern::{LogPattern, is_folded, without_colors};
 use crate::schedule::FaultKind;
 
 /// The most client processes for one node of `synod test --server`. Further clients share these
@@ -26,14 +29,21 @@ pub(super) const SERVERS_MAX: usize = 100;
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields, rename_all = "kebab-case")]
 pub(super) struct ServerFile {
+    /// The shell command that runs one node in the foreground.
     pub(super) start: String,
+    /// The shell command that runs one client process.
     pub(super) client: String,
+    /// The node is ready when it listens on this TCP port. All given `ready-` keys must hold.
     pub(super) ready_port: Option<NonZeroU16>,
+    /// The node is ready when it has printed a line that contains this text.
     pub(super) ready_log: Option<String>,
+    /// The node is ready when this shell command succeeds.
     pub(super) ready_command: Option<String>,
-    /// One node in `$PEERS`.
+    /// The form of one node's entry in `$PEERS`, such as `$NODE=$ADDRESS:7000`.
     pub(super) peer: Option<String>,
+    /// The default of `--workload`.
     pub(super) workload: Option<String>,
+    /// The default of `--node-count`.
     pub(super) nodes: Option<usize>,
     /// The server may exit by itself, and expects to be restarted.
     #[serde(default)]
@@ -54,7 +64,9 @@ pub(super) struct ServerFile {
 #[derive(Debug, Deserialize)]
 #[serde(deny_unknown_fields)]
 pub(super) struct FaultCommands {
+    /// The shell command that starts the fault.
     pub(super) run: String,
+    /// The shell command that runs when the fault's time is over.
     pub(super) undo: Option<String>,
     /// The target that replaces a random node.
     pub(super) target: Option<String>,
@@ -75,8 +87,20 @@ impl ServerFile {
         commands
     }
 
+    /// Whether a line of a server's log matches `fatal-log`.
+    pub(super) fn is_fatal(&self, line: &str) -> bool {
+        self.fatal_log.as_ref().is_some_and(|pattern| pattern.matches(line))
+    }
+
+    /// Whether a line of a server's log contains `ready-log`, with or without its colors.
+    pub(super) fn announces_readiness(&self, line: &str) -> bool {
+        let Some(text) = &self.ready_log else { return false };
+        line.contains(text.trim()) || without_colors(line).contains(text.trim())
+    }
+
     pub(super) fn read(path: &Path) -> Result<ServerFile> {
         let mut bytes = Vec::new();
+        // One byte more than the limit shows that the file is too large.
         File::open(path)
             .and_then(|file| file.take(SERVER_FILE_BYTES_MAX + 1).read_to_end(&mut bytes))
             .with_context(|| format!("cannot read --server {}", path.display()))?;
@@ -87,44 +111,39 @@ impl ServerFile {
         Ok(file)
     }
 
-    pub(super) fn parse(bytes: &[u8]) -> Result<ServerFile> {
-        const EXPECTED: &str = "expected a YAML file with the keys start, ready-port and client";
-        let limit = SERVER_FILE_BYTES_MAX;
-        ensure!(bytes.len() as u64 <= limit, "it is larger than {} KiB; {EXPECTED}", limit >> 10);
-        let Some(text) = str::from_utf8(bytes).ok().filter(|text| !text.contains('\0')) else {
-            bail!("it is not text in UTF-8; {EXPECTED}");
-        };
-        let text = text.trim_start_matches('\u{feff}').replace('\u{a0}', " ");
-        ensure!(!text.trim().is_empty(), "it is empty; {EXPECTED}");
-        // An invisible space after a backslash would end a command early.
-        let text: String = text.lines().flat_map(|line| [line.trim_end(), "\n"]).collect();
-        let file: ServerFile = serde_saphyr::from_str_with_options(
-            &text,
-            serde_saphyr::options! { with_snippet: false },
-        )
-        .map_err(|error| explain(&error.to_string()))?;
-        ensure!(!file.start.trim().is_empty(), "start is empty; give the command that runs a node");
+    fn parse(bytes: &[u8]) -> Result<ServerFile> {
+        let text = clean_text(bytes)?;
+        let options = serde_saphyr::options! { with_snippet: false };
+        let file: ServerFile = serde_saphyr::from_str_with_options(&text, options)
+            .map_err(|error| explain(&error.to_string()))?;
+        file.validate(&text)?;
+        Ok(file)
+    }
+
+    /// Refuses values that YAML accepts, but that no test can use. `text` is the whole file.
+    fn validate(&self, text: &str) -> Result<()> {
+        ensure!(!self.start.trim().is_empty(), "start is empty; give the command that runs a node");
         ensure!(
-            !file.client.trim().is_empty(),
+            !self.client.trim().is_empty(),
             "client is empty; give the command that runs the client"
         );
         ensure!(
-            file.ready_port.is_some() || file.ready_log.is_some() || file.ready_command.is_some(),
+            self.ready_port.is_some() || self.ready_log.is_some() || self.ready_command.is_some(),
             "it does not say when a node is ready; add ready-port, ready-log or ready-command"
         );
         ensure!(
-            file.nodes.is_none_or(|nodes| (1..=SERVERS_MAX).contains(&nodes)),
+            self.nodes.is_none_or(|nodes| (1..=SERVERS_MAX).contains(&nodes)),
             "nodes must be from 1 to {SERVERS_MAX}"
         );
         ensure!(
-            file.client_processes.is_none_or(|count| (1..=CLIENT_PROCESSES_MAX).contains(&count)),
+            self.client_processes.is_none_or(|count| (1..=CLIENT_PROCESSES_MAX).contains(&count)),
             "client-processes must be from 1 to {CLIENT_PROCESSES_MAX}"
         );
         ensure!(
-            !is_folded(&text),
+            !is_folded(text),
             "YAML joins the lines of fatal-log into one pattern; write `fatal-log: |`, and one pattern on each line below it"
         );
-        for (name, fault) in &file.faults {
+        for (name, fault) in &self.faults {
             ensure!(
                 matches!(name.parse(), Ok(FaultKind::Command(_))),
                 "a fault cannot be named {name:?}; use letters, digits, - and _, and not the name of a built-in fault"
@@ -134,19 +153,39 @@ impl ServerFile {
                 "run of the fault {name} is empty; give a command"
             );
         }
-        Ok(file)
+        Ok(())
     }
+}
+
+/// The text of a server file, without the invisible characters that editors and web pages add.
+fn clean_text(bytes: &[u8]) -> Result<String> {
+    const EXPECTED: &str = "expected a YAML file with the keys start, ready-port and client";
+    let limit = SERVER_FILE_BYTES_MAX;
+    ensure!(bytes.len() as u64 <= limit, "it is larger than {} KiB; {EXPECTED}", limit >> 10);
+    let text = match str::from_utf8(bytes) {
+        Ok(text) if !text.contains('\0') => text,
+        _ => bail!("it is not text in UTF-8; {EXPECTED}"),
+    };
+    // Drop a byte order mark, and turn no-break spaces into the spaces that they look like.
+    let text = text.trim_start_matches('\u{feff}').replace('\u{a0}', " ");
+    ensure!(!text.trim().is_empty(), "it is empty; {EXPECTED}");
+    // An invisible space after a backslash would end a command early.
+    Ok(text.lines().flat_map(|line| [line.trim_end(), "\n"]).collect())
 }
 
 /// The YAML library's message, with advice for the writer of the file.
 fn explain(message: &str) -> anyhow::Error {
-    match message.split_once(", set DuplicateKeyPolicy") {
-        Some((repeated, _)) => anyhow::anyhow!("{repeated}"),
-        None if message.contains("field") => anyhow::anyhow!("{message}"),
-        None => anyhow::anyhow!(
-            "{message}; a command with quotes or colons goes on its own line below `start: |`, indented with spaces"
-        ),
+    // The rest of this message is advice for programmers who use the library.
+    if let Some((duplicate_key, _)) = message.split_once(", set DuplicateKeyPolicy") {
+        return anyhow::anyhow!("{duplicate_key}");
     }
+    // A message about a missing or unknown field says what to do already.
+    if message.contains("field") {
+        return anyhow::anyhow!("{message}");
+    }
+    anyhow::anyhow!(
+        "{message}; a command with quotes or colons goes on its own line below `start: |`, indented with spaces"
+    )
 }
 
 #[cfg(test)]

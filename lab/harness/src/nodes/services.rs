@@ -1,5 +1,15 @@
 //! The services that nodes can call: three key-value stores of different consistency, and a
-//! timestamp oracle.
+//! timestamp oracle. Their names, requests and guarantees are those of Maelstrom's services.
+//!
+//! | service | guarantee | how |
+//! |---|---|---|
+//! | `lin-kv` | linearizable | one map; calls are executed one at a time |
+//! | `seq-kv` | sequentially consistent | [`Sequential`] |
+//! | `lww-kv` | eventually consistent, the last write wins | [`Replicated`] |
+//! | `lin-tso` | increasing integers | a counter |
+//!
+//! The weak stores show their anomalies on purpose, so that a node that relies on more than their
+//! guarantee fails. Keys and values stay JSON text, which keeps integers of any length exact.
 
 use std::collections::{HashMap, VecDeque};
 use std::rc::Rc;
@@ -16,62 +26,113 @@ pub(super) const STORED_BYTES_MAX: usize = 256 << 20;
 /// How many updates behind a caller of `seq-kv` can be.
 const STALE_UPDATES: usize = 32;
 
+/// How many replicas `lww-kv` simulates.
 const LWW_REPLICAS: usize = 5;
+
+/// The most steps of gossip that a key of `lww-kv` catches up on in one call. It bounds the cost of
+/// the call, and after so many steps the replicas almost certainly agree.
+const GOSSIP_STEPS: u64 = 200;
 
 /// What a stored key takes in memory besides its text, at most.
 const OVERHEAD_BYTES: usize = 384;
 
+/// Error codes of Maelstrom's protocol.
+const NOT_SUPPORTED: u32 = 10;
+const MALFORMED: u32 = 12;
+const NO_SUCH_KEY: u32 = 20;
+const PRECONDITION_FAILED: u32 = 22;
+
 /// A value as JSON text; `None` if the key does not exist.
 type Stored = Option<Rc<str>>;
+
+/// The fields of a reply as JSON text, without the braces and without `in_reply_to`.
+type ReplyFields = String;
+
+/// By how many bytes a call has changed the memory that a store takes.
+type Growth = isize;
 
 enum Operation<'a> {
     Read,
     Write(&'a str),
-    Cas { from: &'a str, to: &'a str, creates: bool },
+    /// A compare-and-set. With `creates`, it also succeeds if the key does not exist.
+    Cas {
+        from: &'a str,
+        to: &'a str,
+        creates: bool,
+    },
 }
 
 impl Operation<'_> {
-    /// The fields of the reply, and the new value if there is one.
-    fn apply(&self, current: &Stored) -> (String, Stored) {
-        let done = |kind: &str, value: &str| (format!(r#""type":"{kind}_ok""#), Some(value.into()));
+    /// Returns the reply for a key with the value `current`, and the key's new value if the
+    /// operation writes one.
+    fn apply(&self, current: &Stored) -> (ReplyFields, Option<Rc<str>>) {
         match (self, current) {
             (Operation::Read, Some(value)) => {
                 (format!(r#""type":"read_ok","value":{value}"#), None)
             }
-            (Operation::Write(value), _) => done("write", value),
-            (Operation::Cas { to, creates: true, .. }, None) => done("cas", to),
-            (Operation::Cas { from, to, .. }, Some(value))
-                if canonical(from) == canonical(value) =>
-            {
-                done("cas", to)
+            (Operation::Write(value), _) => (success("write"), Some((*value).into())),
+            (Operation::Cas { to, creates: true, .. }, None) => {
+                (success("cas"), Some((*to).into()))
             }
-            (Operation::Cas { from, .. }, Some(value)) => {
-                (error(22, &format!("current value {value} is not {from}")), None)
+            (Operation::Cas { from, to, .. }, Some(value)) => {
+                if are_equal(from, value) {
+                    return (success("cas"), Some((*to).into()));
+                }
+                (error(PRECONDITION_FAILED, &format!("current value {value} is not {from}")), None)
             }
-            (_, None) => (error(20, "key does not exist"), None),
+            (_, None) => (error(NO_SUCH_KEY, "key does not exist"), None),
         }
     }
 }
 
-fn error(code: u32, text: &str) -> String {
+fn success(request_type: &str) -> ReplyFields {
+    format!(r#""type":"{request_type}_ok""#)
+}
+
+fn error(code: u32, text: &str) -> ReplyFields {
     format!(r#""type":"error","code":{code},"text":{}"#, json!(text))
 }
 
 /// A text that is the same for equal JSON values, whatever their spacing and order of fields.
 fn canonical(json: &str) -> String {
     match serde_json::from_str(json) {
+        // Parsing would round a long integer, and make different numbers equal.
         Ok(Value::Number(_)) | Err(_) => json.to_owned(),
         Ok(value) => Value::to_string(&value),
     }
 }
 
+fn are_equal(json: &str, other: &str) -> bool {
+    canonical(json) == canonical(other)
+}
+
+/// The memory that a key with this value takes.
+fn size(key: &str, value: &Stored) -> isize {
+    match value {
+        Some(value) => (key.len() + value.len() + OVERHEAD_BYTES) as isize,
+        None => 0,
+    }
+}
+
+/// The growth from writing `new` over `old`. It is 0 if nothing is written.
+fn growth(key: &str, old: &Stored, new: &Option<Rc<str>>) -> Growth {
+    if new.is_some() { size(key, new) - size(key, old) } else { 0 }
+}
+
 /// `seq-kv`: each caller moves forward through the recent states at its own pace.
+///
+/// Each update creates a new *version* of the store. A call sees a random version between its
+/// caller's last one and the newest. If the call changes nothing there, it is answered from that
+/// past. Otherwise it is executed on the newest version. So after n1 writes 1 and then 2, n2 may
+/// read 1, 1, 2, but never 2, 1. A call searches at most [`STALE_UPDATES`] updates.
 #[derive(Default)]
 struct Sequential {
     current: HashMap<String, Rc<str>>,
+    /// The newest version, which is the number of all updates.
     version: usize,
-    /// The latest updates, each with the value that it replaced.
+    /// The latest updates, oldest first: each key with the value that its update replaced.
     undo: VecDeque<(String, Stored)>,
+    /// The version that each caller has seen last.
     seen: HashMap<Address, usize>,
 }
 
@@ -82,21 +143,29 @@ impl Sequential {
         key: String,
         operation: &Operation<'_>,
         rng: &mut Rng,
-    ) -> (String, Growth) {
+    ) -> (ReplyFields, Growth) {
         let oldest = self.version - self.undo.len();
         let seen = self.seen.entry(caller).or_default();
         *seen = rng.between(oldest.max(*seen) as u64, self.version as u64) as usize;
+
+        // The key's value in that version is the one that its next update has replaced.
         let current = self.current.get(&key).cloned();
-        let later_update =
-            self.undo.iter().skip(*seen - oldest).find(|(updated, _)| *updated == key);
-        let past = later_update.map_or(&current, |(_, before)| before);
+        let mut later_updates = self.undo.iter().skip(*seen - oldest);
+        let past = match later_updates.find(|(updated, _)| *updated == key) {
+            Some((_, replaced)) => replaced,
+            None => &current,
+        };
         // An operation that changes nothing can be ordered in the past.
         let (reply, new) = operation.apply(past);
-        if new.is_none_or(|new| {
-            past.as_deref().is_some_and(|past| canonical(past) == canonical(&new))
-        }) {
+        let changes_value = match (past, &new) {
+            (_, None) => false,
+            (None, Some(_)) => true,
+            (Some(past), Some(new)) => !are_equal(past, new),
+        };
+        if !changes_value {
             return (reply, 0);
         }
+
         let (reply, new) = operation.apply(&current);
         let growth = growth(&key, &current, &new);
         if let Some(new) = new {
@@ -107,126 +176,174 @@ impl Sequential {
                 self.undo.pop_front();
             }
         }
+        // The caller must see its own write from now on.
         *seen = self.version;
         (reply, growth)
     }
 }
 
-/// One key of `lww-kv`: each replica's timestamp and value.
+/// One replica's copy of a key. The derived order makes the later write win, and breaks a tie by
+/// the value, so that all replicas choose the same.
+#[derive(Clone, Default, PartialEq, PartialOrd)]
+struct Replica {
+    timestamp: u64,
+    value: Stored,
+}
+
+/// One key of `lww-kv`.
+///
+/// Each call goes to a random replica. For each call to the service, one random replica gossips to
+/// another, which keeps the later of their values. So after a write of 7, reads may return nothing,
+/// 7, and nothing again, until all replicas have the 7. Gossiping all keys at every call would be
+/// slow, so a key catches up on the steps that it has missed when it is used.
 #[derive(Default)]
 struct Replicated {
-    replicas: [(u64, Stored); LWW_REPLICAS],
-    gossiped: u64,
+    replicas: [Replica; LWW_REPLICAS],
+    /// The value of the service's clock up to which this key has been gossiped.
+    gossiped_until: u64,
+}
+
+fn random_replica(rng: &mut Rng) -> usize {
+    rng.below(LWW_REPLICAS as u64) as usize
 }
 
 impl Replicated {
-    /// One pair of replicas gossips for each request to the service. A key catches up on that when
-    /// it is used.
+    /// `clock` is the number of calls to the service so far, including this one.
     fn call(
         &mut self,
         clock: u64,
         key: &str,
         operation: &Operation<'_>,
         rng: &mut Rng,
-    ) -> (String, Growth) {
-        let mut any = || rng.below(LWW_REPLICAS as u64) as usize;
-        let size = |replicas: &[(u64, Stored)]| {
-            replicas.iter().map(|(_, value)| growth(key, &None, value)).sum::<Growth>()
-        };
-        let before = size(&self.replicas);
-        for _ in 0..(clock - std::mem::replace(&mut self.gossiped, clock)).min(200) {
-            let (from, to) = (any(), any());
+    ) -> (ReplyFields, Growth) {
+        let size_before = self.size(key);
+        self.gossip(clock, rng);
+        let replica = random_replica(rng);
+        let (reply, new) = operation.apply(&self.replicas[replica].value);
+        if new.is_some() {
+            // The replicas' clocks differ a little, so a later write can lose to an earlier one.
+            self.replicas[replica] = Replica { timestamp: clock + replica as u64, value: new };
+        }
+        (reply, self.size(key) - size_before)
+    }
+
+    fn gossip(&mut self, clock: u64, rng: &mut Rng) {
+        let missed_steps = clock - self.gossiped_until;
+        self.gossiped_until = clock;
+        for _ in 0..missed_steps.min(GOSSIP_STEPS) {
+            let from = random_replica(rng);
+            let to = random_replica(rng);
             if self.replicas[from] > self.replicas[to] {
                 self.replicas[to] = self.replicas[from].clone();
             }
         }
-        let replica = any();
-        let (reply, new) = operation.apply(&self.replicas[replica].1);
-        if new.is_some() {
-            // The replicas' clocks differ a little.
-            self.replicas[replica] = (clock + replica as u64, new);
-        }
-        (reply, size(&self.replicas) - before)
+    }
+
+    /// The memory that all its replicas take.
+    fn size(&self, key: &str) -> isize {
+        self.replicas.iter().map(|replica| size(key, &replica.value)).sum()
     }
 }
 
-/// A change of the stored bytes.
-type Growth = isize;
-
-fn growth(key: &str, old: &Stored, new: &Stored) -> Growth {
-    let size = |value: &Stored| {
-        value.as_ref().map_or(0, |value| key.len() + value.len() + OVERHEAD_BYTES) as isize
-    };
-    if new.is_some() { size(new) - size(old) } else { 0 }
-}
-
+/// The state of all services of a run. The keys of its maps are [`canonical`].
 pub(super) struct Services {
     linearizable: HashMap<String, Rc<str>>,
     sequential: Sequential,
     lww: HashMap<String, Replicated>,
+    /// How many calls `lww-kv` has executed.
     lww_clock: u64,
-    timestamp: u64,
+    /// The next answer of `lin-tso`.
+    next_timestamp: u64,
     rng: Rng,
+    /// An estimate of the memory that the three stores take.
     pub(super) stored_bytes: usize,
 }
 
 impl Services {
     pub(super) fn new(rng: Rng) -> Services {
-        let (linearizable, sequential, lww) = Default::default();
-        Services { linearizable, sequential, lww, lww_clock: 0, timestamp: 0, rng, stored_bytes: 0 }
+        Services {
+            linearizable: HashMap::new(),
+            sequential: Sequential::default(),
+            lww: HashMap::new(),
+            lww_clock: 0,
+            next_timestamp: 0,
+            rng,
+            stored_bytes: 0,
+        }
     }
 
-    /// The body of a service's reply.
+    /// Executes a request, and returns the body of the reply. `service` is a position in
+    /// [`SERVICES`].
     pub(super) fn call(&mut self, service: usize, caller: Address, body: &str) -> String {
         let Some(request) = Object::parse(body) else {
-            return format!("{{{}}}", error(12, "the body must be an object"));
+            return format!("{{{}}}", error(MALFORMED, "the body must be an object"));
         };
-        let fields = self.answer(SERVICES[service], caller, &request);
+        let fields = match SERVICES[service] {
+            "lin-tso" => self.call_oracle(&request),
+            store => self.call_store(store, caller, &request),
+        };
         match request.raw("msg_id") {
             Some(id) => format!(r#"{{{fields},"in_reply_to":{id}}}"#),
             None => format!("{{{fields}}}"),
         }
     }
 
-    fn answer(&mut self, service: &str, caller: Address, request: &Object<'_>) -> String {
+    fn call_oracle(&mut self, request: &Object<'_>) -> ReplyFields {
+        if request.text("type").as_deref() != Some("ts") {
+            return error(NOT_SUPPORTED, "lin-tso supports only ts");
+        }
+        let timestamp = self.next_timestamp;
+        self.next_timestamp += 1;
+        format!(r#""type":"ts_ok","ts":{timestamp}"#)
+    }
+
+    fn call_store(&mut self, store: &str, caller: Address, request: &Object<'_>) -> ReplyFields {
         let field = |name| request.raw(name).unwrap_or("null");
-        let operation = match (service, request.text("type").as_deref()) {
-            ("lin-tso", Some("ts")) => {
-                self.timestamp += 1;
-                return format!(r#""type":"ts_ok","ts":{}"#, self.timestamp - 1);
-            }
-            ("lin-tso", _) => return error(10, "lin-tso supports only ts"),
-            (_, Some("read")) => Operation::Read,
-            (_, Some("write")) => Operation::Write(field("value")),
-            (_, Some("cas")) => Operation::Cas {
+        let operation = match request.text("type").as_deref() {
+            Some("read") => Operation::Read,
+            Some("write") => Operation::Write(field("value")),
+            Some("cas") => Operation::Cas {
                 from: field("from"),
                 to: field("to"),
                 creates: field("create_if_not_exists") == "true",
             },
-            _ => return error(10, &format!("{service} supports only read, write and cas")),
+            _ => {
+                return error(NOT_SUPPORTED, &format!("{store} supports only read, write and cas"));
+            }
         };
         let key = canonical(field("key"));
-        let (reply, growth) = match service {
+        let (reply, growth) = match store {
             "seq-kv" => self.sequential.call(caller, key, &operation, &mut self.rng),
-            "lww-kv" => {
-                self.lww_clock += 1;
-                let mut state = self.lww.remove(&key).unwrap_or_default();
-                let result = state.call(self.lww_clock, &key, &operation, &mut self.rng);
-                if state.replicas.iter().any(|(_, value)| value.is_some()) {
-                    self.lww.insert(key, state);
-                }
-                result
-            }
-            _ => {
-                let current = self.linearizable.get(&key).cloned();
-                let (reply, new) = operation.apply(&current);
-                let growth = growth(&key, &current, &new);
-                self.linearizable.extend(new.map(|new| (key, new)));
-                (reply, growth)
-            }
+            "lww-kv" => self.call_lww(key, &operation),
+            _ => self.call_linearizable(key, &operation),
         };
         self.stored_bytes = self.stored_bytes.saturating_add_signed(growth);
         reply
+    }
+
+    fn call_lww(&mut self, key: String, operation: &Operation<'_>) -> (ReplyFields, Growth) {
+        self.lww_clock += 1;
+        let mut state = self.lww.remove(&key).unwrap_or_default();
+        let result = state.call(self.lww_clock, &key, operation, &mut self.rng);
+        // Reads of keys that do not exist must take no memory, because no limit counts them.
+        if state.replicas.iter().any(|replica| replica.value.is_some()) {
+            self.lww.insert(key, state);
+        }
+        result
+    }
+
+    fn call_linearizable(
+        &mut self,
+        key: String,
+        operation: &Operation<'_>,
+    ) -> (ReplyFields, Growth) {
+        let current = self.linearizable.get(&key).cloned();
+        let (reply, new) = operation.apply(&current);
+        let growth = growth(&key, &current, &new);
+        if let Some(new) = new {
+            self.linearizable.insert(key, new);
+        }
+        (reply, growth)
     }
 }
 

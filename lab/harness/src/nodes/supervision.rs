@@ -1,15 +1,22 @@
-//! Keeps the servers of a run and their clients running, as a service manager would.
+//! Keeps the servers of a run and their clients running, as a service manager would, and decides
+//! whether a server is to blame for an exit.
 //!
-//! The client program takes the place of the node for the rest of the run: it gets `init` and the
-//! requests. Its own failures are never the server's fault. A server that crashes is restarted,
-//! because the history may show more.
+//! When a server is ready, its client program is started. For the rest of the test that program
+//! takes the place of the node: it gets `init` and the requests. An *endpoint* is the number of one
+//! such [client process](super::client_processes). A client's own failures are never the server's
+//! fault.
+//!
+//! A server that crashes is restarted, because the history may show more. One that keeps exiting,
+//! or does not become ready, is *abandoned*: the run continues without it.
+//!
+//! `how` is always the way in which a process has ended, as in "exited with status 1".
 
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::anyhow;
 
-use super::address::Channel;
+use super::channel::Channel;
 use super::node::{Stage, is_fatal_signal};
 use super::run::{Phase, ProgramRun, Step};
 use super::server_file::ServerFile;
@@ -34,36 +41,39 @@ impl ProgramRun<'_> {
         Ok(command)
     }
 
-    pub(super) fn start_server(&mut self, file: &ServerFile, number: usize) -> Step {
-        let mut command = self.shell(number, &file.start, number)?;
+    /// Spawns a node's server. [`ProgramRun::supervise`] then waits until it is ready.
+    pub(super) fn start_server(&mut self, file: &ServerFile, node: usize) -> Step {
+        let mut command = self.shell(node, &file.start, node)?;
         if let Some(clocks) = &self.clocks {
-            clocks.preload(&mut command, number);
+            clocks.preload(&mut command, node);
         }
-        self.servers[number].disk_errors_at_start = self.disk_activity(number).errors;
-        let node = &mut self.nodes[number];
-        command.current_dir(&node.directory);
-        node.stage = Stage::Booting;
-        let token = Channel::ServerLog.token(number);
-        Ok(self.servers[number].start(command, node.disk.as_ref(), self.poll.registry(), token)?)
+        command.current_dir(&self.nodes[node].directory);
+        self.servers[node].disk_errors_at_start = self.disk_activity(node).errors;
+        self.nodes[node].stage = Stage::Booting;
+        let disk = self.nodes[node].disk.as_ref();
+        let token = Channel::ServerLog.token(node);
+        self.servers[node].start(command, disk, self.poll.registry(), token)?;
+        Ok(())
     }
 
     /// Takes a server one step towards being ready, or gives it up after `--init-timeout`.
     pub(super) fn supervise(&mut self, file: &ServerFile, node: usize) -> Step {
-        if let Some(how) = self.servers[node].exit() {
-            self.server_exited(file, node, &how)?;
+        if let Some(how) = self.servers[node].poll_exit() {
+            self.on_server_exit(file, node, &how)?;
         }
         let now = self.now();
         let clock = self.timeout_clock();
         let stage = self.nodes[node].stage;
         let server = &mut self.servers[node];
-        // Many servers are ready only with a quorum, which any fault may take away.
+        // Many servers are ready only with a quorum, which any fault may take away. So the time
+        // limit runs only while no fault is active.
         if stage == Stage::Ready || !self.nemesis.active.is_empty() {
-            server.excused = clock;
+            server.unready_since = clock;
         }
         if server.is_abandoned {
             return Ok(());
         }
-        if clock > server.excused + self.program.init_timeout {
+        if clock > server.unready_since + self.program.init_timeout {
             return self.give_up(node);
         }
         if now < server.next_attempt {
@@ -77,16 +87,19 @@ impl ProgramRun<'_> {
     }
 
     fn start_client_if_ready(&mut self, file: &ServerFile, node: usize) -> Step {
-        let probe =
-            file.ready_command.as_ref().map(|script| self.shell(node, script, node)).transpose()?;
+        let probe = match &file.ready_command {
+            Some(script) => Some(self.shell(node, script, node)?),
+            None => None,
+        };
         self.servers[node].next_attempt = self.now() + READY_INTERVAL;
         let server = &mut self.servers[node];
         if let Some(missing) = server.missing_sign(file, self.switch.addresses[node], probe)? {
-            server.obstacle = missing;
+            server.unready_reason = missing;
             return Ok(());
         }
+        // A client that still runs has answered `init` with an error, which is the better reason.
         if self.nodes[node].pid().is_none() {
-            server.obstacle =
+            server.unready_reason =
                 "its client has not answered init (flush standard output after each message)"
                     .into();
         }
@@ -97,41 +110,39 @@ impl ProgramRun<'_> {
     pub(super) fn retry_init(&mut self, endpoint: usize, what: &str) {
         self.endpoint_mut(endpoint).stage = Stage::Booting;
         let next_attempt = self.now() + RESTART_DELAY;
-        if let Some(extra) = endpoint.checked_sub(self.nodes.len()) {
+        if let Some(extra) = self.extra_client_index(endpoint) {
             self.extra_clients[extra].retry_at = Some(next_attempt);
         } else {
-            self.servers[endpoint].obstacle = format!("its client {what}");
+            self.servers[endpoint].unready_reason = format!("its client {what}");
             self.servers[endpoint].next_attempt = next_attempt;
         }
     }
 
-    /// Replaces a client process, and with it its connections.
+    /// Replaces a client process, and with it its connections. `what` continues a sentence that
+    /// starts with "its client".
     pub(super) fn restart_client(&mut self, endpoint: usize, what: &str) -> Step {
-        let node = endpoint % self.nodes.len();
-        self.events.mark(
-            Kind::Note,
-            Some(node),
-            self.now(),
-            &format!("its client {what}, and is restarted"),
-        );
+        let node = self.node_of_endpoint(endpoint);
+        let note = format!("its client {what}, and is restarted");
+        self.events.mark(Kind::Note, Some(node), self.now(), &note);
         self.finish_logs(node)?;
         self.endpoint_mut(endpoint).kill();
         self.retry_init(endpoint, what);
-        self.disconnect(endpoint, &format!("no reply: the client {what}")).map(drop)
+        self.disconnect(endpoint, &format!("no reply: the client {what}"))?;
+        Ok(())
     }
 
     /// Restarts a client process that has exited. Before the load, the exit of a node's first
     /// client is an error of the test.
-    pub(super) fn client_exited(&mut self, endpoint: usize, how: &str) -> Step {
+    pub(super) fn restart_exited_client(&mut self, endpoint: usize, how: &str) -> Step {
         self.restart_client(endpoint, how)?;
-        let node = endpoint % self.nodes.len();
-        let last_words =
-            self.endpoint(endpoint).log.tail.back().map_or(how, String::as_str).to_owned();
-        let exits = &mut self.servers[node].client_exits;
-        *exits = (exits.0 + 1, last_words);
-        // If only a second process fails, the client cannot run twice, and the first process still
+        let node = self.node_of_endpoint(endpoint);
+        let last_line = self.endpoint(endpoint).log.tail.back();
+        self.servers[node].client_last_words = last_line.map_or(how, String::as_str).to_owned();
+        self.servers[node].client_exits += 1;
+        // If only an extra process fails, the client cannot run twice, and the first process still
         // serves.
-        if self.phase == Phase::Startup && endpoint == node {
+        let is_first_process = endpoint == node;
+        if self.phase == Phase::Startup && is_first_process {
             let name = &self.nodes[node].name;
             let log = self.nodes[node].log.quote();
             let advice =
@@ -146,24 +157,30 @@ impl ProgramRun<'_> {
 
     /// Schedules the restart of a server that has exited, and blames the server unless a fault or
     /// the server file explains the exit.
-    fn server_exited(&mut self, file: &ServerFile, node: usize, how: &str) -> Step {
+    fn on_server_exit(&mut self, file: &ServerFile, node: usize, how: &str) -> Step {
         self.events.mark(Kind::Note, Some(node), self.now(), how);
         self.kill_node(node)?;
         self.servers[node].next_attempt = self.now() + RESTART_DELAY;
-        self.servers[node].obstacle = format!("it {how}");
+        self.servers[node].unready_reason = format!("it {how}");
         if self.retry_without_root(node)? {
             return Ok(());
         }
-        let report = self.servers[node].reported_signal().filter(|_| !is_fatal_signal(how));
-        let has_crashed = is_fatal_signal(how) || report.is_some();
-        let how = &report.map_or(how.to_owned(), |report| format!("{how} after \"{report}\""));
+
+        let mut how = how.to_owned();
+        let mut has_crashed = is_fatal_signal(&how);
+        // If `start` is a pipeline, only the log shows a fatal signal.
+        if !has_crashed && let Some(report) = self.servers[node].reported_signal() {
+            how = format!("{how} after \"{report}\"");
+            has_crashed = true;
+        }
         // A user's command may stop a server. A server that aborts on such a command has crashed
         // nevertheless.
-        if self.excuse_exit_by_command(node) && !has_crashed {
+        let is_held_by_command = self.excuse_exit_by_command(node);
+        if is_held_by_command && !has_crashed {
             return Ok(());
         }
         if self.is_damaged(node) {
-            self.damaged_server_exited(node, how);
+            self.on_damaged_server_exit(node, &how);
             return Ok(());
         }
         if self.is_first_start(node) {
@@ -172,29 +189,42 @@ impl ProgramRun<'_> {
             let advice = "start must stay in the foreground, and runs in the node's empty directory ($HERE is the file's)";
             return Err(anyhow!("{name} {how} before the load began; {advice}\n{log}").into());
         }
-        let is_interrupted =
-            |line: &String| line.contains("nterrupted system call") || line.contains("EINTR");
-        if self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(is_interrupted)
-        {
+
+        let is_exit_allowed = file.may_exit && !has_crashed;
+        if self.was_interrupted_by_disk(node) {
             let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
             self.blame_server(node, Validity::Unknown, &format!("{how} after EINTR; {cause}"));
-        } else if file.may_exit && !has_crashed {
+        } else if is_exit_allowed {
             self.warnings.push(format!("{} {how}, which may-exit allows", self.nodes[node].name));
         } else if !self.had_disk_error(node) {
+            // A server is right to stop when its disk fails, but not otherwise.
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
         }
-        if self.phase != Phase::Load {
-            self.servers[node].final_exits += 1;
-        }
-        if self.servers[node].final_exits == FINAL_EXITS_MAX {
-            self.servers[node].is_abandoned = true;
-            self.blame_server(
-                node,
-                Validity::Invalid("crash"),
-                &format!("keeps exiting after the last fault: it {how}"),
-            );
-        }
+        self.abandon_if_exits_continue(node, &how);
         Ok(())
+    }
+
+    /// Whether the simulated disk may have caused a server's exit. It makes calls to files
+    /// interruptible, which a real disk does not, so the server need not handle that.
+    fn was_interrupted_by_disk(&self, node: usize) -> bool {
+        // The message starts with a capital or a small letter.
+        let reports_eintr =
+            |line: &String| line.contains("nterrupted system call") || line.contains("EINTR");
+        self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(reports_eintr)
+    }
+
+    /// Counts an exit outside the load. The run waits for all servers then, and would wait for ever
+    /// for one that exits after each restart.
+    fn abandon_if_exits_continue(&mut self, node: usize, how: &str) {
+        let server = &mut self.servers[node];
+        if self.phase != Phase::Load {
+            server.counted_exits += 1;
+        }
+        if server.counted_exits == FINAL_EXITS_MAX {
+            server.is_abandoned = true;
+            let what = format!("keeps exiting after the last fault: it {how}");
+            self.blame_server(node, Validity::Invalid("crash"), &what);
+        }
     }
 
     /// Whether the load has not begun and no fault has hit the node. A failure is then a mistake in
@@ -215,7 +245,7 @@ impl ProgramRun<'_> {
 
     /// Blames a server for a line that matches `fatal-log`. After damage to its data, or an
     /// injected disk error, such a line is a correct reaction and only causes a warning.
-    pub(super) fn logged_fatal_line(&mut self, node: usize, line: &str) {
+    pub(super) fn on_fatal_log_line(&mut self, node: usize, line: &str) {
         let what = format!("logged a line that matches fatal-log: {line}");
         let excuse = if self.is_damaged(node) {
             "whose data was damaged"
@@ -226,18 +256,19 @@ impl ProgramRun<'_> {
             return;
         };
         let subject = format!("{}, {excuse},", self.nodes[node].name);
+        // One warning for each node and excuse is enough.
         if !self.warnings.iter().any(|warning| warning.starts_with(&subject)) {
             self.warnings.push(format!("{subject} {what}"));
         }
     }
 
     /// Warns of the first exit of a server with damaged data, and abandons it after several.
-    fn damaged_server_exited(&mut self, node: usize, how: &str) {
+    fn on_damaged_server_exit(&mut self, node: usize, how: &str) {
         let server = &mut self.servers[node];
-        server.final_exits += 1;
-        server.is_abandoned = server.final_exits >= FINAL_EXITS_MAX;
+        server.counted_exits += 1;
+        server.is_abandoned = server.counted_exits >= FINAL_EXITS_MAX;
         let last_line = server.log.tail.back().map_or("", String::as_str);
-        let consequence = match server.final_exits {
+        let consequence = match server.counted_exits {
             1 => "it is restarted",
             FINAL_EXITS_MAX => "the run continues without it",
             _ => return,
@@ -248,7 +279,8 @@ impl ProgramRun<'_> {
         ));
     }
 
-    /// Abandons a server that has not become ready in time.
+    /// Abandons a server that has not become ready in time. That proves no bug, because the server
+    /// may only be slow, so the verdict is at worst unknown.
     fn give_up(&mut self, node: usize) -> Step {
         self.kill_node(node)?;
         let is_first_start = self.is_first_start(node);
@@ -256,7 +288,7 @@ impl ProgramRun<'_> {
         server.is_abandoned = true;
         let seconds = self.program.init_timeout.as_secs_f64();
         let what =
-            format!("was not ready within {seconds} s (--init-timeout): {}", server.obstacle);
+            format!("was not ready within {seconds} s (--init-timeout): {}", server.unready_reason);
         if is_first_start {
             let logs = [server.log.quote(), self.nodes[node].log.quote()].join("\n");
             return Err(anyhow!("{} {what}\n{}", self.nodes[node].name, logs.trim()).into());
@@ -275,11 +307,11 @@ impl ProgramRun<'_> {
     /// Records the first failure of each class of each server. The first of the worst becomes the
     /// verdict, unless the history has a violation, and the others become warnings.
     fn blame_server(&mut self, node: usize, validity: Validity, what: &str) {
-        if self
+        let is_known = self
             .server_failures
             .iter()
-            .any(|(known, failure)| *known == node && failure.validity == validity)
-        {
+            .any(|(known, failure)| *known == node && failure.validity == validity);
+        if is_known {
             return;
         }
         let mut verdict = TrialVerdict::new(validity, format!("{} {what}", self.nodes[node].name));

@@ -1,4 +1,9 @@
-//! The hosts of a run with servers: one for each node, and last one for all clients.
+//! The network of a run with servers: its hosts, and the frames that are on their way among them.
+//! [`super::packets`] decides what happens to each frame.
+//!
+//! A *host* is a set of Linux namespaces with one IP address. Its only network interface, the
+//! *cable*, ends in this process, which so acts as the Ethernet switch. Each node has a host with
+//! the node's number, and all clients share the last one.
 //!
 //! Where namespaces are forbidden, each node has only an address on loopback, and no packet passes
 //! through here.
@@ -18,11 +23,12 @@ use mio::{Interest, Registry};
 use synod_rig::Process;
 use synod_rig::host::{FRAME_BYTES_MAX, Host, User};
 
-use super::address::{CLIENTS_ROW, Channel};
+use super::address::CLIENTS_ROW;
+use super::channel::Channel;
 use super::machines::Machines;
 use super::network::Envelope;
 use super::program::Program;
-use super::server_file::ServerFile;
+use super::variables::set_variables;
 
 /// How many bytes of delayed packets `synod test --server` holds; further ones are dropped.
 const DELAYED_BYTES_MAX: usize = 64 << 20;
@@ -31,28 +37,36 @@ const DELAYED_BYTES_MAX: usize = 64 << 20;
 /// displace those with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Flow {
+    /// The sending and the receiving node.
     pub(super) link: (usize, usize),
+    /// The source and the destination port.
     pub(super) ports: (u16, u16),
     pub(super) has_data: bool,
 }
 
+/// In a run without servers, all its lists are empty.
 #[derive(Default)]
 pub(super) struct Switch {
+    /// The address of each node, and last that of the clients.
     pub(super) addresses: Vec<Ipv4Addr>,
+    /// It is empty where namespaces are forbidden.
     hosts: Vec<Host>,
     pub(super) machines: Machines,
     /// For each host, whether it may have sent more frames.
     pub(super) readable: Vec<bool>,
     /// The last frame of each TCP flow, if a fault has dropped it.
-    pub(super) dropped: BTreeMap<Flow, Vec<u8>>,
+    pub(super) dropped_segments: BTreeMap<Flow, Vec<u8>>,
+    /// The file that the hosts see as `/etc/hosts`, which makes the nodes' names host names.
     hosts_file: PathBuf,
+    /// Room for reading one frame.
     buffer: Vec<u8>,
+    /// The delayed frames, by their time of delivery and then by the ID of their envelope.
     delayed: BTreeMap<(Duration, u64), (Envelope, Vec<u8>)>,
     delayed_bytes: usize,
 }
 
-/// Tries whether this user can run a process on a host.
-pub(super) fn probe() -> Result<()> {
+/// Tries whether this user can run a process on a host. The error says what is forbidden.
+pub(super) fn probe_namespaces() -> Result<()> {
     let host = Host::create("probe", Ipv4Addr::new(10, 0, 0, 1))?;
     let mut shell = host.shell(Path::new("/etc/hosts"), None, User::Unchanged)?;
     let process = Process::spawn(shell.args(["-c", ":"]).stdin(Stdio::null()));
@@ -61,33 +75,37 @@ pub(super) fn probe() -> Result<()> {
     Ok(())
 }
 
+/// So many addresses on loopback, for a run without namespaces in the directory `run`. Runs at the
+/// same time use the same ports, so each takes a random part of 127.0.0.0/8.
+fn loopback_addresses(count: usize, run: &Path) -> Vec<Ipv4Addr> {
+    let [second, third, ..] = RandomState::new().hash_one(run).to_le_bytes();
+    // The machine's own services are in 127.0.x.x.
+    let second = second.max(1);
+    (1..).take(count).map(|last| Ipv4Addr::new(127, second, third, last)).collect()
+}
+
 impl Switch {
+    /// Creates the hosts of a run in the directory `run`, and lets the event loop poll their
+    /// cables.
     pub(super) fn new(program: &Program, run: &Path, registry: &Registry) -> Result<Switch> {
         let mut switch = Switch::default();
         if program.server.is_none() {
             return Ok(switch);
         }
         switch.machines = Machines::new(program, run)?;
-        let names = program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]);
-        if program.without_namespaces.is_some() {
-            // Runs at the same time use the same ports, so each takes its own part of 127.0.0.0/8.
-            let [second, third, ..] = RandomState::new().hash_one(run).to_le_bytes();
-            switch.addresses = (1..)
-                .zip(names)
-                .map(|(n, _)| Ipv4Addr::new(127, second.max(1), third, n))
-                .collect();
+        if program.namespace_error.is_some() {
+            switch.addresses = loopback_addresses(program.nodes.len() + 1, run);
             return Ok(switch);
         }
+
+        let names = program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]);
         let mut hosts = "127.0.0.1 localhost\n".to_owned();
         for (number, name) in names.enumerate() {
             let address = Ipv4Addr::new(10, 0, 0, number as u8 + 1);
             let host = Host::create(name, address)?;
             let cable = host.cable().as_raw_fd();
-            registry.register(
-                &mut SourceFd(&cable),
-                Channel::Cable.token(number),
-                Interest::READABLE,
-            )?;
+            let token = Channel::Cable.token(number);
+            registry.register(&mut SourceFd(&cable), token, Interest::READABLE)?;
             hosts += &format!("{address} {name}\n");
             switch.addresses.push(address);
             switch.hosts.push(host);
@@ -112,7 +130,8 @@ impl Switch {
         self.with_script(shell, script, program, node)
     }
 
-    /// Like [`Switch::shell`] on a node, but among the processes of its server if that runs.
+    /// Like [`Switch::shell`] on a node, but among the processes of its server if that runs. The
+    /// script can then signal the server by the ID in its PID file.
     pub(super) fn shell_beside(
         &self,
         server_pid: Option<u32>,
@@ -120,14 +139,17 @@ impl Switch {
         program: &Program,
         node: usize,
     ) -> Result<Command> {
-        let user = self.machines.user(node);
-        match self.hosts.get(node).zip(server_pid).map(|(host, pid)| host.shell_beside(pid, user)) {
-            Some(Ok(shell)) => self.with_script(shell, script, program, node),
-            // The server may have exited a moment ago.
-            Some(Err(_)) | None => self.shell(node, script, program, node),
+        // Joining the server fails if it has exited a moment ago.
+        if let Some(host) = self.hosts.get(node)
+            && let Some(pid) = server_pid
+            && let Ok(shell) = host.shell_beside(pid, self.machines.user(node))
+        {
+            return self.with_script(shell, script, program, node);
         }
+        self.shell(node, script, program, node)
     }
 
+    /// Gives a shell its script, the program's arguments, and the variables of a node.
     fn with_script(
         &self,
         mut command: Command,
@@ -135,53 +157,35 @@ impl Switch {
         program: &Program,
         node: usize,
     ) -> Result<Command> {
-        let file: &ServerFile = program.server.as_ref().context("the test has no server")?;
-        let addresses: Vec<String> =
-            self.addresses[..program.nodes.len()].iter().map(Ipv4Addr::to_string).collect();
-        let peer = |number: usize| {
-            let values = [
-                ("NODE", &program.nodes[number]),
-                ("ADDRESS", &addresses[number]),
-                ("NUMBER", &(number + 1).to_string()),
-            ];
-            values.iter().fold(
-                file.peer.as_deref().unwrap_or("$ADDRESS").trim().to_owned(),
-                |text, (name, value)| {
-                    text.replace(&format!("${{{name}}}"), value).replace(&format!("${name}"), value)
-                },
-            )
-        };
+        let file = program.server.as_ref().context("the test has no server")?;
+        // The word after the script is `$0`, so that `"$@"` is all the arguments.
         command.args(["-c", script, "sh"]).args(&program.arguments).current_dir(&file.directory);
-        command.envs([
-            ("NODE", program.nodes[node].clone()),
-            ("NUMBER", (node + 1).to_string()),
-            ("ADDRESS", addresses[node].clone()),
-            ("NODES", program.nodes.join(" ")),
-            ("ADDRESSES", addresses.join(" ")),
-            ("PEERS", (0..addresses.len()).map(peer).collect::<Vec<_>>().join(",")),
-        ]);
-        command.env("SYNOD_WORKLOAD", program.workload.name.to_string());
-        command.env("HERE", &file.directory).env("SYNOD", std::env::current_exe()?);
-        // No proxy can be reached from a host, and none must get the test's traffic.
-        for name in ["http_proxy", "https_proxy", "all_proxy"] {
-            command.env_remove(name).env_remove(name.to_uppercase());
-        }
+        set_variables(&mut command, program, file, &self.addresses[..program.nodes.len()], node)?;
         Ok(command)
     }
 
-    /// The next frame that a host has sent.
+    /// The next frame that a host has sent; `None` if there is none now.
     pub(super) fn receive(&mut self, host: usize) -> Option<Vec<u8>> {
-        let read = self.readable[host].then(|| self.hosts[host].cable().read(&mut self.buffer))?;
-        self.readable[host] =
-            !matches!(&read, Err(error) if error.kind() == std::io::ErrorKind::WouldBlock);
-        Some(self.buffer[..read.ok()?].to_vec())
+        if !self.readable[host] {
+            return None;
+        }
+        match self.hosts[host].cable().read(&mut self.buffer) {
+            Ok(length) => Some(self.buffer[..length].to_vec()),
+            Err(error) => {
+                // Events are edge-triggered, so only an empty cable may wait for the next one.
+                let is_empty = error.kind() == std::io::ErrorKind::WouldBlock;
+                self.readable[host] = !is_empty;
+                None
+            }
+        }
     }
 
-    /// A full queue drops the frame, as in any network.
+    /// Sends a frame to a host. A full queue drops the frame, as in any network.
     pub(super) fn transmit(&self, host: usize, frame: &[u8]) {
         _ = self.hosts[host].cable().write(frame);
     }
 
+    /// Keeps a frame until `delay` after it was sent, or drops it if too much is waiting.
     pub(super) fn delay(&mut self, envelope: Envelope, frame: &[u8], delay: Duration) {
         if self.delayed_bytes < DELAYED_BYTES_MAX {
             self.delayed_bytes += frame.len();
@@ -189,13 +193,17 @@ impl Switch {
         }
     }
 
+    /// When the next delayed frame must be delivered.
     pub(super) fn next_due(&self) -> Option<Duration> {
         self.delayed.first_key_value().map(|((due, _), _)| *due)
     }
 
+    /// Removes the next delayed frame, if it is due.
     pub(super) fn pop_due(&mut self, now: Duration) -> Option<(Envelope, Vec<u8>)> {
-        let (envelope, frame) =
-            self.delayed.first_entry().filter(|entry| entry.key().0 <= now)?.remove();
+        if self.next_due()? > now {
+            return None;
+        }
+        let (_, (envelope, frame)) = self.delayed.pop_first()?;
         self.delayed_bytes -= frame.len();
         Some((envelope, frame))
     }

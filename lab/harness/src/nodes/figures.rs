@@ -1,0 +1,138 @@
+//! The parts of a run's report that do not change its verdict: figures and warnings.
+//!
+//! A *figure* is a named measurement, with lines for the terminal and a value for `results.json`.
+//! [`super::verdict`] puts them into the outcome.
+
+use std::time::Duration;
+
+use serde_json::{Map, json};
+
+use super::history::Tally;
+use super::node::NodeProcess;
+use super::output::LOG_BYTES_MAX;
+use super::run::ProgramRun;
+use crate::coverage;
+use crate::outcome::{Figure, counted};
+
+/// From this many messages or log lines a second, on average, a node gets a warning for flooding.
+const FLOOD_RATE: f64 = 10_000.0;
+
+/// With a high `--rate`, a node may instead have this many for each request.
+const FLOOD_PER_REQUEST: f64 = 10.0;
+
+impl ProgramRun<'_> {
+    /// The figures that every run has, for a run that took so many seconds.
+    pub(super) fn figures(&self, seconds: f64) -> Vec<Figure> {
+        let mut figures = vec![self.requests_figure(), self.messages_figure(seconds)];
+        figures.extend(self.workload.figure());
+        figures.extend(self.load_figure.clone());
+        figures
+    }
+
+    /// The outcomes and latencies of each type of request.
+    fn requests_figure(&self) -> Figure {
+        let mut lines = Vec::new();
+        let mut by_type = Map::new();
+        for (kind, tally) in &self.history.tallies {
+            let Tally { ok, unknown, latencies, .. } = tally;
+            let failed = tally.failed + tally.mismatched;
+            let latency = if latencies.is_empty() {
+                String::new()
+            } else {
+                format!("; {}", latencies.text())
+            };
+            lines.push(format!("{kind}: {ok} ok, {failed} failed, {unknown} unknown{latency}"));
+            let counts = json!({
+                "ok": ok,
+                "failed": failed,
+                "unknown": unknown,
+                "latency_ms": latencies.json(),
+            });
+            by_type.insert((*kind).to_owned(), counts);
+        }
+        Figure { name: "requests", lines, json: by_type.into() }
+    }
+
+    /// The traffic. Its `per_operation` is Maelstrom's `msgs-per-op` among the servers.
+    fn messages_figure(&self, seconds: f64) -> Figure {
+        let traffic = &self.network.traffic;
+        let servers = traffic.servers;
+        let clients = traffic.clients;
+        let operations = self.history.operations;
+        let per_operation =
+            if operations > 0 { Some(servers as f64 / operations as f64) } else { None };
+        let ratio = match per_operation {
+            Some(ratio) => format!(" ({ratio:.2} per operation)"),
+            None => String::new(),
+        };
+        let rate = (traffic.delivered as f64 / seconds).round();
+        let unit = if self.servers.is_empty() { "" } else { " packets" };
+        let line = format!(
+            "{servers}{unit} between servers{ratio}, {clients} with clients; {rate} delivered a second"
+        );
+        let json = json!({
+            "servers": servers,
+            "per_operation": per_operation,
+            "clients": clients,
+            "delivered": traffic.delivered,
+            "per_second": rate,
+        });
+        Figure { name: "messages", lines: vec![line], json }
+    }
+
+    /// Adds the warnings that can be given only once the run has ended, at `end`.
+    pub(super) fn collect_warnings(&mut self, end: Duration) {
+        // In a run that ends at once, a few lines would look like a high rate.
+        let seconds = end.as_secs_f64().max(1.0);
+        let flood_rate = FLOOD_RATE.max(FLOOD_PER_REQUEST * self.program.rate);
+        for node in &self.nodes {
+            self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
+            self.warnings.extend(log_flood_warning(node, seconds, flood_rate));
+        }
+        self.warnings.extend(self.workload.warning());
+        self.warnings.extend(coverage::few_successes(&self.events));
+        self.warnings.extend(self.disk_warnings());
+        self.warnings.extend(self.overlap_warning());
+        self.warnings.extend(self.durability_warning());
+        self.warnings.extend(self.nemesis.misses.iter().map(|(_, reason)| reason.clone()));
+        for (name, server) in self.program.nodes.iter().zip(&self.servers) {
+            if server.client_exits > 0 {
+                let times = counted(server.client_exits, "time");
+                let last_words = &server.client_last_words;
+                self.warnings.push(format!(
+                    "the client of {name} exited {times} and was restarted: {last_words}"
+                ));
+            }
+        }
+    }
+}
+
+/// Warns of a node that has sent more than `flood_rate` messages a second, over so many seconds.
+fn message_flood_warning(node: &NodeProcess, seconds: f64, flood_rate: f64) -> Option<String> {
+    let sent = node.sent_messages;
+    let rate = sent as f64 / seconds;
+    if rate <= flood_rate {
+        return None;
+    }
+    let name = &node.name;
+    let last = node.quote_last_line();
+    Some(format!("{name} floods the network with {sent} messages, {rate:.0} a second{last}"))
+}
+
+/// Warns of a node that has logged more than `flood_rate` lines a second, over so many seconds, or
+/// more than its log file keeps.
+fn log_flood_warning(node: &NodeProcess, seconds: f64, flood_rate: f64) -> Option<String> {
+    let is_flood = node.log.bytes > LOG_BYTES_MAX || node.log.lines as f64 / seconds > flood_rate;
+    if !is_flood {
+        return None;
+    }
+    let name = &node.name;
+    // The very last line may be incomplete.
+    let line = node.log.tail.iter().rev().nth(1).map_or("", String::as_str);
+    let lines = counted(node.log.lines, "line");
+    let size = node.log.bytes >> 20;
+    let kept = LOG_BYTES_MAX >> 20;
+    Some(format!(
+        "{name} floods its standard error with {lines}, {size} MiB (the log keeps up to {kept}): {line}"
+    ))
+}

@@ -1,0 +1,157 @@
+//! One pass of the final reads, which ask the nodes for their data after all faults have ended. A
+//! write that they lack may be lost. [`super::phases`] decides when a pass starts, and repeats it.
+//!
+//! The workload supplies each node's reads. A node's own client, which has the same position as the
+//! node, sends them one after another. All nodes are read at the same time. A read that fails is
+//! repeated, so that one late election does not leave the run without a verdict.
+
+use std::time::Duration;
+
+use super::node::Stage;
+use super::run::{ProgramRun, Step};
+use crate::workloads::FinalReaders;
+
+/// How often a final read is tried.
+const FINAL_ATTEMPTS: u32 = 3;
+
+/// The wait before a failed final read is repeated.
+const RETRY_DELAY: Duration = Duration::from_secs(1);
+
+/// The progress of one node's final reads.
+struct FinalReader {
+    node: usize,
+    /// How often the current read has failed.
+    failures: u32,
+    /// When the failed read is repeated; `None` until its latest failure has been counted.
+    retry_at: Option<Duration>,
+}
+
+enum FinalReadStatus {
+    InProgress,
+    /// Nothing is left to read, or the node has been abandoned.
+    Done,
+    /// A read has failed too often, the last time with this error.
+    Failed(String),
+}
+
+/// A node whose final read has failed too often.
+struct FailedReader {
+    node: usize,
+    last_error: String,
+}
+
+impl ProgramRun<'_> {
+    /// Makes the final reads, for at most `time_limit`. Returns why they are incomplete, if they
+    /// are.
+    pub(super) fn final_reads(
+        &mut self,
+        readers: FinalReaders,
+        time_limit: Duration,
+    ) -> Step<Option<String>> {
+        let end = self.timeout_clock() + time_limit;
+        // Where followers may refuse, only the nodes that have served since the faults are asked.
+        let mut in_progress: Vec<FinalReader> = (0..self.nodes.len())
+            .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
+            .map(|node| FinalReader { node, failures: 0, retry_at: None })
+            .collect();
+        let asked = in_progress.len();
+        let mut failed = Vec::new();
+        while !in_progress.is_empty() {
+            let now = self.now();
+            if self.timeout_clock() > end {
+                let seconds = time_limit.as_secs();
+                return Ok(Some(format!("the final reads did not end within {seconds} s")));
+            }
+            for mut reader in std::mem::take(&mut in_progress) {
+                match self.advance_final_reader(&mut reader, now)? {
+                    FinalReadStatus::InProgress => in_progress.push(reader),
+                    FinalReadStatus::Done => {}
+                    FinalReadStatus::Failed(last_error) => {
+                        failed.push(FailedReader { node: reader.node, last_error });
+                    }
+                }
+            }
+            self.turn(Duration::MAX)?;
+        }
+        let has_enough_answers = readers == FinalReaders::Any && failed.len() < asked;
+        if has_enough_answers {
+            return Ok(None);
+        }
+        self.judge_failed_readers(readers, &failed)
+    }
+
+    /// Ends the run if one of these nodes hangs. Otherwise returns the first failure, if there is
+    /// one, and makes warnings of the others.
+    fn judge_failed_readers(
+        &mut self,
+        readers: FinalReaders,
+        failed: &[FailedReader],
+    ) -> Step<Option<String>> {
+        // Silence proves a hang only if the workload requires every node to answer. Otherwise a
+        // node may be waiting for a leader. With `--server`, the client may be the silent one.
+        let silence_proves_hang = readers == FinalReaders::All && self.servers.is_empty();
+        if silence_proves_hang {
+            let nodes = failed.iter().map(|reader| reader.node);
+            let silent = nodes.filter(|&node| self.nodes[node].unanswered.is_some());
+            // The others may only be waiting for the node that fell silent first.
+            if let Some(node) = silent.min_by_key(|&node| self.nodes[node].last_output) {
+                return Err(self.blame_for_hang(node));
+            }
+        }
+        let mut first_reason = None;
+        for FailedReader { node, last_error } in failed {
+            let name = &self.nodes[*node].name;
+            let reason = format!(
+                "{name} failed its final read {FINAL_ATTEMPTS} times, last with {last_error}"
+            );
+            if first_reason.is_none() {
+                first_reason = Some(reason);
+            } else {
+                self.warnings.push(reason);
+            }
+        }
+        Ok(first_reason)
+    }
+
+    /// Sends a node's next final read, or repeats the failed one after a delay.
+    fn advance_final_reader(
+        &mut self,
+        reader: &mut FinalReader,
+        now: Duration,
+    ) -> Step<FinalReadStatus> {
+        let node = reader.node;
+        if self.is_abandoned(node) {
+            return Ok(FinalReadStatus::Done);
+        }
+        let client = &mut self.clients.all[node];
+        if client.pending.is_some() || self.nodes[node].stage != Stage::Ready {
+            return Ok(FinalReadStatus::InProgress);
+        }
+        if let Some((_, error)) = &client.failed {
+            // A failure is counted once, when it is first seen.
+            if reader.retry_at.is_none() {
+                reader.failures += 1;
+                if reader.failures == FINAL_ATTEMPTS {
+                    return Ok(FinalReadStatus::Failed(error.clone()));
+                }
+                reader.retry_at = Some(now + RETRY_DELAY);
+            }
+            if reader.retry_at.is_some_and(|at| now < at) {
+                return Ok(FinalReadStatus::InProgress);
+            }
+        }
+        let request = match client.failed.take() {
+            Some((failed, _)) => failed,
+            None => {
+                reader.failures = 0;
+                let Some(next) = self.workload.final_read(node) else {
+                    return Ok(FinalReadStatus::Done);
+                };
+                next
+            }
+        };
+        reader.retry_at = None;
+        self.send_request(node, request)?;
+        Ok(FinalReadStatus::InProgress)
+    }
+}

@@ -1,0 +1,60 @@
+//! The environment variables through which a command of the server file learns about its node and
+//! the cluster. `docs/reference/test-servers.md` lists them for users.
+
+use std::net::Ipv4Addr;
+use std::process::Command;
+
+use super::program::Program;
+use super::server_file::ServerFile;
+
+/// Sets the variables for a command on `node`. `addresses` has the address of each node.
+pub(super) fn set_variables(
+    command: &mut Command,
+    program: &Program,
+    file: &ServerFile,
+    addresses: &[Ipv4Addr],
+    node: usize,
+) -> std::io::Result<()> {
+    let addresses: Vec<String> = addresses.iter().map(Ipv4Addr::to_string).collect();
+    let template = file.peer.as_deref().unwrap_or("$ADDRESS").trim();
+    let mut peers = Vec::new();
+    for peer in 0..addresses.len() {
+        peers.push(substitute(template, &node_variables(program, &addresses, peer)));
+    }
+
+    command.envs(node_variables(program, &addresses, node));
+    command.env("NODES", program.nodes.join(" "));
+    command.env("ADDRESSES", addresses.join(" "));
+    command.env("PEERS", peers.join(","));
+    command.env("SYNOD_WORKLOAD", program.workload.name.to_string());
+    command.env("HERE", &file.directory).env("SYNOD", std::env::current_exe()?);
+    // No proxy can be reached from a host, and none must get the test's traffic.
+    for name in ["http_proxy", "https_proxy", "all_proxy"] {
+        command.env_remove(name).env_remove(name.to_uppercase());
+    }
+    Ok(())
+}
+
+/// The variables that describe one node, as names and values. Users count nodes from 1.
+fn node_variables(
+    program: &Program,
+    addresses: &[String],
+    node: usize,
+) -> [(&'static str, String); 3] {
+    [
+        ("NODE", program.nodes[node].clone()),
+        ("ADDRESS", addresses[node].clone()),
+        ("NUMBER", (node + 1).to_string()),
+    ]
+}
+
+/// Replaces each `${NAME}` and `$NAME` of these variables: `$NODE=$ADDRESS:7000` becomes
+/// `n1=10.0.0.1:7000`.
+fn substitute(template: &str, variables: &[(&str, String)]) -> String {
+    let mut text = template.to_owned();
+    for (name, value) in variables {
+        text = text.replace(&format!("${{{name}}}"), value);
+        text = text.replace(&format!("${name}"), value);
+    }
+    text
+}
