@@ -1,13 +1,17 @@
 //! Elle's names of consistency models, which `synod check --require` and `synod test` both take.
 //!
-//! Elle has more levels than this checker. Each of them lies between levels that the checker has:
-//! it holds if the stronger one holds, is violated if a weaker one is, and is unknown otherwise.
+//! Elle has more levels than this checker. Each of them lies in a *bracket* between levels that the
+//! checker has: it holds if the stronger one holds, is violated if a weaker one is, and is unknown
+//! otherwise. For example, cursor stability holds if snapshot isolation does, and is violated if
+//! read committed is.
+//!
 //! Strong session snapshot isolation also has a check of its own, which closes that gap.
 
 use crate::assessment::{Assessment, Requirement};
 use crate::guarantees::Guarantee;
 
-/// A name, a level that implies it, and the levels that it implies.
+/// Each row has Elle's name of a model, a level that implies the model, and the levels that the
+/// model implies.
 const BRACKETS: [(&str, &str, &[&str]); 19] = [
     ("strong-serializable", "linearizable", &["linearizable"]),
     ("conflict-serializable", "serializable", &["serializable"]),
@@ -30,16 +34,16 @@ const BRACKETS: [(&str, &str, &[&str]); 19] = [
     ("strong-read-uncommitted", "linearizable", &["read-uncommitted"]),
 ];
 
-/// A named model, between the requirements that decide it. For one of the checker's own, they are
-/// the same.
+/// A consistency model, between the requirements that decide it. If the checker has the model
+/// itself, `stronger` and `weaker` are both that requirement.
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Bracket {
-    /// Its name, with hyphens.
+    /// The model's name, in lower case and with hyphens.
     pub name: String,
-    /// A requirement that implies it.
+    /// A requirement that implies the model.
     pub stronger: Requirement,
-    /// The requirements that it implies; at least one.
+    /// The requirements that the model implies; at least one.
     pub weaker: Vec<Requirement>,
 }
 
@@ -49,11 +53,16 @@ impl Bracket {
     pub fn by_name(name: &str) -> Option<Bracket> {
         let name =
             name.trim().trim_start_matches(':').replace(['_', ' '], "-").to_ascii_lowercase();
-        let own = (&*name, &*name, &[&*name][..]);
-        let (_, stronger, weaker) =
-            BRACKETS.into_iter().find(|(known, ..)| *known == name).unwrap_or(own);
+        let Some((_, stronger, weaker_names)) = BRACKETS.iter().find(|(known, ..)| *known == name)
+        else {
+            let exact = Requirement::by_name(&name)?;
+            return Some(Bracket { name, stronger: exact, weaker: vec![exact] });
+        };
         let stronger = Requirement::by_name(stronger)?;
-        let weaker = weaker.iter().map(|name| Requirement::by_name(name)).collect::<Option<_>>()?;
+        let mut weaker = Vec::new();
+        for weaker_name in *weaker_names {
+            weaker.push(Requirement::by_name(weaker_name)?);
+        }
         Some(Bracket { name, stronger, weaker })
     }
 
@@ -62,32 +71,39 @@ impl Bracket {
         BRACKETS.map(|(name, ..)| name).to_vec()
     }
 
-    /// Whether only transactions are judged by it.
+    /// Whether the model applies only to transactions.
     pub fn is_isolation_level(&self) -> bool {
         self.weaker.iter().any(|weaker| weaker.is_isolation_level())
     }
 
-    /// Whether it is one of the checker's own requirements.
+    /// Whether the model is the same as one of the checker's requirements, so that the bracket
+    /// leaves no gap.
     pub fn is_exact(&self) -> bool {
         self.weaker == [self.stronger]
     }
 
-    /// The guarantee of the same name, which decides it where the levels around it do not. Pass
-    /// that to [`Assessment::include`].
+    /// The guarantee that checks this very model, if there is one. Pass it to
+    /// [`Assessment::include`] to decide the model where the levels around it do not.
     pub fn own_guarantee(&self) -> Option<Guarantee> {
         Guarantee::by_name(&self.name)
     }
 
-    /// Whether it holds, and the requirement whose verdict shows that.
+    /// Whether the model holds (`None` if unknown), and the requirement whose verdict shows that.
     pub fn decided(&self, assessment: &Assessment<'_>) -> (Option<bool>, Requirement) {
         if let Some(own) = self.own_guarantee().map(Requirement::Guarantee)
             && let Some(holds) = assessment.decided(own)
         {
             return (Some(holds), own);
         }
-        match self.weaker.iter().find(|weaker| assessment.decided(**weaker) == Some(false)) {
-            Some(violated) => (Some(false), *violated),
-            None => (assessment.decided(self.stronger).filter(|holds| *holds), self.stronger),
+        for &weaker in &self.weaker {
+            if assessment.decided(weaker) == Some(false) {
+                return (Some(false), weaker);
+            }
+        }
+        match assessment.decided(self.stronger) {
+            Some(true) => (Some(true), self.stronger),
+            // A history may violate the stronger requirement and still have this model.
+            Some(false) | None => (None, self.stronger),
         }
     }
 }

@@ -1,24 +1,28 @@
 //! The limits of a check, and its interface for time, progress and cancellation.
 //!
-//! The checker has no clock: [`Watcher`] provides the time, which the command line implements with
-//! a real clock and tests with none. A check asks [`Budget::over`] every few thousand steps. At a
-//! limit the verdict is unknown and names the limit; nothing is ever guessed.
+//! Checking a history is NP-complete for several levels, so a search may need more time or memory
+//! than there is. It therefore calls [`Budget::over`] every few thousand steps. At a limit the
+//! verdict is unknown and names the limit; nothing is ever guessed.
+//!
+//! The checker has no clock of its own. The caller provides the time through a [`Watcher`]: the
+//! command line uses a real clock, and tests use none.
 
 use std::time::Duration;
 
 /// The environment of a check: a clock, a receiver of progress, a way to cancel.
 pub trait Watcher: Sync {
-    /// Time since some fixed moment.
+    /// The time since any fixed moment. The default stands still, so that every measured duration
+    /// is zero.
     fn now(&self) -> Duration {
         Duration::ZERO
     }
 
-    /// `done` of `all` steps of `phase` are behind us. Called from any thread, not too often.
+    /// Reports that `done` of `all` steps of `phase` are finished. Any thread may call it.
     fn progress(&self, phase: &str, done: u64, all: u64) {
         let _ = (phase, done, all);
     }
 
-    /// Whether someone wants to stop.
+    /// Whether the check should stop. The remaining verdicts are then unknown.
     fn cancelled(&self) -> bool {
         false
     }
@@ -32,25 +36,25 @@ impl Watcher for Nobody {}
 /// An exhausted budget, or another reason for an unknown verdict.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Limit {
-    /// The number of search steps.
+    /// A search took more than [`Budget::steps_max`] steps.
     Steps,
-    /// The memory for remembered states.
+    /// A check needed more memory than [`Budget::memory_max`] or a fixed bound of its own.
     Memory,
-    /// The time.
+    /// The [`Budget::deadline`] passed.
     Time,
-    /// The person stopped it.
+    /// [`Watcher::cancelled`] asked the check to stop.
     Cancelled,
     /// The history has no shared clock, so real time is not known.
     NoSharedClock,
-    /// The level's checker needs reads to say which write they saw (unique values), and this
-    /// history's do not.
+    /// The level's checker must know which write each read saw, but several writes wrote the value
+    /// that a read returned.
     AmbiguousReads,
-    /// The model has no checker for this level.
+    /// No checker can judge this level for this history, or the history shows too little.
     Unsupported,
 }
 
 impl Limit {
-    /// A name for machines and people.
+    /// The name in JSON and in messages.
     pub fn name(self) -> &'static str {
         match self {
             Limit::Steps => "steps",
@@ -67,19 +71,20 @@ impl Limit {
 /// The limits of one check. Share one among all levels of a history.
 #[derive(Clone, Copy)]
 pub struct Budget<'a> {
-    /// Search steps for each level and key (a step places one operation).
+    /// The number of search steps for each level and key. A step places one operation in an order.
     pub steps_max: u64,
     /// Bytes for remembered search states, over all threads.
     pub memory_max: usize,
-    /// When to stop, in the watcher's time.
+    /// The value of [`Watcher::now`] at which to stop; `None` for no time limit.
     pub deadline: Option<Duration>,
-    /// Threads for checks that can use several.
+    /// The number of threads that a check may use.
     pub threads: usize,
-    /// The environment.
+    /// The source of time and cancellation, and the receiver of progress.
     pub watcher: &'a dyn Watcher,
 }
 
-/// How many steps a search may do between two looks at the clock.
+/// How many steps a search may take between two calls of [`Budget::over`]. A smaller number stops a
+/// search sooner after a limit, but reads the clock more often.
 pub const STEPS_BETWEEN_LOOKS: u64 = 4096;
 
 impl Default for Budget<'static> {
@@ -95,7 +100,8 @@ impl Default for Budget<'static> {
 }
 
 impl Budget<'_> {
-    /// The limit that `steps` done and `memory` bytes held are over, if any.
+    /// The limit that a search has exceeded after `steps` steps with `memory` bytes in use; `None`
+    /// if it may continue.
     pub fn over(&self, steps: u64, memory: usize) -> Option<Limit> {
         if steps > self.steps_max {
             Some(Limit::Steps)

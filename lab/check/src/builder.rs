@@ -1,36 +1,36 @@
 //! Builds a [`History`] with valid invariants from the events or intervals of an input.
 //!
-//! Every importer, generator and user of the library uses it, so that anomalies of an input are
-//! found in one place and reported in the same way: a completion before its invocation, a process
-//! with two open calls, a duplicate ID, one value written twice to one key. Repairs are never
-//! silent: the warning names them.
+//! An input records operations in one of two ways. It may have two *events* for each, in the order
+//! in which they happened: pass them to [`Builder::invoke`] and [`Builder::complete`]. Between the
+//! two, the call is *open*. Or it has one *interval* with both times, for [`Builder::push`].
+//!
+//! Every importer, generator and user of the library uses the builder, so that anomalies of an
+//! input are found in one place and reported in the same way: a completion before its invocation, a
+//! process with two open calls, a duplicate ID, one value written twice to one key. A repair can
+//! change a verdict, so a warning names it.
 
 use std::hash::BuildHasher;
 
 use hashbrown::{HashMap, HashTable};
 
 use crate::history::*;
-use crate::sort;
+use crate::{lookalikes, sort};
 
 /// Collects operations and builds a [`History`].
 pub struct Builder {
     history: History,
-    open: HashMap<u32, Open, foldhash::fast::FixedState>,
+    /// The call that each process is waiting for, by the process's number.
+    open_calls: HashMap<u32, OpenCall, foldhash::fast::FixedState>,
+    /// The corrected time of the last event; `Time::MIN` before the first.
     last_event: Time,
-    next_id: u64,
-    order: Order,
+    /// The number of operations that were added to the history.
+    pushed: u64,
+    /// Whether the input gave an ID to some operation. Only then are duplicate IDs reported.
+    has_given_ids: bool,
 }
 
-/// Whether to check IDs for duplicates.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Order {
-    /// No operation had an ID of its own so far.
-    Own,
-    /// Some had: look for duplicates.
-    Given,
-}
-
-struct Open {
+/// A call that was invoked and has not completed yet. The fields are those of an [`Operation`].
+struct OpenCall {
     key: Key,
     call: Call,
     invoked: Time,
@@ -38,19 +38,19 @@ struct Open {
     line: u32,
 }
 
-/// An invocation event.
+/// The event with which an operation begins.
 pub struct Invocation {
-    /// The process.
+    /// The client that makes the call, from [`Builder::process`].
     pub process: Process,
-    /// The object.
+    /// The object that the call is about, from [`Builder::key`].
     pub key: Key,
-    /// The request.
+    /// The request, with its arguments.
     pub call: Call,
-    /// The time.
+    /// The time at which the request was sent. Without a clock, use [`Builder::next_time`].
     pub time: Time,
-    /// The input's own ID, if it has one.
+    /// The input's own ID for the operation; `None` to have it numbered.
     pub id: Option<u64>,
-    /// The line, from 1.
+    /// The line of the input, from 1; 0 if the input has no lines.
     pub line: u32,
 }
 
@@ -59,24 +59,24 @@ impl Builder {
     pub fn new(name: impl Into<String>, format: &'static str, model: ModelKind) -> Builder {
         Builder {
             history: History::empty(name, format, model),
-            open: HashMap::default(),
+            open_calls: HashMap::default(),
             last_event: Time::MIN,
-            next_id: 0,
-            order: Order::Own,
+            pushed: 0,
+            has_given_ids: false,
         }
     }
 
-    /// The number of a key's name.
+    /// Interns the name of a key. Equal names give the same [`Key`].
     pub fn key(&mut self, name: Datum) -> Key {
         Key(self.history.keys.intern(name))
     }
 
-    /// The number of a value.
+    /// Interns a value. Equal data give the same [`Value`].
     pub fn value(&mut self, value: Datum) -> Value {
         Value(self.history.values.intern(value))
     }
 
-    /// The number of a process's name.
+    /// Interns the name of a process. Equal names give the same [`Process`].
     pub fn process(&mut self, name: Datum) -> Process {
         Process(self.history.processes.intern(name))
     }
@@ -92,40 +92,45 @@ impl Builder {
         warn(&mut self.history.warnings, kind, line, message);
     }
 
-    /// An operation whose two times are known. `completed` is ignored for unknown outcomes.
+    /// Adds a whole operation. Operations may come in any order. `completed` is ignored if the
+    /// outcome is unknown.
     pub fn push(&mut self, mut operation: Operation) {
+        let Operation { invoked, completed, .. } = operation;
         if operation.is_unknown() {
             operation.completed = NEVER;
-        } else if operation.completed < operation.invoked {
-            let (a, b) = (operation.invoked, operation.completed);
+        } else if completed < invoked {
+            // Such an operation would precede itself, and no order could contain it.
             self.warn(WarningKind::ClockAnomaly, operation.line, || {
-                format!("completed at {b}, before it was invoked at {a}; taken as completed at {a}")
+                format!(
+                    "completed at {completed}, before it was invoked at {invoked}; taken as completed at {invoked}"
+                )
             });
-            operation.completed = a;
+            operation.completed = invoked;
         }
         self.history.operations.push(operation);
-        self.next_id += 1;
+        self.pushed += 1;
     }
 
-    /// An id for an operation that brings none: its position.
+    /// The ID for the next operation: the one that the input gives, or else the number of
+    /// operations that began before it.
     pub fn id(&mut self, given: Option<u64>) -> u64 {
         match given {
             Some(id) => {
-                self.order = Order::Given;
+                self.has_given_ids = true;
                 id
             }
-            None => self.next_id + self.open.len() as u64,
+            None => self.pushed + self.open_calls.len() as u64,
         }
     }
 
-    /// Starts a call. If the process has an open one, that one's outcome is unknown from now on,
-    /// and a warning says so.
+    /// Starts a call. If the process still has an open call, the earlier call gets an unknown
+    /// outcome, and a warning says so.
     pub fn invoke(&mut self, invocation: Invocation) {
         let Invocation { process, key, call, time, id, line } = invocation;
         let time = self.event_time(time, line);
         let id = self.id(id);
-        if let Some(earlier) = self.open.remove(&process.0) {
-            let name = self.history.processes.get(process.0).clone();
+        if let Some(earlier) = self.open_calls.remove(&process.0) {
+            let name = self.history.process(process).clone();
             self.warn(WarningKind::OverlappingProcess, line, || {
                 format!(
                     "process {name} calls again while its call of line {} is open; that one's outcome is taken as unknown",
@@ -134,16 +139,16 @@ impl Builder {
             });
             self.close(process, earlier, Outcome::Unknown, NEVER);
         }
-        self.open.insert(process.0, Open { key, call, invoked: time, id, line });
+        self.open_calls.insert(process.0, OpenCall { key, call, invoked: time, id, line });
     }
 
-    /// The call that a process has open, if any.
+    /// The key and request of the call that a process is waiting for, if any.
     pub fn open_call(&self, process: Process) -> Option<(Key, &Call)> {
-        self.open.get(&process.0).map(|open| (open.key, &open.call))
+        self.open_calls.get(&process.0).map(|open| (open.key, &open.call))
     }
 
-    /// Completes the open call of a process; `call` replaces the request if the completion is more
-    /// precise.
+    /// Completes the open call of a process. Pass a `call` to replace the request, if the
+    /// completion describes it more precisely than the invocation did.
     pub fn complete(
         &mut self,
         process: Process,
@@ -153,8 +158,8 @@ impl Builder {
         line: u32,
     ) {
         let time = self.event_time(time, line);
-        let Some(mut open) = self.open.remove(&process.0) else {
-            let name = self.history.processes.get(process.0).clone();
+        let Some(mut open) = self.open_calls.remove(&process.0) else {
+            let name = self.history.process(process).clone();
             self.warn(WarningKind::Ignored, line, || {
                 format!("process {name} completes a call that it never made; left out")
             });
@@ -167,8 +172,9 @@ impl Builder {
         self.close(process, open, outcome, completed);
     }
 
-    /// Completes a drain: it took one element after another until it found none. Each take becomes
-    /// an operation of its own, with the same times.
+    /// Completes a *drain*: a call that took one element after another until it found none. The
+    /// models have no such call, so each take becomes an operation of its own, with the same times.
+    /// The last one returns nil.
     pub(crate) fn complete_each(
         &mut self,
         process: Process,
@@ -177,25 +183,28 @@ impl Builder {
         line: u32,
     ) {
         let time = self.event_time(time, line);
-        let Some(open) = self.open.remove(&process.0) else { return };
+        let Some(drain) = self.open_calls.remove(&process.0) else { return };
         for &value in taken.iter().chain([&Value::NIL]) {
-            let open = Open { call: open.call.clone(), ..open };
-            self.close(process, open, Outcome::Ok(Reply::Value(value)), time);
+            let take = OpenCall { call: drain.call.clone(), ..drain };
+            self.close(process, take, Outcome::Ok(Reply::Value(value)), time);
         }
     }
 
-    fn close(&mut self, process: Process, open: Open, outcome: Outcome, completed: Time) {
-        let Open { key, call, invoked, id, line } = open;
+    fn close(&mut self, process: Process, open: OpenCall, outcome: Outcome, completed: Time) {
+        let OpenCall { key, call, invoked, id, line } = open;
         self.push(Operation { process, key, call, outcome, invoked, completed, id, line });
     }
 
-    /// The time for an event that brings none: just after the last one.
+    /// A time for an event that has none in the input: just after the last event.
     pub fn next_time(&self) -> Time {
         self.last_event.saturating_add(1).max(0)
     }
 
-    /// Event times may not run backwards: the order of the events in the input is the truth, so
-    /// each time is moved up to just after the last one where it is not after it already.
+    /// Corrects the time of an event so that it is later than the event before it.
+    ///
+    /// The order of events in the input counts, not their timestamps. A coarse clock may give a
+    /// completion and the next invocation the same time, which would make the two operations
+    /// concurrent and could hide a violation.
     fn event_time(&mut self, time: Time, line: u32) -> Time {
         let last = self.last_event;
         if time < last {
@@ -205,8 +214,10 @@ impl Builder {
                 )
             });
         }
-        self.last_event =
-            if last == Time::MIN { time } else { time.max(last.saturating_add(1)) }.min(NEVER - 1);
+        let is_first = last == Time::MIN;
+        let corrected = if is_first { time } else { time.max(last.saturating_add(1)) };
+        // `NEVER` is reserved for unknown outcomes.
+        self.last_event = corrected.min(NEVER - 1);
         self.last_event
     }
 
@@ -217,10 +228,12 @@ impl Builder {
 
     /// Adds the calls that are still open as operations of unknown outcome.
     pub(crate) fn close_open_calls(&mut self) {
-        let mut open: Vec<(u32, Open)> = std::mem::take(&mut self.open).into_iter().collect();
-        open.sort_by_key(|(_, open)| (open.invoked, open.line));
-        for (process, call) in open {
-            self.close(Process(process), call, Outcome::Unknown, NEVER);
+        let mut open_calls: Vec<(u32, OpenCall)> =
+            std::mem::take(&mut self.open_calls).into_iter().collect();
+        // The history must not depend on the order of a hash map.
+        open_calls.sort_by_key(|(_, open)| (open.invoked, open.line));
+        for (process, open) in open_calls {
+            self.close(Process(process), open, Outcome::Unknown, NEVER);
         }
     }
 
@@ -232,44 +245,19 @@ impl Builder {
         if !history.operations.is_sorted_by_key(|operation| operation.invoked) {
             history.operations.sort_by_key(|operation| operation.invoked);
         }
-        find_overlaps(&mut history);
-        if self.order == Order::Given {
-            find_duplicate_ids(&mut history);
+        warn_of_overlaps(&mut history);
+        if self.has_given_ids {
+            warn_of_duplicate_ids(&mut history);
         }
-        find_repeated_values(&mut history);
-        if let Some(value) = crate::lookalikes::spaced(&history) {
-            let value = value.to_string();
-            warn(&mut history.warnings, WarningKind::Assumption, 0, || {
-                format!(
-                    "the value {value:?} has a no-break space in it, and is another one than with a space"
-                )
-            });
-        }
-        if let Some((one, other)) = crate::lookalikes::keys(&history) {
-            warn(&mut history.warnings, WarningKind::Assumption, 0, || {
-                format!(
-                    "the keys {one:?} and {other:?} differ only in how they are written; they are taken for two"
-                )
-            });
-        }
-        // This warning is not counted with others of its kind, because the slip can turn a
-        // violation into a pass.
-        if let Some((one, other)) = crate::lookalikes::processes(&history) {
-            let message = format!(
-                "the processes {one:?} and {other:?} differ only in how they are written; they are taken for two"
-            );
-            history.warnings.push(Warning {
-                kind: WarningKind::Assumption,
-                line: 0,
-                message,
-                count: 1,
-            });
-        }
+        warn_of_repeated_values(&mut history);
+        warn_of_lookalikes(&mut history);
         sort::by_key(&mut history.warnings, |warning| warning.kind as i64);
         history
     }
 }
 
+/// Adds the first warning of a kind, and only counts later ones. An anomaly may occur in each of a
+/// million operations, so `message` is called only for the first.
 fn warn(
     warnings: &mut Vec<Warning>,
     kind: WarningKind,
@@ -282,17 +270,44 @@ fn warn(
     }
 }
 
-/// Two intervals of one process that overlap: a process is sequential, so one of the times is
-/// wrong.
-fn find_overlaps(history: &mut History) {
-    let mut last: Vec<Option<u32>> = vec![None; history.processes.len()];
-    for (i, operation) in history.operations.iter().enumerate() {
-        let slot = &mut last[operation.process.0 as usize];
-        if let Some(earlier) = slot.map(|e| &history.operations[e as usize])
-            && earlier.completed > operation.invoked
-            && earlier.completed != NEVER
-            && !are_one_call(earlier, operation)
-        {
+/// Warns of names and values that are probably typing errors.
+fn warn_of_lookalikes(history: &mut History) {
+    let kind = WarningKind::Assumption;
+    if let Some(value) = lookalikes::value_with_no_break_space(history) {
+        let value = value.to_string();
+        warn(&mut history.warnings, kind, 0, || {
+            format!(
+                "the value {value:?} has a no-break space in it, and is another one than with a space"
+            )
+        });
+    }
+    if let Some((one, other)) = lookalikes::keys(history) {
+        warn(&mut history.warnings, kind, 0, || {
+            format!(
+                "the keys {one:?} and {other:?} differ only in how they are written; they are taken for two"
+            )
+        });
+    }
+    // This warning is always shown, instead of being counted with others of its kind. A misspelt
+    // process splits a session in two, which can turn a violation into a pass.
+    if let Some((one, other)) = lookalikes::processes(history) {
+        let message = format!(
+            "the processes {one:?} and {other:?} differ only in how they are written; they are taken for two"
+        );
+        history.warnings.push(Warning { kind, line: 0, message, count: 1 });
+    }
+}
+
+/// Warns of two operations of one process that overlap. A process makes one call at a time, so one
+/// of the times is wrong.
+fn warn_of_overlaps(history: &mut History) {
+    let mut last_of_process: Vec<Option<&Operation>> = vec![None; history.processes.len()];
+    for operation in &history.operations {
+        let last = &mut last_of_process[operation.process.0 as usize];
+        let Some(earlier) = last.replace(operation) else { continue };
+        // A process may give up on a call and continue, so an unknown outcome overlaps nothing.
+        let overlaps = earlier.completed > operation.invoked && earlier.completed != NEVER;
+        if overlaps && !are_one_call(earlier, operation) {
             let name = history.processes.get(operation.process.0);
             warn(&mut history.warnings, WarningKind::OverlappingProcess, operation.line, || {
                 format!(
@@ -301,11 +316,10 @@ fn find_overlaps(history: &mut History) {
                 )
             });
         }
-        *slot = Some(i as u32);
     }
 }
 
-/// Whether two operations are parts of one call, as those of a drain are.
+/// Whether two operations are takes of the same drain (see [`Builder::complete_each`]).
 pub(crate) fn are_one_call(one: &Operation, other: &Operation) -> bool {
     one.process == other.process
         && one.call == Call::Dequeue
@@ -314,47 +328,52 @@ pub(crate) fn are_one_call(one: &Operation, other: &Operation) -> bool {
             == (other.invoked, other.completed, other.line, other.id)
 }
 
-fn find_duplicate_ids(history: &mut History) {
+/// Warns of IDs that occur twice. Explanations name operations by ID, and would be ambiguous.
+fn warn_of_duplicate_ids(history: &mut History) {
     let hasher = foldhash::fast::FixedState::default();
     let operations = &history.operations;
-    let mut seen: HashTable<u32> = HashTable::with_capacity(operations.len());
-    for (i, operation) in operations.iter().enumerate() {
+    let id_at = |position: u32| operations[position as usize].id;
+    // The position of the first operation with each ID. The IDs are not copied, to save memory.
+    let mut firsts: HashTable<u32> = HashTable::with_capacity(operations.len());
+    for (position, operation) in operations.iter().enumerate() {
         let hash = hasher.hash_one(operation.id);
-        if let Some(&other) = seen.find(hash, |&j| operations[j as usize].id == operation.id) {
-            if are_one_call(&operations[other as usize], operation) {
-                continue;
-            }
+        let Some(&first) = firsts.find(hash, |&known| id_at(known) == operation.id) else {
+            firsts.insert_unique(hash, position as u32, |&known| hasher.hash_one(id_at(known)));
+            continue;
+        };
+        if !are_one_call(&operations[first as usize], operation) {
             warn(&mut history.warnings, WarningKind::DuplicateId, operation.line, || {
                 format!("id {} occurs twice; operations are identified by position", operation.id)
             });
-        } else {
-            seen.insert_unique(hash, i as u32, |&j| hasher.hash_one(operations[j as usize].id));
         }
     }
 }
 
-/// One value written twice to one key, or equal to the initial one: then a read does not say which
-/// write it saw.
-fn find_repeated_values(history: &mut History) {
+/// Warns of a value that is written twice to one key, or that equals the initial value. A read of
+/// it does not say which write it saw, and the fast algorithms need to know that.
+fn warn_of_repeated_values(history: &mut History) {
     let hasher = foldhash::fast::FixedState::default();
-    let operations = &history.operations;
-    let mut seen: HashTable<(u32, u32)> = HashTable::new();
-    for operation in operations {
+    let mut written: HashTable<(Key, Value)> = HashTable::new();
+    for operation in &history.operations {
         let Some(value) = operation.value_written() else { continue };
+        // Every delete writes nil, so the test's author cannot make those values unique.
         if matches!(operation.call, Call::Delete) {
             continue;
         }
-        let pair = (operation.key.0, value.0);
-        let hash = hasher.hash_one(pair);
-        if value == history.initial || seen.find(hash, |known| *known == pair).is_some() {
-            let (key, value) = (history.keys.get(operation.key.0), history.values.get(value.0));
+        let write = (operation.key, value);
+        let hash = hasher.hash_one(write);
+        let is_repeated =
+            value == history.initial || written.find(hash, |known| *known == write).is_some();
+        if is_repeated {
+            let key = history.keys.get(operation.key.0);
+            let value = history.values.get(value.0);
             warn(&mut history.warnings, WarningKind::ValueNotUnique, operation.line, || {
                 format!(
                     "{value} is written to {key} more than once, so a read of it does not say which write it saw"
                 )
             });
         } else {
-            seen.insert_unique(hash, pair, |known| hasher.hash_one(known));
+            written.insert_unique(hash, write, |known| hasher.hash_one(known));
         }
     }
 }

@@ -1,27 +1,36 @@
-//! Why a history without a violation may still not show that a requirement is met.
+//! Finds reasons why a history without a violation may still not show that a store is correct.
+//!
+//! A store that refuses every read cannot return a wrong value, so its history passes every check.
+//! To report that as a success would hide a broken store or a broken test. The functions here never
+//! find a violation: they give a warning, or a reason to turn "holds" into "unknown".
 
 use crate::history::{
     Access, AccessKind, Call, History, Operation, Outcome, Reply, Warning, WarningKind,
 };
 
-/// From this many attempts on, it is no accident that none of them succeeded.
+/// From this many attempts on, it is taken to be no accident that none of them succeeded. A smaller
+/// number would cast doubt on short examples that have a failed operation or two.
 const CONCLUSIVE_ATTEMPTS: usize = 4;
 
-/// A history gets a warning if at most one of this many operations succeeded.
+/// A history gets a warning if at most one of this many operations succeeded. Tests with faults
+/// always have some failures, so only an extreme share deserves a warning.
 const ATTEMPTS_PER_SUCCESS: usize = 10;
 
 fn is_read(access: &Access) -> bool {
     matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_))
 }
 
+/// Whether an operation counts as an attempt to observe the store.
 fn has_read(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => accesses.iter().any(is_read),
+        // An answered comparison reveals something about the value.
         Call::Cas { .. } => operation.is_ok(),
         call => matches!(call, Call::Read | Call::Dequeue),
     }
 }
 
+/// Whether an operation counts as an attempt to put data into the store.
 fn has_write(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => !accesses.iter().all(is_read),
@@ -31,57 +40,87 @@ fn has_write(operation: &Operation) -> bool {
 
 /// A warning if nearly all operations, reads or writes have failed or timed out.
 pub(crate) fn few_successes(history: &History) -> Option<Warning> {
-    let describe = |what: &str, belongs: fn(&Operation) -> bool| {
-        let operations = history.operations.iter().filter(|operation| belongs(operation));
-        let all = operations.clone().count();
-        let succeeded = operations.filter(|operation| operation.is_ok()).count();
-        // Without any success, the verdict itself says so.
-        if succeeded == 0 || succeeded * ATTEMPTS_PER_SUCCESS > all {
-            return None;
-        }
-        Some(format!(
-            "nearly all {what} failed or timed out: only {succeeded} of {all} succeeded, so the history shows little"
-        ))
-    };
-    let message = describe("operations", |_| true)
-        .or_else(|| describe("writes", has_write))
-        .or_else(|| describe("reads", has_read))?;
+    let message = few_successes_among(history, "operations", |_| true)
+        .or_else(|| few_successes_among(history, "writes", has_write))
+        .or_else(|| few_successes_among(history, "reads", has_read))?;
     Some(Warning { kind: WarningKind::Assumption, line: 0, message, count: 1 })
 }
 
-/// A store that refuses all reads, or all writes, has a consistent history whatever it does.
-pub(crate) fn one_sided(history: &History) -> Option<String> {
-    let reads = history.operations.iter().filter(|operation| has_read(operation));
-    let writes = history.operations.iter().filter(|operation| has_write(operation));
-    let conclusive = |count: usize, what: &str| {
-        (count >= CONCLUSIVE_ATTEMPTS).then(|| format!("none of the {count} {what} succeeded"))
-    };
-    if !reads.clone().any(Operation::is_ok) {
-        return conclusive(reads.count(), "reads");
+/// The warning's message for one group of operations, if nearly all of that group were in vain.
+fn few_successes_among(
+    history: &History,
+    group: &str,
+    is_in_group: fn(&Operation) -> bool,
+) -> Option<String> {
+    let mut attempts = 0;
+    let mut succeeded = 0;
+    for operation in &history.operations {
+        if is_in_group(operation) {
+            attempts += 1;
+            succeeded += usize::from(operation.is_ok());
+        }
     }
-    let all_failed = writes.clone().all(|write| write.outcome == Outcome::Failed);
-    all_failed.then(|| conclusive(writes.count(), "writes"))?
+    // Without any success, the verdict itself says so.
+    if succeeded == 0 || succeeded * ATTEMPTS_PER_SUCCESS > attempts {
+        return None;
+    }
+    Some(format!(
+        "nearly all {group} failed or timed out: only {succeeded} of {attempts} succeeded, so the history shows little"
+    ))
 }
 
-/// A warning about the transactions whose reply has other steps than their call.
+/// A sentence if the store refused all reads, or all writes. Its history is then consistent
+/// whatever it does.
+pub(crate) fn one_sided(history: &History) -> Option<String> {
+    let reads = history.operations.iter().filter(|operation| has_read(operation));
+    if !reads.clone().any(Operation::is_ok) {
+        return none_succeeded(reads.count(), "reads");
+    }
+    // Unlike a read, a write that timed out may have taken effect, so it is not a refusal.
+    let writes = history.operations.iter().filter(|operation| has_write(operation));
+    if writes.clone().all(|write| write.outcome == Outcome::Failed) {
+        return none_succeeded(writes.count(), "writes");
+    }
+    None
+}
+
+/// Says that all attempts of a group were in vain, unless they are too few to conclude anything.
+fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
+    if attempts < CONCLUSIVE_ATTEMPTS {
+        return None;
+    }
+    Some(format!("none of the {attempts} {group} succeeded"))
+}
+
+/// A warning about the transactions whose reply has other steps than their call. The checkers read
+/// only the reply, so they would not notice that the store dropped a write from it.
 pub(crate) fn mismatched_replies(history: &History) -> Option<Warning> {
-    let matches = |(asked, answered): (&Access, &Access)| {
-        asked.key == answered.key
-            && (asked.kind == answered.kind || is_read(asked) && is_read(answered))
-    };
-    let mut mismatched =
-        history.operations.iter().filter(|operation| match (&operation.call, operation.reply()) {
-            // A call without steps leaves them to its reply, as a read of all keys does.
-            (Call::Txn(asked), Some(Reply::Txn(answered))) if !asked.is_empty() => {
-                asked.len() != answered.len() || !asked.iter().zip(answered).all(matches)
-            }
-            _ => false,
-        });
+    let mut mismatched = history.operations.iter().filter(|operation| is_mismatched(operation));
+    let first = mismatched.next()?;
     Some(Warning {
         kind: WarningKind::Ignored,
-        line: mismatched.next()?.line,
+        line: first.line,
         message: "a transaction's reply has other steps than its call; only the reply was judged"
             .into(),
-        count: (1 + mismatched.count()) as _,
+        count: 1 + mismatched.count() as u64,
     })
+}
+
+fn is_mismatched(operation: &Operation) -> bool {
+    let (Call::Txn(asked), Some(Reply::Txn(answered))) = (&operation.call, operation.reply())
+    else {
+        return false;
+    };
+    // A call without steps leaves them to its reply, as a read of all keys does.
+    if asked.is_empty() {
+        return false;
+    }
+    asked.len() != answered.len()
+        || asked.iter().zip(answered).any(|(asked, answered)| !is_same_step(asked, answered))
+}
+
+/// Whether two accesses are equal apart from the result of a read, which only the reply has.
+fn is_same_step(asked: &Access, answered: &Access) -> bool {
+    let are_both_reads = is_read(asked) && is_read(answered);
+    asked.key == answered.key && (are_both_reads || asked.kind == answered.kind)
 }

@@ -1,7 +1,12 @@
 //! The requests, replies and watch events of etcd's store, in a compact form for millions of
 //! operations.
 //!
-//! Keys and values are the history's interned numbers; a range is `[key, end)` as in etcd's API,
+//! etcd numbers its changes. The *revision* is one counter for the whole store, which grows by one
+//! with each request that changes a key. A key's *version* counts its writes since it was created.
+//! A key may be attached to a *lease*, and is deleted when that lease expires or is revoked. A
+//! *watch* streams the changes of a range of keys to a client.
+//!
+//! Keys and values are the history's interned numbers. A range is `[key, end)` as in etcd's API,
 //! with [`RangeEnd`] for its three forms. Only fields that the model can check are kept: no cluster
 //! IDs, no terms, no Raft indexes. Source: etcd's `rpc.proto` and `kv.proto` (v3), and the
 //! operations that its robustness suite records.
@@ -17,28 +22,28 @@ pub enum Request {
     Put(Put),
     /// Remove keys.
     Delete(DeleteRange),
-    /// If all compares hold do `then`, else do `otherwise`; all at one revision.
+    /// Run one of two lists of operations, atomically and at one revision.
     Txn(Txn),
     /// Grant a lease. The ID is the client's, or the one in the server's reply.
     LeaseGrant {
-        /// The lease.
+        /// The ID of the new lease.
         id: i64,
-        /// Seconds to live; 0 where not recorded.
+        /// The time to live in seconds; 0 if it was not recorded.
         ttl: i64,
     },
     /// Revoke a lease: deletes its keys at one revision.
     LeaseRevoke {
-        /// The lease.
+        /// The ID of the lease to revoke.
         id: i64,
     },
-    /// Keep a lease alive; does not touch the revision.
+    /// Restart a lease's time to live. It does not change the revision.
     LeaseKeepAlive {
-        /// The lease.
+        /// The ID of the lease to renew.
         id: i64,
     },
-    /// Forget revisions up to this one; reads below it are refused.
+    /// Discard old versions of keys. Reads at an earlier revision are refused afterwards.
     Compact {
-        /// The revision.
+        /// The oldest revision that can still be read.
         revision: i64,
     },
     /// A request that neither reads keys nor changes anything (defragment, status): only its
@@ -49,96 +54,97 @@ pub enum Request {
 /// Where a range ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum RangeEnd {
-    /// One key.
+    /// The range is its first key alone.
     Single,
-    /// Up to this key, exclusive. Compared as text.
+    /// The range ends before this key. Keys are compared by their names, not by their numbers.
     Until(Key),
-    /// Everything from the key on.
+    /// The range has every key from its first key on.
     Open,
 }
 
 /// A read of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Range {
-    /// First key.
+    /// The first key of the range, which need not exist.
     pub key: Key,
-    /// Where it ends.
+    /// The end of the range, or [`RangeEnd::Single`] to read one key.
     pub end: RangeEnd,
-    /// The revision to read at; 0 is now.
+    /// The revision to read at; 0 for the current one.
     pub revision: i64,
-    /// At most so many pairs; 0 is all.
+    /// The largest number of pairs to return; 0 for no limit.
     pub limit: i64,
-    /// Answered from the member's own state, perhaps an old one.
+    /// Whether the member may answer from its local state, which can be stale.
     pub serializable: bool,
 }
 
 /// A write of a key.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Put {
-    /// The key.
+    /// The key to create or overwrite.
     pub key: Key,
-    /// The value.
+    /// The key's new value.
     pub value: Value,
-    /// The attached lease; 0 is none.
+    /// The ID of the lease to attach the key to; 0 for none.
     pub lease: i64,
 }
 
 /// A removal of keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct DeleteRange {
-    /// First key.
+    /// The first key of the range, which need not exist.
     pub key: Key,
-    /// Where it ends.
+    /// The end of the range, or [`RangeEnd::Single`] to delete one key.
     pub end: RangeEnd,
 }
 
-/// A transaction.
+/// A transaction: an atomic if-then-else.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Txn {
-    /// What must hold.
+    /// The conditions, which must all be true to choose `then`.
     pub compares: Box<[Compare]>,
-    /// What is done if so.
+    /// The operations to run if every comparison is true.
     pub then: Box<[TxnOp]>,
-    /// What is done if not.
+    /// The operations to run if some comparison is false.
     pub otherwise: Box<[TxnOp]>,
 }
 
 /// One comparison of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Compare {
-    /// The key.
+    /// The key whose current state is compared.
     pub key: Key,
-    /// What of it, and against what.
+    /// The field to compare, and the operand to compare it with.
     pub target: CompareTarget,
-    /// How.
+    /// The comparison operator.
     pub result: CompareResult,
 }
 
-/// What is compared: of a key that is absent all numbers are 0, and a value comparison is false.
+/// The field of a key that is compared, with the operand. If the key is absent, its numbers are 0
+/// and any comparison of its value is false.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CompareTarget {
-    /// How often it was written since it was created.
+    /// The number of writes since the key was created.
     Version(i64),
-    /// The revision that created it.
+    /// The revision that created the key.
     Create(i64),
-    /// The revision that last wrote it.
+    /// The revision that last wrote the key.
     Mod(i64),
-    /// Its value.
+    /// The key's value.
     Value(Value),
-    /// Its lease.
+    /// The ID of the key's lease; 0 for none.
     Lease(i64),
 }
 
-/// How it is compared.
+/// A comparison operator, with the key's field on the left and the operand on the right.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum CompareResult {
-    /// Equal.
+    /// The field equals the operand.
     Equal,
-    /// Not equal.
+    /// The field differs from the operand.
     NotEqual,
-    /// The store's is greater.
+    /// The field is greater than the operand.
     Greater,
-    /// The store's is less.
+    /// The field is less than the operand.
     Less,
 }
 
@@ -153,41 +159,42 @@ pub enum TxnOp {
     Delete(DeleteRange),
 }
 
-/// A key-value pair as the store answers it. Numbers that were not recorded are -1.
+/// A key with its value and metadata, as a reply or an event reports it. It is also called a pair.
+/// Each of its numbers may be [`UNRECORDED`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct KeyValue {
-    /// The key.
+    /// The key that was found.
     pub key: Key,
-    /// The value.
+    /// The value that was written at revision `modified`.
     pub value: Value,
-    /// The revision that created it, or -1.
+    /// The revision that created the key.
     pub create: i64,
-    /// The revision that last wrote it, or -1.
+    /// The revision that last wrote the key.
     pub modified: i64,
-    /// How often it was written since, or -1.
+    /// The number of writes since the key was created, including the first.
     pub version: i64,
-    /// Its lease, or -1.
+    /// The ID of the key's lease; 0 for none.
     pub lease: i64,
 }
 
-/// A number that was not recorded.
+/// Stands for a number that the input did not record, and that is therefore not checked.
 pub const UNRECORDED: i64 = -1;
 
-/// A reply.
+/// The store's reply to a [`Request`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Reply {
     /// The store's revision in the reply's header; 0 where not recorded.
     pub revision: i64,
-    /// The rest.
+    /// The part that depends on the kind of request.
     pub body: ReplyBody,
 }
 
 /// The content of a reply without its revision.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum ReplyBody {
-    /// Nothing that can be checked.
+    /// Success without further content, as for a put.
     Nothing,
-    /// A read's answer.
+    /// The result of a read.
     Range(RangeReply),
     /// How many keys were removed.
     Deleted(i64),
@@ -206,7 +213,7 @@ pub enum ReplyBody {
     LeaseRefused,
 }
 
-/// The answer of a read.
+/// The keys that a read found.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct RangeReply {
     /// The pairs, in key order.
@@ -218,22 +225,22 @@ pub struct RangeReply {
 /// The answer of one operation of a transaction.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum TxnReply {
-    /// A read's.
+    /// The result of a read.
     Range(RangeReply),
-    /// A put's.
+    /// A put succeeded.
     Put,
-    /// A removal's: how many keys; -1 where not recorded.
+    /// The number of keys that a deletion removed, or [`UNRECORDED`].
     Deleted(i64),
 }
 
 /// One recorded watch stream of one client: the request, then the responses in order.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchStream {
-    /// The client, as in the operations where it is known.
+    /// The number of the client that opened the watch, for messages.
     pub client: i64,
-    /// First key.
+    /// The first key of the watched range.
     pub key: Key,
-    /// Where the range ends.
+    /// The end of the watched range.
     pub end: RangeEnd,
     /// The revision to start at; 0 is "from now on".
     pub revision: i64,
@@ -241,7 +248,7 @@ pub struct WatchStream {
     pub progress: Progress,
     /// Whether events carry the pair before the change.
     pub previous: Previous,
-    /// The responses.
+    /// The responses, in the order of their arrival.
     pub responses: Vec<WatchResponse>,
     /// The line of the input, from 1.
     pub line: u32,
@@ -250,18 +257,18 @@ pub struct WatchStream {
 /// Whether a watch asked for progress notifications.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Progress {
-    /// It did.
+    /// The request set `progress_notify`.
     Wanted,
-    /// It did not.
+    /// The request did not set `progress_notify`.
     NotWanted,
 }
 
 /// Whether a watch asked for the pair before each change.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Previous {
-    /// It did.
+    /// The request set `prev_kv`.
     Wanted,
-    /// It did not.
+    /// The request did not set `prev_kv`.
     NotWanted,
 }
 
@@ -272,10 +279,9 @@ pub struct WatchResponse {
     pub events: Vec<WatchEvent>,
     /// The revision in the header; 0 where not recorded.
     pub revision: i64,
-    /// Whether it is a progress notification: no events, but a promise that nothing up to
-    /// `revision` is still to come.
+    /// Whether it carries events or notifies of progress.
     pub kind: ResponseKind,
-    /// When it arrived.
+    /// The time at which the client received it.
     pub time: Time,
     /// An error that ended the stream, or empty.
     pub error: Box<str>,
@@ -284,33 +290,33 @@ pub struct WatchResponse {
 /// What a watch response is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum ResponseKind {
-    /// Events.
+    /// It reports changes of keys.
     Events,
-    /// A progress notification.
+    /// It has no events, but promises that all events up to its revision have been sent.
     Progress,
 }
 
 /// One change that a watch reported.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WatchEvent {
-    /// The key.
+    /// The key that changed.
     pub key: Key,
-    /// What happened.
+    /// The key's new value, or its deletion.
     pub change: Change,
-    /// The revision.
+    /// The revision of the change. The changes of one request share a revision.
     pub revision: i64,
-    /// Whether the key was created by it, where recorded.
+    /// Whether this change created the key; `None` if that was not recorded.
     pub created: Option<bool>,
-    /// The value before, where it was asked for and recorded; `Some(None)`: recorded that there was
-    /// none.
+    /// The key's pair before the change. It is `None` if that was not requested or not recorded,
+    /// and `Some(None)` if the event said that there was none.
     pub previous: Option<Option<KeyValue>>,
 }
 
 /// A put or a deletion.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Change {
-    /// The key now has this value.
+    /// The key was written with this value.
     Put(Value),
-    /// The key is gone.
+    /// The key was deleted, by a request or with its lease.
     Delete,
 }

@@ -5,9 +5,12 @@ use crate::history::{History, Operation};
 use crate::reading;
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
-/// An unknown verdict, if nothing succeeded. Any store passes such a test, even a dead one.
+/// An unknown verdict if no operation succeeded and no watch was recorded; otherwise `None`. Such a
+/// history violates nothing, so even a dead store would pass without this rule.
 pub(crate) fn without_success(history: &History) -> Option<Verdict> {
-    if history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty() {
+    let shows_something =
+        history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty();
+    if shows_something {
         return None;
     }
     let unanswered = reading::unanswered(history);
@@ -17,9 +20,10 @@ pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     Some(Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }))
 }
 
-/// Evidence that consists of some operations and a sentence. It does not claim that they suffice
-/// without the rest of the history: most of these violations are about something that no operation
-/// did.
+/// Evidence from the positions of some operations, in any order, and a sentence.
+///
+/// It is not marked as sufficient. Most of these violations are about something that no operation
+/// did, which only the whole history can show.
 pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String) -> Evidence {
     let mut operations: Vec<u32> = operations.into_iter().collect();
     operations.sort_unstable();
@@ -27,7 +31,7 @@ pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String
     Evidence { operations, reason, ..Evidence::default() }
 }
 
-/// "process 4", for the operation at this position.
-pub(crate) fn who(history: &History, i: u32) -> String {
-    words::who(history, &history.operations[i as usize])
+/// Names the process of the operation at a position, such as "process 4".
+pub(crate) fn who(history: &History, position: u32) -> String {
+    words::who(history, &history.operations[position as usize])
 }

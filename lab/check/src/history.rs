@@ -1,16 +1,22 @@
 //! A history: the clients' requests to a store, with their times and replies.
 //!
 //! "A history is a finite sequence of operation invocation and response events" (Herlihy and Wing,
-//! 1990). Here the two events of an operation are kept together: one [`Operation`] with the process
-//! that called it, the two times and the [`Outcome`]. Keys, values and process names are interned,
-//! so that an operation is a few machine words and a million of them fit in about a hundred
-//! megabytes; the [`History`] owns the tables that turn the small numbers back into text.
+//! 1990). Here the two events of an operation are kept together, in one [`Operation`].
 //!
-//! An operation of unknown outcome may have taken effect at any time after its invocation, or never
-//! (Jepsen's `:info`). A failed one did not happen.
+//! - A *process* is a client that makes one call at a time. Its operations, in the order of their
+//!   invocations, are its *session*.
+//! - A *key* names one object, such as a register or a queue. The [`ModelKind`] says which kind.
+//! - The *position* of an operation is its index in [`History::operations`]. Checkers and evidence
+//!   refer to operations by position, as a `u32`.
+//! - An operation of *unknown outcome* may have taken effect at any time after its invocation, or
+//!   never (Jepsen's `:info`). A *failed* operation certainly had no effect.
+//!
+//! Keys, values and process names are *interned*: each is replaced by a small number, and the
+//! [`History`] owns the tables that turn the numbers back into text. So an operation is a few
+//! machine words, and a million of them fit in about a hundred megabytes.
 //!
 //! Importers build a history through [`Builder`](crate::builder::Builder), which reports anomalies
-//! of the input as [`Warning`]s. Correctness is defined by the models and checkers.
+//! of the input as [`Warning`]s. The models and checkers decide whether a history is correct.
 
 use crate::etcd;
 pub use crate::interned::{Datum, Key, NEVER, Process, Table, Time, Value};
@@ -18,22 +24,21 @@ pub use crate::interned::{Datum, Key, NEVER, Process, Table, Time, Value};
 /// A request. The operation's [`key`](Operation::key) is the object, unless stated otherwise.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Call {
-    /// The whole object: a register's or key's value, a set's members, a list, a counter's number,
-    /// all balances.
+    /// Read the whole object: a register's value, a set's members, a list, a counter's number, or
+    /// all balances of a bank.
     Read,
     /// Replace the value (register write, key-value put).
     Write(Value),
-    /// Replace `expected` by `new`, if `expected` is what is there.
+    /// Compare and set: write `new`, but only if the current value is `expected`.
     Cas {
-        /// The value that must be there.
+        /// The value that the register must have.
         expected: Value,
-        /// The value that takes its place.
+        /// The value to write.
         new: Value,
     },
     /// Remove the key.
     Delete,
-    /// Append text to the text that is there (key-value with append), or an element to a list
-    /// (list-append).
+    /// Append text to a key's text (the key-value model), or an element to a list (list-append).
     Append(Value),
     /// Put an element into a set.
     Add(Value),
@@ -43,19 +48,20 @@ pub enum Call {
     Increment(i64),
     /// Put an element at the end of a queue.
     Enqueue(Value),
-    /// Take the element at the head of a queue; answered with it, or with nil when the queue was
-    /// empty.
+    /// Take the next element out of a queue or a stack. The reply is the element, or nil if there
+    /// was none.
     Dequeue,
-    /// Take the mutex; answered with [`Reply::Number`], the fencing token, where the lock gives
-    /// one.
+    /// Lock the mutex. If the lock issues fencing tokens, the reply is a [`Reply::Number`] with the
+    /// token.
     Acquire,
-    /// Give the mutex back.
+    /// Unlock the mutex.
     Release,
     /// Move money between two accounts (bank).
     Transfer(Box<Transfer>),
-    /// Several accesses that take effect at once, in order; the operation's own key means nothing.
+    /// A transaction: several accesses that take effect atomically, in order. Each access names its
+    /// key, and the operation's key is ignored.
     Txn(Box<[Access]>),
-    /// A request to etcd's revisioned store; the operation's own key means nothing.
+    /// A request to etcd's store. The request names its keys, and the operation's key is ignored.
     Etcd(Box<etcd::Request>),
 }
 
@@ -66,49 +72,50 @@ pub struct Transfer {
     pub from: Key,
     /// The account that is paid.
     pub to: Key,
-    /// How much.
+    /// The amount that is subtracted from one balance and added to the other.
     pub amount: i64,
 }
 
 /// One access of a transaction over many keys.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Access {
-    /// The object.
+    /// The register or list that is accessed.
     pub key: Key,
-    /// What is done to it.
+    /// The read or write, with its value.
     pub kind: AccessKind,
 }
 
 /// What one access of a transaction does.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum AccessKind {
-    /// Read a register; `None` where the answer is not known.
+    /// Read a register. The value is `None` if the result is unknown, as it is in a call.
     Read(Option<Value>),
     /// Write a register.
     Write(Value),
     /// Append an element to a list.
     Append(Value),
-    /// Read a list; `None` where the answer is not known.
+    /// Read a list. The elements are `None` if the result is unknown, as it is in a call.
     ReadList(Option<Box<[Value]>>),
 }
 
-/// A reply.
+/// The result of an operation that completed. The [`Call`] and the model determine the variant.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Reply {
     /// Success, without a value.
     Done,
-    /// A value. For a read: what was read.
+    /// The value that a read returned, or the element that a dequeue took.
     Value(Value),
-    /// Whether it took effect (`Flag(false)` for a cas: the comparison failed, which is also
-    /// knowledge about the state).
+    /// Whether a conditional call took effect. A compare-and-set with `Flag(false)` differs from
+    /// [`Outcome::Failed`]: it proves that the register did not have the expected value.
     Flag(bool),
-    /// A number: a counter's, a fencing token.
+    /// A counter's value, a fencing token, or the version that a write created.
     Number(i64),
-    /// The members of a set or list, or what a drain took.
+    /// The members of a set, the elements of a list, or the elements that a drain took. For a
+    /// versioned register: the version and the value.
     Values(Box<[Value]>),
     /// All balances of a bank.
     Balances(Box<[(Key, i64)]>),
-    /// The accesses of a [`Call::Txn`] again, reads filled in.
+    /// The accesses of a [`Call::Txn`], with the results of its reads filled in.
     Txn(Box<[Access]>),
     /// The answer to a [`Call::Etcd`].
     Etcd(Box<etcd::Reply>),
@@ -129,19 +136,21 @@ pub enum Outcome {
 /// One operation of one process.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Operation {
-    /// Who called.
+    /// The client that made the call.
     pub process: Process,
-    /// The object.
+    /// The object that the call is about. It is ignored for calls that name their own keys.
     pub key: Key,
-    /// What was asked.
+    /// The request, with its arguments.
     pub call: Call,
-    /// How it ended.
+    /// Whether the call took effect, and its reply if so.
     pub outcome: Outcome,
-    /// When it was called.
+    /// The time at which the client sent the request.
     pub invoked: Time,
-    /// When the answer came; [`NEVER`] exactly when the outcome is unknown.
+    /// The time at which the client got the reply. It is [`NEVER`] exactly if the outcome is
+    /// unknown.
     pub completed: Time,
-    /// The input's own number for it, or its position among the operations of the input.
+    /// The number by which messages name the operation: its ID in the input, or else its index
+    /// among the input's operations. It need not equal the position in the history.
     pub id: u64,
     /// The line of the input that invoked it, from 1; 0 when the input has no lines.
     pub line: u32,
@@ -153,12 +162,12 @@ impl Operation {
         matches!(self.outcome, Outcome::Ok(_))
     }
 
-    /// Whether the outcome is unknown.
+    /// Whether the operation got no definite answer, so that it may take effect at any later time.
     pub fn is_unknown(&self) -> bool {
         matches!(self.outcome, Outcome::Unknown)
     }
 
-    /// The answer, if there was one.
+    /// The reply; `None` if the operation failed or its outcome is unknown.
     pub fn reply(&self) -> Option<&Reply> {
         match &self.outcome {
             Outcome::Ok(reply) => Some(reply),
@@ -166,7 +175,7 @@ impl Operation {
         }
     }
 
-    /// The value that a completed read returned, if this is one and it says.
+    /// The value that a successful read of a register returned; `None` for any other operation.
     pub fn value_read(&self) -> Option<Value> {
         match (&self.call, &self.outcome) {
             (Call::Read, Outcome::Ok(Reply::Value(value))) => Some(*value),
@@ -174,7 +183,8 @@ impl Operation {
         }
     }
 
-    /// The value that this operation writes, wherever it took effect or may have.
+    /// The value that this operation wrote to a register, or may have written if its outcome is
+    /// unknown. A delete writes nil.
     pub fn value_written(&self) -> Option<Value> {
         match (&self.call, &self.outcome) {
             (_, Outcome::Failed) | (Call::Cas { .. }, Outcome::Ok(Reply::Flag(false))) => None,
@@ -198,12 +208,13 @@ pub enum Clock {
     /// One clock for all processes: an operation that completed before another was invoked precedes
     /// it.
     Shared,
-    /// Only the order inside each process is known (dbcop, the POPL'17 examples); real-time order
-    /// must not be used.
+    /// Only the order inside each process is known, as in dbcop's files and in textbook examples.
+    /// The times of different processes must not be compared.
     PerProcess,
 }
 
-/// The sequential specification of the operations.
+/// The kind of object that a history is about. It selects the *model*: the rules for what each call
+/// returns if calls run one at a time.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum ModelKind {
     /// One register for each key: read, write, cas, delete.
@@ -245,12 +256,14 @@ crate::names::named! {
         TxnRegister = "txn-register", Bank = "bank",
 }
 
-/// Whether histories of this model are transactions, which have a ladder of their own.
+/// Whether the operations of this model are transactions. They are judged by isolation levels
+/// instead of the levels of single operations.
 pub fn is_transactional(model: ModelKind) -> bool {
     matches!(model, ModelKind::ListAppend | ModelKind::TxnRegister | ModelKind::Bank)
 }
 
-/// Whether the model's objects can be judged key by key.
+/// Whether each operation touches only one key. Linearizability can then be judged key by key
+/// (locality: Herlihy and Wing 1990, theorem 1).
 pub fn is_local(model: ModelKind) -> bool {
     match model {
         ModelKind::Register
@@ -270,13 +283,13 @@ pub fn is_local(model: ModelKind) -> bool {
 /// An anomaly of the input that affects how the verdict is to be read.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Warning {
-    /// The kind, for counting and for machines.
+    /// The category under which repetitions are counted.
     pub kind: WarningKind,
     /// The line of the input it was first seen at, from 1; 0 when the input has no lines.
     pub line: u32,
-    /// One sentence.
+    /// A sentence about the first occurrence.
     pub message: String,
-    /// How often this kind occurred in all; later ones are counted, not listed.
+    /// The number of occurrences, including the first.
     pub count: u64,
 }
 
@@ -298,7 +311,7 @@ pub enum WarningKind {
 }
 
 impl WarningKind {
-    /// A name for machines.
+    /// The warning's `kind` in JSON output.
     pub fn name(self) -> &'static str {
         match self {
             WarningKind::ValueNotUnique => "value-not-unique",
@@ -311,30 +324,30 @@ impl WarningKind {
     }
 }
 
-/// A history.
+/// The operations of one run, with the tables that give their numbers a meaning.
 ///
-/// Invariants: `operations` are sorted by `invoked`, ties in input order, so the operations of one
-/// process appear in its session order; `completed >= invoked`; `completed == NEVER` exactly for
-/// unknown outcomes; every interned number is in its table.
+/// Invariants: `operations` are sorted by `invoked`, with ties in input order, so the operations of
+/// one process appear in its session order. No operation completes before its invocation, and
+/// `completed` is [`NEVER`] exactly for unknown outcomes. Every interned number is in its table.
 #[derive(Clone, Debug)]
 pub struct History {
-    /// What to call it: the file's name, or the name or id inside the file.
+    /// The name for reports: the file's name, or a name or ID inside the file.
     pub name: String,
     /// The format it was read from, for messages.
     pub format: &'static str,
-    /// The operations, sorted as said above. An operation is named by its position here (`u32`).
+    /// The operations, sorted by invocation. An index into them is called a position.
     pub operations: Vec<Operation>,
-    /// What the times mean.
+    /// Whether the times of different processes can be compared.
     pub clock: Clock,
-    /// The sequential specification.
+    /// The kind of object that each key names.
     pub model: ModelKind,
     /// The value of every register and key before anything happened.
     pub initial: Value,
-    /// The names of keys.
+    /// The name of each [`Key`].
     pub keys: Table,
-    /// The values.
+    /// The content of each [`Value`]. The first entry is always nil.
     pub values: Table,
-    /// The names of processes.
+    /// The name of each [`Process`].
     pub processes: Table,
     /// Anomalies of the input.
     pub warnings: Vec<Warning>,
@@ -343,9 +356,10 @@ pub struct History {
 }
 
 impl History {
-    /// The accesses of a transaction, with what its reads returned if it was answered.
-    pub(crate) fn accesses(&self, i: u32) -> &[Access] {
-        let operation = &self.operations[i as usize];
+    /// The accesses of the transaction at a position. If it was answered, they include the results
+    /// of its reads. Other operations have no accesses.
+    pub(crate) fn accesses(&self, position: u32) -> &[Access] {
+        let operation = &self.operations[position as usize];
         match (&operation.call, &operation.outcome) {
             (_, Outcome::Ok(Reply::Txn(accesses))) => accesses,
             (Call::Txn(accesses), _) => accesses,
@@ -358,7 +372,7 @@ impl History {
         self.format == "textbook"
     }
 
-    /// A history without operations.
+    /// A history without operations, with a shared clock and nil as the initial value.
     pub fn empty(name: impl Into<String>, format: &'static str, model: ModelKind) -> History {
         let mut values = Table::default();
         let nil = values.intern(Datum::Nil);
@@ -378,26 +392,25 @@ impl History {
         }
     }
 
-    /// The name of a key.
+    /// The name that the input gave to an interned key.
     pub fn key(&self, key: Key) -> &Datum {
         self.keys.get(key.0)
     }
 
-    /// What a value is.
+    /// The content of an interned value.
     pub fn value(&self, value: Value) -> &Datum {
         self.values.get(value.0)
     }
 
-    /// The name of a process.
+    /// The name that the input gave to an interned process.
     pub fn process(&self, process: Process) -> &Datum {
         self.processes.get(process.0)
     }
 
-    /// The same history (tables, name, model) with only the given operations, which must be in
-    /// ascending order.
+    /// A copy with only the operations at the positions `keep`, which must be ascending. It has the
+    /// same tables and model, but no warnings and no watch streams.
     ///
-    /// Positions in the new history are positions in `keep`: evidence found there is translated
-    /// back with `keep[i]`.
+    /// Position `i` of the copy is position `keep[i]` of this history.
     pub fn restricted(&self, keep: &[u32]) -> History {
         History {
             name: self.name.clone(),
@@ -414,8 +427,8 @@ impl History {
         }
     }
 
-    /// The positions of each key's operations, in key order. Meaningless for models whose calls
-    /// span keys.
+    /// The positions of each key's operations, ascending and indexed by the key's number. It is
+    /// meaningless for models whose calls span keys.
     pub fn by_key(&self) -> Vec<Vec<u32>> {
         let mut parts = vec![Vec::new(); self.keys.len()];
         for (i, operation) in self.operations.iter().enumerate() {
@@ -424,7 +437,8 @@ impl History {
         parts
     }
 
-    /// The positions of each process's operations, in session order.
+    /// The positions of each process's operations, in session order and indexed by the process's
+    /// number.
     pub fn by_process(&self) -> Vec<Vec<u32>> {
         let mut parts = vec![Vec::new(); self.processes.len()];
         for (i, operation) in self.operations.iter().enumerate() {

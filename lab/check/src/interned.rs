@@ -1,5 +1,8 @@
-//! Times, and the numbers that stand for keys, values and processes, with the tables that turn them
-//! back into text.
+//! Times, and the interned numbers that stand for keys, values and processes.
+//!
+//! To *intern* a datum is to give it a number in a [`Table`], so that equal data have equal
+//! numbers. The checkers then compare and hash numbers instead of text, and use them as indexes
+//! into vectors.
 
 use std::fmt;
 use std::hash::BuildHasher;
@@ -48,7 +51,7 @@ pub enum Datum {
 }
 
 impl Datum {
-    /// Text from anything that reads as text.
+    /// A [`Datum::Text`] from a `&str` or a `String`.
     pub fn text(text: impl Into<Box<str>>) -> Datum {
         Datum::Text(text.into())
     }
@@ -74,46 +77,57 @@ pub struct Table {
 
 #[derive(Clone, Default)]
 struct Inner {
+    /// Each datum, at the index of its ID.
     data: Vec<Datum>,
+    /// The IDs of all data, hashed by the datum.
     index: HashTable<u32>,
-    /// Whole numbers that are small for the table's length, as most values of large histories are:
-    /// number + 1, or 0. What is not here may still be in the index.
-    whole: Vec<u32>,
+    /// A shortcut that saves hashing for small integers, as most values of large histories are.
+    /// Slot `n` holds the ID of `Datum::Int(n)` plus one. A slot with 0 says nothing: the integer
+    /// may have been too large for the shortcut when it was interned.
+    small_integers: Vec<u32>,
     hasher: foldhash::fast::FixedState,
 }
 
 impl Table {
-    /// The number of `datum`, given out now if it is new.
+    /// The ID of `datum`. A new datum gets the next unused ID.
     pub fn intern(&mut self, datum: Datum) -> u32 {
-        if let Some(found) = self.find(&datum) {
-            return found;
+        if let Some(id) = self.find(&datum) {
+            return id;
         }
         let inner = Arc::make_mut(&mut self.inner);
         let id = u32::try_from(inner.data.len())
             .expect("fewer than 2^32 distinct data: inputs are bounded below that");
         let hash = inner.hasher.hash_one(&datum);
-        if let Some(at) = small(&datum).filter(|at| *at < 4 * (inner.data.len() + 64)) {
-            if at >= inner.whole.len() {
-                inner.whole.resize(at + 1, 0);
+        // The shortcut grows only in proportion to the table, or one large integer would allocate
+        // gigabytes. The two constants trade its memory against how sparse the integers may be.
+        let slots_allowed = 4 * (inner.data.len() + 64);
+        if let Some(slot) = integer_slot(&datum)
+            && slot < slots_allowed
+        {
+            if slot >= inner.small_integers.len() {
+                inner.small_integers.resize(slot + 1, 0);
             }
-            inner.whole[at] = id + 1;
+            inner.small_integers[slot] = id + 1;
         }
         inner.data.push(datum);
-        let (data, hasher) = (&inner.data, &inner.hasher);
-        inner.index.insert_unique(hash, id, |&i| hasher.hash_one(&data[i as usize]));
+        let rehash = |&id: &u32| inner.hasher.hash_one(&inner.data[id as usize]);
+        inner.index.insert_unique(hash, id, rehash);
         id
     }
 
-    /// The number of `datum` if it has one.
+    /// The ID of `datum`; `None` if it was never interned.
     pub fn find(&self, datum: &Datum) -> Option<u32> {
-        let Inner { data, index, whole, hasher } = &*self.inner;
-        if let Some(known) = small(datum).and_then(|at| whole.get(at)).filter(|known| **known > 0) {
-            return Some(known - 1);
+        let Inner { data, index, small_integers, hasher } = &*self.inner;
+        if let Some(slot) = integer_slot(datum)
+            && let Some(&id_plus_one) = small_integers.get(slot)
+            && id_plus_one > 0
+        {
+            return Some(id_plus_one - 1);
         }
-        index.find(hasher.hash_one(datum), |&i| &data[i as usize] == datum).copied()
+        index.find(hasher.hash_one(datum), |&id| &data[id as usize] == datum).copied()
     }
 
-    /// The datum of a number that this table gave out.
+    /// The datum with this ID. Panics unless the ID is from this table.
     pub fn get(&self, id: u32) -> &Datum {
         &self.inner.data[id as usize]
     }
@@ -129,8 +143,8 @@ impl Table {
     }
 }
 
-/// A whole number as an index.
-fn small(datum: &Datum) -> Option<usize> {
+/// The slot that a datum would have in `small_integers`; `None` unless it is an integer from 0 up.
+fn integer_slot(datum: &Datum) -> Option<usize> {
     match datum {
         Datum::Int(int) => usize::try_from(*int).ok(),
         _ => None,
@@ -139,6 +153,7 @@ fn small(datum: &Datum) -> Option<usize> {
 
 impl fmt::Debug for Table {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        // Show only the beginning, because a table may have millions of entries.
         f.debug_list().entries(self.inner.data.iter().take(64)).finish()
     }
 }

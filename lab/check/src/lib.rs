@@ -1,30 +1,49 @@
 //! `synod-check` finds the strongest consistency level of a history, and explains why the next one
 //! fails.
 //!
-//! Give it a history in any of the formats of [`formats`], or build one with [`builder`], and
-//! [`ladder::check`] answers with a verdict on each [`Level`](verdict::Level): it holds, it is
-//! violated (with the few operations that show it), or it is unknown (with the budget that ran
-//! out).
+//! A *history* records what the clients of a store asked, what they were answered, and when. A
+//! *level*, such as linearizability, says which histories a store may produce. The *verdict* on a
+//! level is one of three: it holds; it is violated, with the few operations that show it; or it is
+//! unknown, with the reason. The checker never guesses.
 //!
-//! The modules:
-//! - [`history`] operations, with interned keys and values; [`etcd`] the operations of etcd's store
-//! - [`builder`] builds a history from events, with warnings for anomalies
-//! - [`assessment`] the levels together with the [`guarantees`] of a workload, such as a log or a
-//!   bank; [`ruling`] just one of them
-//! - [`custom`] checks a history against your own model
-//! - [`verdict`] levels, verdicts, evidence and the report; [`budget`] the limits of a check
+//! # The way of a history through the crate
 //!
-//! The contract of each level's checker, so that [`ladder`] can call it: it holds no state, never
-//! panics, asks the budget every [`STEPS_BETWEEN_LOOKS`](budget::STEPS_BETWEEN_LOOKS) steps, and
-//! names its algorithm:
-//! - `linearizable::check(&History, &Budget) -> (Verdict, String)`
-//! - `sequential::check(&History, &Budget) -> (Verdict, String)`
-//! - `causal::check(&History, &Budget) -> Vec<(Level, Verdict, String)>`: ccv, cm, cc, pram and the
-//!   session guarantees
-//! - `eventual::check(&History, &Budget) -> (Verdict, String, Option<Staleness>)`
-//! - `transactions::Judge::new(&History, &Budget).level(Level) -> Verdict`: the ladder of
-//!   transactions
-//! - `explain::explain(&History, &Finding) -> String` and `html::page(&History, &Report) -> String`
+//! To learn the crate, read [`history`], [`verdict`] and [`ladder`] first, in this order.
+//!
+//! 1. **Input.** [`formats`] parses the files of Jepsen and other tools, and [`builder`] turns
+//!    their events, or yours, into a [`history`]. The requests of etcd have their types in
+//!    [`etcd`]. [`reading`] says in words how the input was interpreted.
+//! 2. **Choice of checks.** There are four entry points. Each takes a [`budget`] of steps, memory
+//!    and time.
+//!    - [`ladder::check`] judges every level, from strong to weak.
+//!    - [`assessment`] adds the [`guarantees`] of a workload, such as a bank's constant total.
+//!    - [`ruling`] judges a single level or guarantee. [`bracket`] maps Elle's names to those.
+//!    - [`custom`] judges linearizability against a model that you write.
+//! 3. **Checks.** Each module in the table below describes its algorithms and their sources.
+//! 4. **Output.** The results are the types of [`verdict`]. [`explain`] puts them into words,
+//!    [`json`] into JSON, and [`html`] on a page.
+//!
+//! | module | judges | relies on |
+//! |---|---|---|
+//! | [`linearizable`] | linearizability | [`model`]: the legal replies of each kind of object |
+//! | [`sequential`] | sequential consistency | [`reads_from`]: the write that each read saw |
+//! | [`causal`] | the causal levels, PRAM and the session guarantees | [`reads_from`] |
+//! | [`eventual`] | convergence, and the staleness of reads | the last reads of each process |
+//! | [`transactions`] | isolation levels | the dependencies between transactions |
+//! | [`watch`] | etcd's guarantees for watches and leases | recorded watch streams |
+//!
+//! The levels below linearizability are defined for plain registers, so [`registers`] converts
+//! histories of etcd and of versioned registers first.
+//!
+//! The checker of a level keeps no state between histories, never panics, and names its algorithm.
+//! A search consults its budget every [`STEPS_BETWEEN_LOOKS`](budget::STEPS_BETWEEN_LOOKS) steps.
+//!
+//! # How the checks are tested
+//!
+//! [`brute`] judges tiny histories by the definitions alone, and must agree with the fast
+//! algorithms on the random histories of [`generate`]. [`workload`] makes large histories of a
+//! known level, and plants violations in them.
+//!
 #![doc = include_str!("../README.md")]
 
 pub mod assessment;

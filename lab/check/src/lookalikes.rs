@@ -1,45 +1,66 @@
-//! Finds keys, and processes, that look alike: they differ in capitals, in white space, in a full
-//! stop, in the width or the alphabet of letters, or in the encoding of an accent. A history with
-//! both was probably edited by hand, and a verdict that takes them for two would be wrong.
+//! Finds names that look alike to a person, but that the checker takes for different ones.
+//!
+//! A history with the keys `cart` and `Cart` was probably typed by hand, with a slip. The checker
+//! sees two registers, and its verdict is about another history than the author meant. The builder
+//! warns about such pairs; it does not merge them.
+//!
+//! Each name is reduced to a *plain* form, without capitals, surrounding white space or a final
+//! full stop, and with one spelling for letters that look the same. Two names look alike if their
+//! plain forms are equal. These rules are our own heuristics, and take one pass over the names.
 
 use hashbrown::HashMap;
 
-use crate::history::{Datum, History};
+use crate::history::{Datum, History, Table};
 
 /// Histories with more keys, or more processes, were not typed by anyone.
 const KEYS_MAX: usize = 1000;
 
-/// Two such keys, if there are any.
+/// The combining marks that [`precomposed`] knows, in the order of its columns: grave, acute,
+/// circumflex, tilde, diaeresis, ring and cedilla.
+const COMBINING_MARKS: [char; 7] =
+    ['\u{300}', '\u{301}', '\u{302}', '\u{303}', '\u{308}', '\u{30a}', '\u{327}'];
+
+/// The distance in Unicode from an ASCII character to its full-width form.
+const FULL_WIDTH_OFFSET: u32 = 0xfee0;
+
+/// The first two keys whose names look alike, if there are any.
 pub(crate) fn keys(history: &History) -> Option<(String, String)> {
-    if history.keys.len() > KEYS_MAX {
-        return None;
-    }
-    let mut seen: HashMap<String, &str, foldhash::fast::FixedState> = HashMap::default();
-    for key in 0..history.keys.len() as u32 {
-        let Datum::Text(name) = history.keys.get(key) else { continue };
-        if let Some(other) = seen.insert(plain(name), name) {
-            return Some((other.to_string(), name.to_string()));
-        }
-    }
-    None
+    first_alike_pair(&history.keys, plain)
 }
 
-/// Two processes whose names look alike, if there are any.
+/// The first two processes whose names look alike, if there are any.
 pub(crate) fn processes(history: &History) -> Option<(String, String)> {
-    if history.processes.len() > KEYS_MAX {
-        return None;
-    }
-    let mut seen: HashMap<String, &str, foldhash::fast::FixedState> = HashMap::default();
-    for process in 0..history.processes.len() as u32 {
-        let Datum::Text(name) = history.processes.get(process) else { continue };
-        if let Some(other) = seen.insert(plain_process(name), name) {
-            return Some((other.to_string(), name.to_string()));
+    first_alike_pair(&history.processes, plain_process)
+}
+
+/// The first value with a no-break space, which looks the same as the value with a space.
+pub(crate) fn value_with_no_break_space(history: &History) -> Option<&str> {
+    for value in 0..history.values.len() as u32 {
+        if let Datum::Text(text) = history.values.get(value)
+            && text.contains('\u{a0}')
+        {
+            return Some(text);
         }
     }
     None
 }
 
-/// As [`plain`], so that `P 1`, `P_1`, `Pl` and `Process 1` are also `p1`.
+fn first_alike_pair(names: &Table, to_plain: fn(&str) -> String) -> Option<(String, String)> {
+    if names.len() > KEYS_MAX {
+        return None;
+    }
+    let mut by_plain_form: HashMap<String, &str, foldhash::fast::FixedState> = HashMap::default();
+    for id in 0..names.len() as u32 {
+        let Datum::Text(name) = names.get(id) else { continue };
+        if let Some(earlier) = by_plain_form.insert(to_plain(name), name) {
+            return Some((earlier.to_string(), name.to_string()));
+        }
+    }
+    None
+}
+
+/// The plain form of a process's name. It goes further than [`plain`], because such a name is
+/// usually a letter and a number: `P 1`, `P_1`, `Pl` and `Process 1` all become `p1`.
 fn plain_process(name: &str) -> String {
     let name = plain(name).replace("process", "p").replace([' ', '_', '-'], "");
     let mut letters = name.chars();
@@ -52,41 +73,22 @@ fn plain_process(name: &str) -> String {
     first.into_iter().chain(letters.map(as_digit)).collect()
 }
 
-/// The Latin letter that a Cyrillic or Greek letter looks like.
-fn latin(letter: char) -> char {
-    const OTHERS: &str = "АВСЕНКМОРТХаеорсухΑΒΕΗΚΜΝΟΡΤΧο";
-    const LATIN: &[u8] = b"ABCEHKMOPTXaeopcyxABEHKMNOPTXo";
-    if letter.is_ascii() {
-        return letter;
-    }
-    OTHERS
-        .chars()
-        .position(|other| other == letter)
-        .map_or(letter, |place| char::from(LATIN[place]))
-}
-
-/// A value with a no-break space, which looks the same as one with a space.
-pub(crate) fn spaced(history: &History) -> Option<&str> {
-    (0..history.values.len() as u32).find_map(|value| match history.values.get(value) {
-        Datum::Text(text) if text.contains('\u{a0}') => Some(&**text),
-        _ => None,
-    })
-}
-
-/// A name without what people overlook.
+/// The plain form of a name: without the differences that people overlook.
 fn plain(name: &str) -> String {
     let mut out = String::with_capacity(name.len());
     for letter in name.trim().trim_end_matches('.').chars() {
-        let code = u32::from(letter);
-        match code {
-            // A mark that belongs to the letter before, which has both in one elsewhere.
-            0x300..0x370 => {
-                let letter = out.pop().unwrap_or_default();
-                out.push(joined(letter, letter_mark(code)).unwrap_or(letter));
+        match letter {
+            // A combining mark: "u" followed by U+0308 looks like the single character "ü". A mark
+            // without such a character is dropped.
+            '\u{300}'..='\u{36f}' => {
+                let base = out.pop().unwrap_or_default();
+                out.push(precomposed(base, letter).unwrap_or(base));
             }
-            // Full-width letters.
-            0xff01..0xff5f => {
-                out.extend(char::from_u32(code - 0xfee0).into_iter().flat_map(char::to_lowercase))
+            // The full-width forms of ASCII, which East Asian keyboards produce.
+            '\u{ff01}'..='\u{ff5e}' => {
+                if let Some(ascii) = char::from_u32(u32::from(letter) - FULL_WIDTH_OFFSET) {
+                    out.extend(ascii.to_lowercase());
+                }
             }
             _ => out.extend(latin(letter).to_lowercase()),
         }
@@ -94,16 +96,23 @@ fn plain(name: &str) -> String {
     out
 }
 
-/// The place of a combining mark in the rows of [`joined`].
-fn letter_mark(code: u32) -> usize {
-    [0x300, 0x301, 0x302, 0x303, 0x308, 0x30a, 0x327]
-        .iter()
-        .position(|mark| *mark == code)
-        .unwrap_or(usize::MAX)
+/// The Latin letter that a Cyrillic or Greek letter looks like. Other letters stay as they are.
+fn latin(letter: char) -> char {
+    const CYRILLIC_AND_GREEK: &str = "АВСЕНКМОРТХаеорсухΑΒΕΗΚΜΝΟΡΤΧο";
+    const LATIN: &[u8] = b"ABCEHKMOPTXaeopcyxABEHKMNOPTXo";
+    if letter.is_ascii() {
+        return letter;
+    }
+    match CYRILLIC_AND_GREEK.chars().position(|other| other == letter) {
+        Some(index) => char::from(LATIN[index]),
+        None => letter,
+    }
 }
 
-/// A letter and its mark as one: grave, acute, circumflex, tilde, two dots, ring, cedilla.
-fn joined(letter: char, mark: usize) -> Option<char> {
+/// The single character for a letter with a combining mark, if the table has one.
+fn precomposed(letter: char, mark: char) -> Option<char> {
+    let column = COMBINING_MARKS.iter().position(|known| *known == mark)?;
+    // A space stands for a combination that has no character.
     let row = match letter {
         'a' => "àáâãäå ",
         'c' => "  ĉ   ç",
@@ -115,7 +124,7 @@ fn joined(letter: char, mark: usize) -> Option<char> {
         'y' => "ỳýŷỹÿẙ ",
         _ => return None,
     };
-    row.chars().nth(mark).filter(|joined| *joined != ' ')
+    row.chars().nth(column).filter(|combined| *combined != ' ')
 }
 
 #[cfg(test)]

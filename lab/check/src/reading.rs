@@ -5,7 +5,7 @@
 
 use crate::history::{Datum, History, ModelKind};
 
-/// What the operations were taken to be about: "a set, one for each key".
+/// Describes the objects that the operations were taken to be about: "a set, one for each key".
 ///
 /// ```
 /// use synod_check::{formats, reading};
@@ -14,11 +14,13 @@ use crate::history::{Datum, History, ModelKind};
 ///             {:process 0, :type :ok, :f :add, :value [7 1]}
 ///             {:process 1, :type :invoke, :f :read, :value [7 nil]}
 ///             {:process 1, :type :ok, :f :read, :value [7 #{1}]}";
-/// let history = formats::read_all(text.as_bytes(), "a set", &formats::Options::default()).unwrap().remove(0);
+/// let options = formats::Options::default();
+/// let history = formats::read_all(text.as_bytes(), "a set", &options).unwrap().remove(0);
 /// assert_eq!(reading::read_as(&history), "a set, one for each key");
 /// ```
 pub fn read_as(history: &History) -> String {
-    let what = match history.model {
+    // The models whose operations span keys return at once: they have no object "for each key".
+    let object = match history.model {
         ModelKind::Register => "a register",
         ModelKind::Versioned => "a register whose values come with their version",
         ModelKind::KeyValue => "a text that is put and appended to",
@@ -34,14 +36,17 @@ pub fn read_as(history: &History) -> String {
         ModelKind::TxnRegister => return "transactions on registers".into(),
         ModelKind::Bank => return "a bank, with transfers between its accounts".into(),
     };
-    if is_single_object(history) { what.into() } else { format!("{what}, one for each key") }
+    if is_single_object(history) { object.into() } else { format!("{object}, one for each key") }
 }
 
-/// Whether the operations name no keys.
+/// Whether the input named no keys, so that messages should name none either. Importers put the
+/// operations of such an input on one key called "register".
 pub(crate) fn is_single_object(history: &History) -> bool {
-    history.keys.len() <= 1
-        && (0..history.keys.len() as u32)
-            .all(|key| matches!(history.keys.get(key), Datum::Text(name) if &**name == "register"))
+    match history.keys.len() {
+        0 => true,
+        1 => matches!(history.keys.get(0), Datum::Text(name) if &**name == "register"),
+        _ => false,
+    }
 }
 
 /// How many operations got no answer, so that it is not known whether they took effect.

@@ -1,4 +1,8 @@
 //! What an importer returns: a history, and what the input says about its workload.
+//!
+//! A *workload* is what a test made its clients do, in Jepsen's sense. Most workloads are fully
+//! described by a history and its model. Others, such as a Kafka-style log, are stored as
+//! operations of a similar model but have rules of their own, which `assessment` applies.
 
 use crate::guarantees::log::Log;
 use crate::history::{Call, Datum, History, ModelKind, Time};
@@ -11,9 +15,10 @@ pub struct Recording {
     /// them.
     pub history: History,
     pub(crate) workload: Workload,
-    /// The invocation times of the reads that are marked as final, ascending.
+    /// The invocation times of the reads that the input marks as final, ascending. A test makes
+    /// such reads at its end, when the store should have converged.
     pub(crate) final_reads: Vec<Time>,
-    /// The user or the file declared the initial value.
+    /// Whether the user or the file declared the initial value. If not, the importer assumed one.
     pub(crate) initial_declared: bool,
     /// The sum of a bank's balances, if the user declared it.
     pub(crate) total: Option<i64>,
@@ -24,7 +29,7 @@ pub struct Recording {
 /// The kind of workload, where the model does not say it.
 #[derive(Clone, Debug)]
 pub(crate) enum Workload {
-    /// The model says all.
+    /// The history's model describes the workload completely.
     Model,
     /// Transactions of one access each, stored as operations on registers.
     SingleAccess,
@@ -56,14 +61,12 @@ impl Recording {
         !matches!(self.workload, Workload::Echo | Workload::Log(_))
     }
 
-    /// Has the reads and writes of registers judged as transactions of one access as well. Has no
-    /// effect on other histories.
+    /// Asks for the isolation levels too, with each read or write as a transaction of one access.
+    /// It has no effect unless the history consists of reads and writes of registers.
     pub fn judge_as_transactions(&mut self) {
+        let is_on_registers = self.has_model() && self.history.model == ModelKind::Register;
         let mut calls = self.history.operations.iter().map(|operation| &operation.call);
-        if self.has_model()
-            && self.history.model == ModelKind::Register
-            && calls.all(|call| matches!(call, Call::Read | Call::Write(_)))
-        {
+        if is_on_registers && calls.all(|call| matches!(call, Call::Read | Call::Write(_))) {
             self.workload = Workload::SingleAccess;
         }
     }
@@ -73,7 +76,8 @@ impl Recording {
         self.total = Some(total);
     }
 
-    /// Why no requirement counts as met, even if nothing violates it.
+    /// The reason why this recording cannot confirm any requirement, even one that it does not
+    /// violate; `None` if there is no such reason.
     pub(crate) fn doubt(&self) -> Option<String> {
         match self.mismatched_reply {
             Some(line) => Some(format!(
@@ -83,7 +87,7 @@ impl Recording {
         }
     }
 
-    /// What the operations were taken to be about.
+    /// Describes the objects that the operations were taken to be about, such as "an echo service".
     pub fn read_as(&self) -> String {
         match self.workload {
             Workload::Model | Workload::SingleAccess => reading::read_as(&self.history),
@@ -95,8 +99,11 @@ impl Recording {
 
     /// The initial value of the registers, if nobody declared one and so it was assumed.
     pub fn assumed_initial(&self) -> Option<&Datum> {
-        let registers = matches!(self.history.model, ModelKind::Register | ModelKind::TxnRegister);
-        (registers && self.has_model() && !self.initial_declared)
-            .then(|| self.history.value(self.history.initial))
+        let has_registers = self.has_model()
+            && matches!(self.history.model, ModelKind::Register | ModelKind::TxnRegister);
+        if !has_registers || self.initial_declared {
+            return None;
+        }
+        Some(self.history.value(self.history.initial))
     }
 }

@@ -1,7 +1,8 @@
-//! Stable sorts that share their machine code.
+//! Stable sorts that share their machine code, to keep the program small.
 //!
 //! The standard library compiles its whole sort again for each closure that is passed to
-//! `sort_by_key`. The checker sorts in many places, mostly by a time or a length.
+//! `sort_by_key`. The checker sorts in many places, mostly by a time or a length, and calls these
+//! functions instead.
 
 use crate::history::Time;
 
@@ -11,7 +12,8 @@ pub(crate) fn by_key<T>(items: &mut [T], key: impl FnMut(&T) -> i64) {
     items.sort_by_cached_key(key);
 }
 
-/// Sorts operations by the moments at which they take effect. It is fast on sorted runs.
+/// Sorts pairs of the moment at which an operation takes effect and its position. Pairs with the
+/// same moment keep their order. It is fast if the input consists of sorted runs.
 pub(crate) fn by_moment(operations: &mut [(Time, u32)]) {
     operations.sort_by_key(|(moment, _)| *moment);
 }

@@ -1,35 +1,42 @@
-//! Levels, verdicts with their evidence, and the report.
+//! The results of a check: levels, verdicts with their evidence, and the report.
 //!
-//! The verdict "unknown" names the exhausted budget and how far the search got. A violation always
-//! has
-//! [`Evidence`]: the few operations that prove it, and the cycle among them if there is one. `explain` and
-//! `html` describe it for people.
+//! A [`Level`] is a consistency condition, and a [`Verdict`] says whether a history meets it. A
+//! level that holds comes with a [`Witness`], a violated one with [`Evidence`], and an unknown one
+//! with the reason ([`Exhausted`]). A [`Finding`] is a level with its verdict, and a [`Report`] has
+//! all findings on one history.
+//!
+//! Operations are named by their *position*: their index in the history's operations. The modules
+//! `explain` and `html` describe these results for people.
 
 use std::time::Duration;
 
 pub use crate::budget::Limit;
 use crate::history::{Key, ModelKind, Warning, is_transactional};
 
-/// A consistency level. From strong to weak; see [`Level::implies`] for the implications.
+/// A consistency level. The variants are ordered from strong to weak, so a smaller level is listed
+/// earlier. Not every level implies all later ones: see [`Level::implies`].
 ///
-/// Transactions have levels of their own, [`Level::TRANSACTIONS`], which include four of these with
-/// the meanings given here. Only the first two and causal consistency depend on sessions, and only
-/// the first on real time, as in Adya, Liskov and O'Neil (2000) and in Elle. Transactions here name
-/// the items that they access, so there are no predicates.
+/// Transactions are judged by [`Level::TRANSACTIONS`]. Three of those are also levels of single
+/// operations, and their meaning for transactions is given with each: linearizable, sequential and
+/// causal. Only these three depend on sessions, and only linearizable on real time, as in Adya,
+/// Liskov and O'Neil (2000) and in Elle. Transactions here name the items that they access, so
+/// there are no predicates.
+///
+/// Names such as G0, G1, G2 (anomalies) and PL-2, PL-3 (levels) are Adya's.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
-    /// One order that every process agrees on and that respects real time (Herlihy and Wing 1990).
-    /// Of transactions: strict serializability (PL-SS in Elle).
+    /// One order of all operations explains every reply, and respects real time (Herlihy and Wing
+    /// 1990). For transactions this is strict serializability (PL-SS in Elle).
     Linearizable,
-    /// One order that respects each process's own (Lamport 1979).
-    /// Of transactions: strong session serializability, as Elle has it.
+    /// One order of all operations explains every reply, and respects the order within each process
+    /// (Lamport 1979). For transactions this is Elle's strong session serializability.
     Sequential,
     /// Transactions: one order in which each read returns the last write before it (Adya's PL-3: no
     /// G0, G1 or G2).
     Serializable,
-    /// Transactions: each reads from a snapshot of what had been committed, and of two that write
-    /// one item one sees the other (Cerone and Gotsman 2016, without sessions: in each cycle of
-    /// dependencies two anti-dependencies are neighbours).
+    /// Transactions: each reads from a snapshot of committed writes, and if two write the same
+    /// item, one of them sees the other. Equivalently, every cycle of dependencies has two adjacent
+    /// anti-dependencies (Cerone and Gotsman 2016, without sessions).
     SnapshotIsolation,
     /// Transactions: no cycle of dependencies on items (Adya's PL-2.99: no G0, G1 or G2-item).
     /// Without predicates this is what makes a history serializable as well, so the two have the
@@ -41,17 +48,19 @@ pub enum Level {
     /// Causal memory: each process can explain everything it read by one order of its own (CM).
     CausalMemory,
     /// Weak causal consistency: each read is explained by what causally precedes it (CC).
-    /// Of transactions: a read returns the last write among what causally precedes it, in one order
-    /// of all writes (Cerone et al. 2015 with sessions; Biswas and Enea 2019), which is how CCv
-    /// reads for them.
+    ///
+    /// For transactions it corresponds to CCv: there is one order of all writes, and a read returns
+    /// the last write among those that causally precede it (Cerone et al. 2015 with sessions;
+    /// Biswas and Enea 2019).
     Causal,
-    /// Transactions: a transaction that sees one write of another sees all of them, and reads an
-    /// item once (Cerone, Bernardi and Gotsman 2015, axioms INT and EXT).
+    /// Transactions: one that sees a write of another sees all of its writes, and gets the same
+    /// value if it reads an item again (Cerone, Bernardi and Gotsman 2015, axioms INT and EXT).
     ReadAtomic,
     /// Transactions: what is read was committed and final, and no cycle of reads and overwrites
     /// forms (Adya's PL-2: no G0 or G1). An item may be read twice with two answers.
     ReadCommitted,
-    /// Pipelined memory: each process sees every other process's writes in that one's order.
+    /// Pipelined memory: each process sees the writes of every other process in the order in which
+    /// that process made them.
     Pram,
     /// A process sees its own writes.
     ReadYourWrites,
@@ -115,8 +124,8 @@ impl Level {
         }
     }
 
-    /// The level of that name (dashes and underscores alike; "causal" is "cc",
-    /// "strict_serializable" is "linearizable").
+    /// The level with this name, or with a common alias such as "causal" or "strict_serializable".
+    /// Case does not matter, and dashes, spaces and underscores are alike.
     pub fn by_name(name: &str) -> Option<Level> {
         let name = name.to_ascii_lowercase().replace(['-', ' '], "_");
         match name.as_str() {
@@ -134,7 +143,7 @@ impl Level {
         }
     }
 
-    /// In words, for the table.
+    /// The level in words, as the table of a report shows it.
     pub fn title(self) -> &'static str {
         match self {
             Level::Linearizable => "linearizable",
@@ -156,8 +165,7 @@ impl Level {
         }
     }
 
-    /// In words, for a history of that model: some levels have another name where operations are
-    /// transactions.
+    /// Like [`Level::title`], but with the usual names for transactions if the model has them.
     pub fn title_in(self, model: ModelKind) -> &'static str {
         match self {
             _ if !is_transactional(model) => self.title(),
@@ -168,66 +176,55 @@ impl Level {
         }
     }
 
-    /// Whether every history of this level is also one of `weaker` (Bouajjani et al. 2017, figure
-    /// 1; Brzezinski et al. 2004). Eventual is implied by none but linearizable: the others say
-    /// nothing about when writes arrive.
+    /// Whether every history that has this level also has `weaker` (Bouajjani et al. 2017, figure
+    /// 1; Brzezinski et al. 2004). Every level implies itself.
     pub fn implies(self, weaker: Level) -> bool {
         use Level::*;
-        self == weaker
-            || match self {
-                Linearizable => true,
-                Sequential => weaker != Linearizable && weaker != Eventual,
-                CausalMemory => {
-                    matches!(weaker, Causal | Pram)
-                        || Causal.implies(weaker)
-                        || Pram.implies(weaker)
-                }
-                CausalConvergence => {
-                    matches!(weaker, Causal | MonotonicReads) || Causal.implies(weaker)
-                }
-                // Not causal: sessions are nothing to them.
-                Serializable => {
-                    matches!(
-                        weaker,
-                        SnapshotIsolation | RepeatableRead | ReadAtomic | ReadCommitted
-                    )
-                }
-                SnapshotIsolation | RepeatableRead => matches!(weaker, ReadAtomic | ReadCommitted),
-                ReadAtomic => weaker == ReadCommitted,
-                // Not monotonic reads: each read may have an order of concurrent writes of its own.
-                Causal => matches!(
-                    weaker,
-                    ReadYourWrites
-                        | MonotonicWrites
-                        | WritesFollowReads
-                        | ReadAtomic
-                        | ReadCommitted
-                ),
-                Pram => matches!(weaker, ReadYourWrites | MonotonicReads | MonotonicWrites),
-                ReadCommitted | ReadYourWrites | MonotonicReads | MonotonicWrites
-                | WritesFollowReads | Eventual => false,
+        if self == weaker {
+            return true;
+        }
+        match self {
+            Linearizable => true,
+            // Only real time bounds when a write arrives, so no other level implies eventual.
+            Sequential => weaker != Linearizable && weaker != Eventual,
+            CausalMemory => Causal.implies(weaker) || Pram.implies(weaker),
+            CausalConvergence => weaker == MonotonicReads || Causal.implies(weaker),
+            // It does not imply causal, because its order may ignore the order of a session.
+            Serializable => {
+                matches!(weaker, SnapshotIsolation | RepeatableRead | ReadAtomic | ReadCommitted)
             }
+            SnapshotIsolation | RepeatableRead => matches!(weaker, ReadAtomic | ReadCommitted),
+            ReadAtomic => weaker == ReadCommitted,
+            // It does not imply monotonic reads: each read may order concurrent writes differently.
+            Causal => matches!(
+                weaker,
+                ReadYourWrites | MonotonicWrites | WritesFollowReads | ReadAtomic | ReadCommitted
+            ),
+            Pram => matches!(weaker, ReadYourWrites | MonotonicReads | MonotonicWrites),
+            ReadCommitted | ReadYourWrites | MonotonicReads | MonotonicWrites
+            | WritesFollowReads | Eventual => false,
+        }
     }
 }
 
-/// Whether one level holds.
+/// Whether a history has a level or a guarantee.
 #[derive(Clone, Debug)]
 pub enum Verdict {
-    /// It does; with an order that shows it, where the algorithm builds one.
+    /// The history has it. Some algorithms also give an order of the operations that proves this.
     Holds(Witness),
-    /// It does not, and this is why.
+    /// The history violates it, as the evidence shows.
     Violated(Evidence),
     /// The budget ran out, or the level cannot be judged for this history.
     Unknown(Exhausted),
 }
 
 impl Verdict {
-    /// Holds, without an order to show.
+    /// The verdict that a level holds, with an empty witness.
     pub fn holds() -> Verdict {
         Verdict::Holds(Witness::default())
     }
 
-    /// `Some(true)`, `Some(false)` or, when unknown, `None`.
+    /// Whether the level holds; `None` if that is unknown.
     pub fn decided(&self) -> Option<bool> {
         match self {
             Verdict::Holds(_) => Some(true),
@@ -240,36 +237,37 @@ impl Verdict {
 /// The proof that a level holds.
 #[derive(Clone, Debug, Default)]
 pub struct Witness {
-    /// Positions in [`History::operations`](crate::history::History::operations) in an order that
-    /// satisfies the level; empty where there is no single order, or it was not kept. Failed
-    /// operations and unknown ones that need not have happened are absent.
+    /// The positions of the operations, in an order that satisfies the level. It is empty if the
+    /// level has no single order, or the algorithm does not keep one. It omits failed operations,
+    /// and those of unknown outcome that need not have happened.
     pub order: Vec<u32>,
 }
 
 /// The proof that a level is violated.
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
-    /// Positions in the history of operations that suffice to see the violation, ascending. Small
-    /// where the algorithm can say; at worst a window.
+    /// The positions of the operations that show the violation, ascending. They are few if the
+    /// algorithm can single them out, and at worst a whole window of the history.
     pub operations: Vec<u32>,
-    /// The cycle or contradiction as steps: why each operation must precede the next.
+    /// The constraints on the order of operations that contradict one another. It is empty if the
+    /// violation is not about an order.
     pub cycle: Vec<Edge>,
     /// One sentence that names the pattern ("two writes each lie wholly before the other's read").
     pub reason: String,
-    /// The key it happened on, where it is one.
+    /// The key of the violation; `None` unless it concerns a single key.
     pub key: Option<Key>,
     /// Whether these operations alone, cut out of the history, still violate the level.
     pub sufficient: bool,
 }
 
-/// "`before` must come before `after`, because `why`."
+/// A constraint on the order of two operations: `before` must precede `after`, because of `why`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Edge {
-    /// Position in the history.
+    /// The position of the operation that must come first.
     pub before: u32,
-    /// Position in the history.
+    /// The position of the operation that must come second.
     pub after: u32,
-    /// What orders them.
+    /// The rule that requires this order.
     pub why: Why,
 }
 
@@ -304,11 +302,12 @@ pub struct Exhausted {
 /// The verdict on one level, with the algorithm that found it.
 #[derive(Clone, Debug)]
 pub struct Finding {
-    /// Which level.
+    /// The level that was judged.
     pub level: Level,
-    /// Whether it holds.
+    /// Whether the level holds, with the proof.
     pub verdict: Verdict,
-    /// The algorithm that decided, by name; "implied by sequential" and the like where it follows.
+    /// The name of the algorithm that decided. If the verdict follows from that on another level,
+    /// it is a text such as "implied by sequential".
     pub algorithm: String,
     /// How long it took; zero without a clock in the [`Budget`](crate::budget::Budget).
     pub elapsed: Duration,
@@ -317,19 +316,19 @@ pub struct Finding {
 /// The verdict on one guarantee of watches or leases.
 #[derive(Clone, Debug)]
 pub struct WatchFinding {
-    /// The guarantee's name.
+    /// One of [`GUARANTEES`](crate::watch::GUARANTEES), or "lease-timing".
     pub guarantee: &'static str,
-    /// Whether it holds; evidence names positions of operations, and the reason the streams and
-    /// revisions.
+    /// Whether the guarantee holds. A watch event is not an operation, so the evidence names
+    /// streams and revisions in its reason.
     pub verdict: Verdict,
 }
 
-/// The levels of one key.
+/// The findings on the operations of one key, judged as a history of their own.
 #[derive(Clone, Debug)]
 pub struct KeyReport {
-    /// The key.
+    /// The key. Its name is in the history's table.
     pub key: Key,
-    /// How many operations it has.
+    /// The number of operations on this key.
     pub operations: usize,
     /// A finding for each level that was judged on this key alone.
     pub findings: Vec<Finding>,
@@ -347,63 +346,71 @@ impl KeyReport {
 pub struct Report {
     /// The history's name.
     pub name: String,
-    /// The format it was in.
+    /// The name of the format that the history was read from.
     pub format: &'static str,
     /// The model's name.
     pub model: &'static str,
-    /// How many operations.
+    /// The number of operations in the history, including failed and unanswered ones.
     pub operations: usize,
-    /// One finding a level, strong to weak.
+    /// One finding for each level, from strong to weak.
     pub findings: Vec<Finding>,
-    /// The same for each key, where keys can be judged alone and there is more than one; the worst
-    /// first, at most [`KEYS_LISTED_MAX`] of them.
+    /// The findings on at most [`KEYS_LISTED_MAX`] keys, the worst first. It is empty if the keys
+    /// cannot be judged separately, or there is only one.
     pub keys: Vec<KeyReport>,
     /// The watch and lease guarantees, where streams were recorded.
     pub watch: Vec<WatchFinding>,
     /// The staleness of reads, if it can be determined.
     pub staleness: Option<Staleness>,
-    /// What was odd about the input.
+    /// Anomalies of the input, which may affect how the verdicts are to be read.
     pub warnings: Vec<Warning>,
-    /// The whole time; zero without a clock.
+    /// The duration of the whole check; zero if the budget has no clock.
     pub elapsed: Duration,
 }
 
 /// How many keys a report lists; the rest are judged, but only the worst are listed.
 pub const KEYS_LISTED_MAX: usize = 100;
 
-/// The staleness of reads: how long their values had been replaced.
+/// How outdated the values were that reads returned. The *age* of a read is the time from the
+/// moment at which its value was certainly overwritten to its invocation, in the history's ticks.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Staleness {
-    /// Reads whose value was current at some moment of the read.
+    /// The number of reads whose value may have been current at some moment of the read.
     pub fresh: u64,
-    /// Reads whose value had been overwritten before they began.
+    /// The number of reads whose value had been overwritten before they began.
     pub stale: u64,
-    /// `(upper bound in ticks, reads)`: how long before the read's invocation its value had been
-    /// overwritten; bounds grow by doubling.
+    /// The stale reads by age, as ascending pairs of an upper bound and a count. The bounds are
+    /// powers of two, and empty buckets are left out.
     pub histogram: Vec<(i64, u64)>,
-    /// The largest age in ticks.
+    /// The largest age; 0 if no read was stale.
     pub oldest: i64,
 }
 
 impl Report {
-    /// The finding on a level.
+    /// The finding on a level; `None` if the report does not list that level.
     pub fn finding(&self, level: Level) -> Option<&Finding> {
         self.findings.iter().find(|finding| finding.level == level)
     }
 
-    /// Whether a level holds: as it was judged, or as it follows from others that were.
+    /// Whether a level holds, by its own verdict or else by implication from another level's.
+    /// `None` if neither decides it.
     pub fn decided(&self, level: Level) -> Option<bool> {
-        let judged = self.finding(level).and_then(|finding| finding.verdict.decided());
-        judged.or_else(|| {
-            self.findings.iter().find_map(|finding| match finding.verdict {
-                Verdict::Holds(_) if finding.level.implies(level) => Some(true),
-                Verdict::Violated(_) if level.implies(finding.level) => Some(false),
-                _ => None,
-            })
-        })
+        if let Some(finding) = self.finding(level)
+            && let Some(holds) = finding.verdict.decided()
+        {
+            return Some(holds);
+        }
+        for other in &self.findings {
+            match other.verdict {
+                Verdict::Holds(_) if other.level.implies(level) => return Some(true),
+                Verdict::Violated(_) if level.implies(other.level) => return Some(false),
+                _ => {}
+            }
+        }
+        None
     }
 
-    /// The strongest level that holds.
+    /// The first level in the order of [`Level`] that holds. Another level that it does not imply
+    /// may hold too: see [`Report::maximal`].
     pub fn strongest(&self) -> Option<Level> {
         strongest(&self.findings)
     }
@@ -411,11 +418,9 @@ impl Report {
     /// Every level that holds and that no other holding level implies.
     pub fn maximal(&self) -> Vec<Level> {
         let holding: Vec<Level> = holding(&self.findings).collect();
-        holding
-            .iter()
-            .copied()
-            .filter(|&l| !holding.iter().any(|&other| other != l && other.implies(l)))
-            .collect()
+        let is_implied =
+            |level: Level| holding.iter().any(|&other| other != level && other.implies(level));
+        holding.iter().copied().filter(|&level| !is_implied(level)).collect()
     }
 }
 
