@@ -14,7 +14,8 @@
 //! let recording = Reader::default().read_all(text.as_bytes(), "ids")?.remove(0);
 //! let assessment = Assessment::of(&recording, &Budget::default());
 //! assert_eq!(assessment.decided(Requirement::by_name("unique-ids").unwrap()), Some(false));
-//! assert_eq!(assessment.summary(), r#"not linearizable: process 0 and process 1 both generated the ID "a1""#);
+//! let summary = r#"not linearizable: process 0 and process 1 both generated the ID "a1""#;
+//! assert_eq!(assessment.summary(), summary);
 //! # Ok::<(), synod_check::formats::ImportError>(())
 //! ```
 
@@ -32,19 +33,20 @@ use crate::{convergence, doubts, explain, ladder, transactions};
 pub enum Requirement {
     /// A consistency level.
     Level(Level),
-    /// Another guarantee.
+    /// A guarantee outside the ladder of levels, such as the invariant of a workload.
     Guarantee(Guarantee),
 }
 
 impl Requirement {
     /// The level or guarantee of that name; dashes and underscores are alike.
     pub fn by_name(name: &str) -> Option<Requirement> {
-        Level::by_name(name)
-            .map(Requirement::Level)
-            .or_else(|| Guarantee::by_name(name).map(Requirement::Guarantee))
+        if let Some(level) = Level::by_name(name) {
+            return Some(Requirement::Level(level));
+        }
+        Guarantee::by_name(name).map(Requirement::Guarantee)
     }
 
-    /// Its name.
+    /// The name in `--json` and `--require`.
     pub fn name(self) -> &'static str {
         match self {
             Requirement::Level(level) => level.name(),
@@ -52,7 +54,7 @@ impl Requirement {
         }
     }
 
-    /// Whether only transactions are judged by it.
+    /// Whether the requirement applies only to transactions.
     pub fn is_isolation_level(self) -> bool {
         match self {
             Requirement::Level(level) => !Level::ALL.contains(&level),
@@ -68,12 +70,12 @@ impl Requirement {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Assessment<'a> {
-    /// What was judged.
+    /// The input that was judged. The positions in all evidence refer to its history.
     pub recording: &'a Recording,
-    /// The consistency levels.
+    /// The findings on the consistency levels.
     pub report: Report,
-    /// For transactions of one access: the isolation levels, which `report` lacks because it judges
-    /// them as registers.
+    /// The findings on the isolation levels, if each transaction has one access; otherwise empty.
+    /// `report` lacks them, because it judges such transactions as operations on registers.
     pub isolation: Vec<Finding>,
     /// The guarantees that apply to this workload.
     pub guarantees: Vec<GuaranteeFinding>,
@@ -82,34 +84,45 @@ pub struct Assessment<'a> {
 /// Corrects a finding of the ladder by what only the recording knows.
 fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFinding]) {
     match finding.verdict.decided() {
-        // A stronger level says nothing about updates that no read came after.
-        Some(true)
-            if finding.level == Level::Eventual
-                && matches!(recording.workload, Workload::Model) =>
-        {
-            if let Some(unknown) =
-                convergence::without_final_read(&recording.history, &recording.final_reads)
-            {
-                finding.verdict = unknown;
-                finding.algorithm = convergence::ALGORITHM.into();
-            }
-        }
-        // Where totals differ, the declared one says which read is wrong.
-        Some(false)
-            if recording.total.is_some()
-                && guarantees::balances::wrong_total(&recording.history).is_some() =>
-        {
-            if let Some(total) =
-                guarantees.iter().find(|found| found.guarantee == Guarantee::ConstantTotal)
-            {
-                finding.verdict = total.verdict.clone();
-            }
-        }
+        Some(true) if finding.level == Level::Eventual => require_final_reads(finding, recording),
+        Some(false) => blame_wrong_total(finding, recording, guarantees),
         _ => {}
     }
 }
 
-/// The consistency levels. A log, an echo, and IDs with a duplicate are judged only for
+/// Withdraws the verdict that sets or counters converge, if one of them has no final read. The
+/// ladder infers convergence from linearizability, but a store that loses every update after the
+/// last read has a linearizable history too.
+fn require_final_reads(eventual: &mut Finding, recording: &Recording) {
+    if !matches!(recording.workload, Workload::Model) {
+        return;
+    }
+    let history = &recording.history;
+    if let Some(unknown) = convergence::without_final_read(history, &recording.final_reads) {
+        eventual.verdict = unknown;
+        eventual.algorithm = convergence::ALGORITHM.into();
+    }
+}
+
+/// Improves the evidence against a bank whose reads have different totals. The ladder cannot know
+/// which of those reads is wrong, but the total that the user declared says so.
+fn blame_wrong_total(
+    violation: &mut Finding,
+    recording: &Recording,
+    guarantees: &[GuaranteeFinding],
+) {
+    if recording.total.is_none() || guarantees::balances::wrong_total(&recording.history).is_none()
+    {
+        return;
+    }
+    let constant_total =
+        guarantees.iter().find(|finding| finding.guarantee == Guarantee::ConstantTotal);
+    if let Some(constant_total) = constant_total {
+        violation.verdict = constant_total.verdict.clone();
+    }
+}
+
+/// Judges the consistency levels. A log, an echo, and IDs with a duplicate are judged only for
 /// linearizability, by their own rules; all other workloads go through the [`ladder`].
 fn judge_levels(
     recording: &Recording,
@@ -117,22 +130,17 @@ fn judge_levels(
     budget: &Budget<'_>,
 ) -> Report {
     let history = &recording.history;
-    match (&recording.workload, guarantees.first()) {
-        (Workload::Log(log), Some(kafka)) => {
-            ladder::of_one_verdict(history, "kafka-log", log.linearizable(history, kafka))
-        }
-        (Workload::Echo, Some(_)) => {
-            ladder::of_one_verdict(history, "echo", guarantees::replies::echo_linearizable(history))
-        }
+    // Each of these three workloads has its own guarantee first.
+    let (model, linearizable) = match (&recording.workload, guarantees.first()) {
+        (Workload::Log(log), Some(kafka)) => ("kafka-log", log.linearizable(history, kafka)),
+        (Workload::Echo, Some(_)) => ("echo", guarantees::replies::echo_linearizable(history)),
+        // IDs are stored as adds to a set, and the model of a set accepts a repeated add.
         (Workload::UniqueIds, Some(ids)) if ids.verdict.decided() == Some(false) => {
-            ladder::of_one_verdict(
-                history,
-                history.model.name(),
-                ids.as_finding(Level::Linearizable),
-            )
+            (history.model.name(), ids.as_finding(Level::Linearizable))
         }
-        _ => ladder::check_with_final_reads(history, &recording.final_reads, budget),
-    }
+        _ => return ladder::check_with_final_reads(history, &recording.final_reads, budget),
+    };
+    ladder::of_one_verdict(history, model, linearizable)
 }
 
 /// The finding on strong session snapshot isolation, if the recording has transactions on lists or
@@ -142,9 +150,9 @@ pub(crate) fn judge_session_snapshots(
     budget: &Budget<'_>,
 ) -> Option<GuaranteeFinding> {
     let history = &recording.history;
-    if !recording.has_model()
-        || !matches!(history.model, ModelKind::ListAppend | ModelKind::TxnRegister)
-    {
+    let applies = recording.has_model()
+        && matches!(history.model, ModelKind::ListAppend | ModelKind::TxnRegister);
+    if !applies {
         return None;
     }
     let guarantee = Guarantee::StrongSessionSnapshotIsolation;
@@ -162,6 +170,7 @@ impl<'a> Assessment<'a> {
         for finding in &mut report.findings {
             amend(finding, recording, &guarantees);
         }
+        // The remaining checks come after the levels, whose verdicts may save them work.
         let mut isolation = Vec::new();
         if matches!(recording.workload, Workload::SingleAccess) {
             let (findings, uncommitted) = transactions::single::judge(history, &report, budget);
@@ -171,13 +180,9 @@ impl<'a> Assessment<'a> {
             guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
         } else if history.model == ModelKind::Set && guarantees.is_empty() {
             let check = |history: &History| convergence::no_lost_adds(history, &report);
-            guarantees.push(GuaranteeFinding::of(
-                Guarantee::NoLostAdds,
-                "last read",
-                history,
-                budget,
-                check,
-            ));
+            let no_lost_adds =
+                GuaranteeFinding::of(Guarantee::NoLostAdds, "last read", history, budget, check);
+            guarantees.push(no_lost_adds);
         }
         report.warnings.extend(doubts::few_successes(history));
         report.elapsed = budget.watcher.now().saturating_sub(begin);
@@ -194,7 +199,7 @@ impl<'a> Assessment<'a> {
         }
     }
 
-    /// The finding on a level.
+    /// The finding on a level, from `report` or `isolation`; `None` if neither lists it.
     pub fn finding(&self, level: Level) -> Option<&Finding> {
         self.report.findings.iter().chain(&self.isolation).find(|finding| finding.level == level)
     }
@@ -212,17 +217,7 @@ impl<'a> Assessment<'a> {
             return None;
         }
         let decided = match requirement {
-            Requirement::Level(Level::Eventual) if let Some(finding) = self.convergence() => {
-                finding.verdict.decided()
-            }
-            Requirement::Level(level) => {
-                let judged = self.finding(level).and_then(|finding| finding.verdict.decided());
-                if judged.is_none() && self.recording.has_model() {
-                    self.report.decided(level)
-                } else {
-                    judged
-                }
-            }
+            Requirement::Level(level) => self.level_decided(level),
             Requirement::Guarantee(guarantee) => self.guarantee(guarantee)?.verdict.decided(),
         };
         // A history that shows too little can refute a requirement, but cannot confirm it.
@@ -230,6 +225,22 @@ impl<'a> Assessment<'a> {
             return None;
         }
         decided
+    }
+
+    /// Whether a level holds, by its own verdict or else by implication from another level's.
+    fn level_decided(&self, level: Level) -> Option<bool> {
+        // Implication would bring back the verdict that `require_final_reads` withdrew.
+        if level == Level::Eventual
+            && let Some(finding) = self.convergence()
+        {
+            return finding.verdict.decided();
+        }
+        let own_verdict = self.finding(level).and_then(|finding| finding.verdict.decided());
+        // Without a model the weaker levels are not defined, so nothing implies them.
+        if own_verdict.is_none() && self.recording.has_model() {
+            return self.report.decided(level);
+        }
+        own_verdict
     }
 
     /// The verdict in one sentence.
@@ -250,6 +261,7 @@ impl<'a> Assessment<'a> {
         if self.report.decided(Level::Linearizable) != Some(false) {
             return format!("{}{}", brief(), self.exception());
         }
+        // Sets and counters are often meant only to converge, so say whether they do.
         match self.convergence().map(|finding| &finding.verdict) {
             Some(Verdict::Violated(evidence)) => {
                 format!("not linearizable, and not even eventually consistent: {}", evidence.reason)
@@ -268,7 +280,8 @@ impl<'a> Assessment<'a> {
         }
     }
 
-    /// What the levels alone would hide, as the end of a sentence that reports no violation so far.
+    /// The end of a summary that has reported no violation so far, such as "; but none of the 5
+    /// reads succeeded". It adds what the levels alone would hide, and may be empty.
     fn exception(&self) -> String {
         let linearizable = self.report.decided(Level::Linearizable);
         if linearizable.is_some()
@@ -281,38 +294,47 @@ impl<'a> Assessment<'a> {
         {
             return "; the bank's invariants hold".into();
         }
-        let reason = self.guarantees.iter().find_map(|finding| match &finding.verdict {
-            Verdict::Violated(evidence) => Some(&evidence.reason),
-            _ => None,
-        });
-        reason
-            .cloned()
-            .or_else(|| self.recording.doubt())
-            .map_or(String::new(), |reason| format!("; but {reason}"))
+        for finding in &self.guarantees {
+            if let Verdict::Violated(evidence) = &finding.verdict {
+                return format!("; but {}", evidence.reason);
+            }
+        }
+        match self.recording.doubt() {
+            Some(doubt) => format!("; but {doubt}"),
+            None => String::new(),
+        }
     }
 
-    /// The finding on the final reads of a set or a counter.
+    /// The finding on the final reads of sets or counters; `None` for other models.
     fn convergence(&self) -> Option<&Finding> {
         let applies = matches!(self.recording.history.model, ModelKind::Set | ModelKind::Counter);
         if applies { self.finding(Level::Eventual) } else { None }
     }
 
-    /// Explains a violation with its operations: that of `required` if it is violated, otherwise
-    /// that of the next level above the strongest one that holds.
+    /// Explains one violation with its operations; `None` if there is no violation. It prefers
+    /// `required`, then the next level above the strongest one that holds, then any guarantee.
     pub fn explanation(&self, required: Option<Requirement>) -> Option<String> {
-        let history = &self.recording.history;
-        let of_required = match required {
-            Some(Requirement::Guarantee(guarantee)) => {
-                self.guarantee(guarantee).and_then(|one| one.explain(history))
+        if let Some(required) = required
+            && let Some(explanation) = self.explain_requirement(required)
+        {
+            return Some(explanation);
+        }
+        if let Some(finding) = self.next_violation()
+            && let Some(explanation) = self.explain_level(finding)
+        {
+            return Some(explanation);
+        }
+        self.guarantees.iter().find_map(|finding| finding.explain(&self.recording.history))
+    }
+
+    /// Explains a requirement; `None` unless it is violated.
+    fn explain_requirement(&self, requirement: Requirement) -> Option<String> {
+        match requirement {
+            Requirement::Level(level) => self.explain_level(self.finding(level)?),
+            Requirement::Guarantee(guarantee) => {
+                self.guarantee(guarantee)?.explain(&self.recording.history)
             }
-            Some(Requirement::Level(level)) => {
-                self.finding(level).and_then(|finding| self.explain_level(finding))
-            }
-            None => None,
-        };
-        of_required
-            .or_else(|| self.explain_level(self.next_violation()?))
-            .or_else(|| self.guarantees.iter().find_map(|finding| finding.explain(history)))
+        }
     }
 
     /// The violation to explain if none was asked for: final reads that have not converged, or else
@@ -325,15 +347,19 @@ impl<'a> Assessment<'a> {
         if let Some(divergence) = self.convergence().filter(is_violated) {
             return Some(divergence);
         }
+        // The findings are sorted from strong to weak, and a stronger level compares as smaller.
         let strongest = self.report.strongest().unwrap_or(Level::Eventual);
-        let violations = || self.report.findings.iter().filter(is_violated);
-        violations().rfind(|finding| finding.level < strongest).or_else(|| violations().next())
+        let mut violations = self.report.findings.iter().filter(is_violated);
+        let nearest_above = violations.clone().rfind(|finding| finding.level < strongest);
+        nearest_above.or_else(|| violations.next())
     }
 
     /// Explains a finding; `None` unless it is a violation.
     fn explain_level(&self, finding: &Finding) -> Option<String> {
         let history = &self.recording.history;
         let Verdict::Violated(evidence) = &finding.verdict else { return None };
+        // `explain` interprets evidence by the history's model. That is wrong for a workload
+        // without a model, and for isolation levels of what the history stores as registers.
         let is_isolation = self.isolation.iter().any(|other| other.level == finding.level);
         if self.recording.has_model() && !is_isolation {
             return Some(explain::explain(history, finding));

@@ -1,29 +1,37 @@
-//! Eventual consistency, as far as a finite history can show it, and the staleness of reads: the
-//! replication window.
+//! Eventual consistency, as far as a finite history can show it, and the staleness of reads.
+//!
+//! # Convergence
 //!
 //! "If no new updates are made to the object, eventually all accesses will return the last updated
-//! value" (Vogels, 2009). No finite history can violate that, but an idle one can be evidence
-//! against it. A read of a key is *at rest* when every write of the key had completed before it was
-//! called. The store has converged when for each key the last reads at rest of all processes
-//! returned the same. A write of unknown outcome may still take effect, so a key with one is never
-//! at rest. Where the times of different processes cannot be compared, the end of the history
-//! counts as the rest: then, and in [`last_reads_agree`] always, it is each process's last read of
-//! each key that is compared.
+//! value" (Vogels, 2009). No finite history can violate that, but one that ends idle can be
+//! evidence against it. The test here is our own. A read of a key is *at rest* if every write of
+//! the key had completed before the read was invoked. The store has converged if, for each key, the
+//! last reads at rest of all processes returned the same value. For example, x is set to 1 and then
+//! to 2. Afterwards p may read 1 and then 2; but if p ends with 1 and q with 2, they have diverged.
 //!
-//! Linearizable histories converge; no other level guarantees it, because only real time bounds
-//! when a write arrives. A value that was never written violates this level like every other. Sets
-//! and counters have their own check, of their final reads.
+//! - A write of unknown outcome may still take effect, so a key with one is never at rest.
+//! - If the times of different processes cannot be compared, every read counts as at rest.
+//! - A read of a value that was never written violates this level, like every other.
+//! - Sets and counters have their own check, in `convergence`.
 //!
-//! *Staleness* needs one clock and unique values. The value of a read was certainly replaced at the
-//! first moment at which some write of the key had completed that was called after the read's
-//! source had completed; the read's age is how long before its call that was. It is a lower bound:
-//! the store's own order of concurrent writes is not known.
+//! Linearizable histories converge. No other level guarantees it, because only real time bounds
+//! when a write arrives.
+//!
+//! # Staleness
+//!
+//! A value is *certainly replaced* once a write of its key has completed that was invoked after the
+//! value's own write had completed. The *age* of a read is the time from then to its invocation. If
+//! 1 is written from time 0 to 10 and 2 from 20 to 30, a read of 1 that begins at 45 has age 15.
+//! The age is a lower bound, because the store's own order of concurrent writes is not known. It
+//! needs a shared clock, and reads that identify their write.
+//!
+//! Both computations take O(n log n) time for n operations.
 
 use std::collections::BTreeMap;
 
 use crate::budget::Budget;
 use crate::convergence;
-use crate::history::{Clock, History, ModelKind, NEVER, Operation, Time, Value};
+use crate::history::{Clock, History, Key, ModelKind, NEVER, Operation, Process, Time, Value};
 use crate::reads_from::{Op, ReadsFrom, Source, Undecidable, read_value};
 use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 
@@ -49,7 +57,8 @@ pub fn check(history: &History, _budget: &Budget) -> (Verdict, String, Option<St
     check_with_final_reads(history, &[])
 }
 
-/// The same, with the invocation times of the reads of sets and counters that are marked as final.
+/// Like [`check`], for an input that marks the final reads of its sets or counters. `marked` has
+/// their invocation times.
 pub(crate) fn check_with_final_reads(
     history: &History,
     marked: &[Time],
@@ -57,48 +66,54 @@ pub(crate) fn check_with_final_reads(
     if matches!(history.model, ModelKind::Set | ModelKind::Counter) {
         return (convergence::check(history, marked), convergence::ALGORITHM.to_string(), None);
     }
-    let reads_from = ReadsFrom::of(history);
-    if let Err(Undecidable::NotRegister { .. } | Undecidable::TooLong) = &reads_from {
-        let reason =
-            reads_from.as_ref().err().map_or(String::new(), |reason| reason.words(history));
-        let unknown = Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress: reason });
-        return (unknown, ALGORITHM.to_string(), None);
-    }
-    // Which write a read saw does not matter for convergence, so repeated values do no harm here.
-    let staleness = reads_from.as_ref().ok().and_then(|reads_from| staleness(history, reads_from));
-    let thin_air = reads_from
-        .as_ref()
-        .ok()
-        .and_then(|reads_from| Some(reads_from.origin(reads_from.thin_air()?)));
-    let verdict = match thin_air {
-        Some(read) => Verdict::Violated(Evidence {
-            operations: vec![read],
-            cycle: Vec::new(),
-            reason: "a read returned a value that nobody wrote".to_string(),
-            key: Some(history.operations[read as usize].key),
-            sufficient: true,
-        }),
-        None => match disagreement(history, &rests(history)) {
-            None => Verdict::holds(),
-            // A recorded run ends at rest. An exercise need not, so its reads may precede the
-            // writes.
-            Some(_) if history.is_exercise() && history.clock == Clock::PerProcess => {
-                Verdict::Unknown(Exhausted {
-                    limit: Limit::NoSharedClock,
-                    progress: "last reads differ, but without times they may precede a write".to_string(),
-                })
-            }
-            Some([one, other]) => Verdict::Violated(Evidence {
-                operations: vec![one.min(other), one.max(other)],
-                cycle: Vec::new(),
-                reason: "after all writes of the key had completed, two processes' last reads of it differ"
-                    .to_string(),
-                key: Some(history.operations[one as usize].key),
-                sufficient: false,
-            }),
-        },
+    let (verdict, staleness) = match ReadsFrom::of(history) {
+        Ok(reads_from) => {
+            let verdict = match reads_from.thin_air() {
+                Some(read) => never_written(history, reads_from.origin(read)),
+                None => compare_last_reads(history),
+            };
+            (verdict, staleness(history, &reads_from))
+        }
+        // Which write a read saw does not matter for convergence, so repeated values do no harm.
+        Err(Undecidable::Ambiguous { .. }) => (compare_last_reads(history), None),
+        Err(reason @ (Undecidable::NotRegister { .. } | Undecidable::TooLong)) => {
+            let progress = reason.words(history);
+            (Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }), None)
+        }
     };
     (verdict, ALGORITHM.to_string(), staleness)
+}
+
+/// The violation by the read at this position, whose value no write produced.
+fn never_written(history: &History, read: u32) -> Verdict {
+    Verdict::Violated(Evidence {
+        operations: vec![read],
+        cycle: Vec::new(),
+        reason: "a read returned a value that nobody wrote".to_string(),
+        key: Some(history.operations[read as usize].key),
+        sufficient: true,
+    })
+}
+
+/// Whether the last reads at rest of all processes agree.
+fn compare_last_reads(history: &History) -> Verdict {
+    let Some([one, other]) = disagreement(history, &rest_times(history)) else {
+        return Verdict::holds();
+    };
+    // A recorded run ends at rest. An exercise need not, so its reads may precede the writes.
+    if history.is_exercise() && history.clock == Clock::PerProcess {
+        let progress = "last reads differ, but without times they may precede a write".to_string();
+        return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
+    }
+    Verdict::Violated(Evidence {
+        operations: vec![one.min(other), one.max(other)],
+        cycle: Vec::new(),
+        reason: "after all writes of the key had completed, two processes' last reads of it differ"
+            .to_string(),
+        key: Some(history.operations[one as usize].key),
+        // Only the whole history shows that no write came later.
+        sufficient: false,
+    })
 }
 
 /// Whether each process's last read of each key, whenever it was, returned the same as the others'.
@@ -113,87 +128,128 @@ pub fn last_reads_agree(history: &History) -> bool {
     disagreement(history, &vec![Time::MIN; history.keys.len()]).is_none()
 }
 
-/// From when on each key is at rest: reads called after this moment count.
-fn rests(history: &History) -> Vec<Time> {
-    let mut rests = vec![Time::MIN; history.keys.len()];
-    if history.clock == Clock::Shared {
-        for operation in
-            history.operations.iter().filter(|operation| operation.value_written().is_some())
-        {
-            let rest = &mut rests[operation.key.0 as usize];
-            *rest = (*rest).max(operation.completed);
+/// For each key, the time after which its reads are at rest. That is [`NEVER`] if a write of the
+/// key has an unknown outcome.
+fn rest_times(history: &History) -> Vec<Time> {
+    let mut rest_times = vec![Time::MIN; history.keys.len()];
+    if history.clock == Clock::PerProcess {
+        return rest_times;
+    }
+    for operation in &history.operations {
+        if operation.value_written().is_some() {
+            let rest_time = &mut rest_times[operation.key.0 as usize];
+            *rest_time = (*rest_time).max(operation.completed);
         }
     }
-    rests
+    rest_times
 }
 
-/// Two processes' last reads of a key after its rest that differ.
-fn disagreement(history: &History, rests: &[Time]) -> Option<[u32; 2]> {
-    // (key, process) -> the last read; later operations of a process overwrite earlier ones.
-    let mut last: BTreeMap<(u32, u32), (u32, Value)> = BTreeMap::new();
-    for (i, operation) in history.operations.iter().enumerate() {
-        let Some(value) = answered(operation) else { continue };
-        if operation.invoked > rests[operation.key.0 as usize] {
-            last.insert((operation.key.0, operation.process.0), (i as u32, value));
+/// A process's last read at rest of a key.
+struct LastRead {
+    key: Key,
+    position: u32,
+    value: Value,
+}
+
+/// The positions of two processes' last reads at rest that returned different values of one key.
+fn disagreement(history: &History, rest_times: &[Time]) -> Option<[u32; 2]> {
+    let mut last_reads: BTreeMap<(Key, Process), LastRead> = BTreeMap::new();
+    for (position, operation) in (0..).zip(&history.operations) {
+        let Some(value) = value_surely_read(operation) else { continue };
+        let key = operation.key;
+        if operation.invoked > rest_times[key.0 as usize] {
+            last_reads.insert((key, operation.process), LastRead { key, position, value });
         }
     }
-    let reads: Vec<_> = last.into_iter().collect();
-    reads.windows(2).find_map(|pair| {
-        let [((key, _), (one, value)), ((next_key, _), (other, next_value))] = pair else {
-            return None;
-        };
-        (key == next_key && value != next_value).then_some([*one, *other])
-    })
+    // The reads of a key are adjacent, so if any two differ, then two neighbours do.
+    for (one, next) in last_reads.values().zip(last_reads.values().skip(1)) {
+        if one.key == next.key && one.value != next.value {
+            return Some([one.position, next.position]);
+        }
+    }
+    None
 }
 
-/// What an operation surely read.
-fn answered(operation: &Operation) -> Option<Value> {
+/// The value that a read returned, or that a successful compare-and-set found.
+fn value_surely_read(operation: &Operation) -> Option<Value> {
     if operation.is_ok() { read_value(operation) } else { None }
 }
 
-/// How old each read's value was.
+/// The ages of all reads; `None` without a shared clock.
 fn staleness(history: &History, reads_from: &ReadsFrom) -> Option<Staleness> {
     if history.clock != Clock::Shared {
         return None;
     }
-    let of = |op: Op| &history.operations[reads_from.origin(op) as usize];
-    let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
-    writes.sort_by_key(|&op| (reads_from.key(op), of(op).invoked));
-    // By key and call, the first completion of any write that was called no earlier.
-    let mut replaced_at: Vec<Time> = writes.iter().map(|&op| of(op).completed).collect();
-    for i in (1..writes.len()).rev() {
-        if reads_from.key(writes[i]) == reads_from.key(writes[i - 1]) {
-            replaced_at[i - 1] = replaced_at[i - 1].min(replaced_at[i]);
-        }
-    }
-    let mut out = Staleness::default();
+    let replacements = Replacements::of(history, reads_from);
+    let mut staleness = Staleness::default();
     let mut buckets: BTreeMap<i64, u64> = BTreeMap::new();
     for read in reads_from.ops() {
         let written = match reads_from.source(read) {
             Source::Nothing | Source::ThinAir => continue,
             Source::Initial => Time::MIN,
-            Source::Write(write) => of(write).completed,
+            Source::Write(write) => operation(history, reads_from, write).completed,
         };
-        let place = (reads_from.key(read), written);
-        let next = writes.partition_point(|&op| (reads_from.key(op), of(op).invoked) <= place);
-        let same_key =
-            writes.get(next).is_some_and(|&op| reads_from.key(op) == reads_from.key(read));
-        let replaced = if same_key { replaced_at[next] } else { NEVER };
-        let age = of(read).invoked.saturating_sub(replaced);
+        let replaced = replacements.first_after(reads_from.key(read), written);
+        let age = operation(history, reads_from, read).invoked.saturating_sub(replaced);
         if replaced == NEVER || age <= 0 {
-            out.fresh += 1;
+            staleness.fresh += 1;
         } else {
-            out.stale += 1;
-            out.oldest = out.oldest.max(age);
-            *buckets.entry(bound(age)).or_default() += 1;
+            staleness.stale += 1;
+            staleness.oldest = staleness.oldest.max(age);
+            *buckets.entry(bucket_bound(age)).or_default() += 1;
         }
     }
-    out.histogram = buckets.into_iter().collect();
-    Some(out)
+    staleness.histogram = buckets.into_iter().collect();
+    Some(staleness)
 }
 
-/// The smallest power of two that is not below an age.
-fn bound(age: i64) -> i64 {
+/// The operation of the history that `op` stands for.
+fn operation<'a>(history: &'a History, reads_from: &ReadsFrom, op: Op) -> &'a Operation {
+    &history.operations[reads_from.origin(op) as usize]
+}
+
+/// Finds by binary search when a value was certainly replaced.
+struct Replacements<'a> {
+    history: &'a History,
+    reads_from: &'a ReadsFrom,
+    /// All writes, sorted by key and then by invocation.
+    writes: Vec<Op>,
+    /// For each index into `writes`, the earliest completion among that write and the later ones of
+    /// its key.
+    earliest_completion: Vec<Time>,
+}
+
+impl<'a> Replacements<'a> {
+    fn of(history: &'a History, reads_from: &'a ReadsFrom) -> Replacements<'a> {
+        let operation = |op: Op| operation(history, reads_from, op);
+        let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
+        writes.sort_by_key(|&write| (reads_from.key(write), operation(write).invoked));
+        let mut earliest_completion: Vec<Time> =
+            writes.iter().map(|&write| operation(write).completed).collect();
+        for i in (1..writes.len()).rev() {
+            if reads_from.key(writes[i]) == reads_from.key(writes[i - 1]) {
+                earliest_completion[i - 1] = earliest_completion[i - 1].min(earliest_completion[i]);
+            }
+        }
+        Replacements { history, reads_from, writes, earliest_completion }
+    }
+
+    /// The first completion of a write of `key` that was invoked after `written`; [`NEVER`] if
+    /// there is none.
+    fn first_after(&self, key: u32, written: Time) -> Time {
+        let Replacements { history, reads_from, .. } = *self;
+        let next = self.writes.partition_point(|&write| {
+            (reads_from.key(write), operation(history, reads_from, write).invoked) <= (key, written)
+        });
+        match self.writes.get(next) {
+            Some(&write) if reads_from.key(write) == key => self.earliest_completion[next],
+            _ => NEVER,
+        }
+    }
+}
+
+/// The upper bound of an age's bucket: the smallest power of two that is not below the age.
+fn bucket_bound(age: i64) -> i64 {
     age.cast_unsigned()
         .checked_next_power_of_two()
         .and_then(|bound| i64::try_from(bound).ok())

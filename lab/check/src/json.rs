@@ -2,8 +2,10 @@
 //!
 //! Each level's name is a field of its own, `true`, `false` or `"unknown"`, next to `strongest`,
 //! `algorithm` and `time_ms`; `levels` contains the details. Operations are identified by `id` and
-//! `line` of the input. The order of fields is fixed; what an [`Assessment`] adds to a report comes
-//! last, also in `levels`.
+//! `line` of the input.
+//!
+//! The structs in this file are the schema. Scripts depend on the names and the order of their
+//! fields, so what an [`Assessment`] adds to a report comes last, also in `levels`.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -13,10 +15,10 @@ use serde::Serialize;
 use crate::assessment::{Assessment, Requirement};
 use crate::explain;
 use crate::guarantees::GuaranteeFinding;
-use crate::history::{Datum, History};
+use crate::history::{Datum, History, Warning};
 use crate::reading;
 use crate::transactions::{Anomaly, is_transactional};
-use crate::verdict::{Evidence, Finding, KeyReport, Level, Report, Staleness, Verdict};
+use crate::verdict::{Edge, Evidence, Finding, KeyReport, Level, Report, Staleness, Verdict};
 use crate::watch::WatchFinding;
 
 /// How many operations of a piece of evidence are listed; the rest is counted.
@@ -30,12 +32,28 @@ enum Truth {
     Unknown(&'static str),
 }
 
-fn truth(verdict: &Verdict) -> Truth {
-    verdict.decided().map_or(Truth::Unknown("unknown"), Truth::Known)
+impl Truth {
+    fn new(decided: Option<bool>) -> Truth {
+        match decided {
+            Some(holds) => Truth::Known(holds),
+            None => Truth::Unknown("unknown"),
+        }
+    }
+
+    fn of(verdict: &Verdict) -> Truth {
+        Truth::new(verdict.decided())
+    }
+
+    /// The verdict on a level among `findings`. A level without a finding is unknown.
+    fn of_level(findings: &[Finding], level: Level) -> Truth {
+        let finding = findings.iter().find(|finding| finding.level == level);
+        Truth::new(finding.and_then(|finding| finding.verdict.decided()))
+    }
 }
 
+/// The top-level object for a [`Report`].
 #[derive(Serialize)]
-struct Object<'a> {
+struct ReportObject<'a> {
     name: &'a str,
     format: &'a str,
     model: &'a str,
@@ -54,8 +72,11 @@ struct Object<'a> {
     eventual: Truth,
     #[serde(flatten)]
     transactions: Option<TransactionLevels>,
+    /// The first level that holds, or "none".
     strongest: &'static str,
+    /// Every level that holds and is not implied by another that holds.
     strongest_all: Vec<&'static str>,
+    /// The algorithm that judged linearizability.
     algorithm: &'a str,
     time_ms: f64,
     levels: Vec<LevelObject<'a>>,
@@ -65,7 +86,9 @@ struct Object<'a> {
     #[serde(skip_serializing_if = "Option::is_none")]
     staleness: Option<StalenessObject<'a>>,
     warnings: Vec<WarningObject<'a>>,
+    /// The kind of object that the operations were taken to be about, in words.
     read_as: String,
+    /// The number of operations of unknown outcome.
     unanswered: usize,
 }
 
@@ -73,17 +96,19 @@ struct Object<'a> {
 #[derive(Serialize)]
 struct AssessmentObject<'a> {
     #[serde(flatten)]
-    report: Object<'a>,
+    report: ReportObject<'a>,
+    /// The isolation levels, if operations on registers were also judged as transactions.
     #[serde(flatten)]
     single_access: Option<TransactionLevels>,
     /// Each guarantee that applies, by its name.
     #[serde(flatten)]
     guarantees: BTreeMap<&'static str, Truth>,
+    /// The initial value of the registers, if nobody declared it: a number, or `null` for nil.
     #[serde(skip_serializing_if = "Option::is_none")]
     assumed_initial: Option<serde_json::Value>,
 }
 
-/// The levels that only transactions have.
+/// The verdicts on transactions, under the names that are usual for isolation levels.
 #[derive(Serialize)]
 struct TransactionLevels {
     strict_serializable: Truth,
@@ -95,6 +120,7 @@ struct TransactionLevels {
     read_committed: Truth,
 }
 
+/// An entry of `levels`: the details of the verdict on a level or a guarantee.
 #[derive(Serialize)]
 struct LevelObject<'a> {
     level: &'static str,
@@ -107,16 +133,22 @@ struct LevelObject<'a> {
     unknown: Option<UnknownObject<'a>>,
 }
 
+/// The proof of a violation.
 #[derive(Serialize)]
 struct EvidenceObject<'a> {
+    /// The pattern that was found, in the checker's words.
     reason: &'a str,
+    /// The violation in the terms of this history. For a guarantee it equals `reason`.
     sentence: String,
+    /// Whether the operations of the evidence violate the level without the rest of the history.
     sufficient: bool,
+    /// The name of the anomaly of transactions, if `reason` names one.
     #[serde(skip_serializing_if = "Option::is_none")]
     anomaly: Option<&'static str>,
     #[serde(skip_serializing_if = "Option::is_none")]
     key: Option<String>,
     operations: Vec<OperationObject>,
+    /// The number of operations in the evidence, including those that are not listed.
     count: usize,
     cycle: Vec<EdgeObject>,
 }
@@ -128,6 +160,7 @@ struct OperationObject {
     process: String,
 }
 
+/// A step of a cycle. It names its two operations by their `id`.
 #[derive(Serialize)]
 struct EdgeObject {
     before: u64,
@@ -173,36 +206,48 @@ struct WarningObject<'a> {
     count: u64,
 }
 
-/// The report as one line of JSON.
+/// The report as one line of JSON, without a line break at its end.
 pub fn line(history: &History, report: &Report) -> String {
-    // Serialising strings, numbers and lists of them cannot fail.
-    serde_json::to_string(&object(history, report)).unwrap_or_default()
+    to_line(&report_object(history, report))
 }
 
 /// The assessment as one line of JSON: the fields of [`line()`], followed by its own.
 pub fn assessment_line(assessment: &Assessment<'_>) -> String {
     let Assessment { recording, report, isolation, guarantees } = assessment;
     let history = &recording.history;
-    let mut report = Object { read_as: recording.read_as(), ..object(history, report) };
-    report.transactions.take_if(|_| !recording.has_model());
-    report.levels.extend(isolation.iter().map(|finding| level(history, finding)));
-    report.levels.extend(guarantees.iter().map(|finding| guarantee(history, finding)));
-    let holds = |level| {
-        assessment
-            .decided(Requirement::Level(level))
-            .map_or(Truth::Unknown("unknown"), Truth::Known)
-    };
-    let named = |finding: &GuaranteeFinding| (finding.guarantee.name(), truth(&finding.verdict));
-    let object = AssessmentObject {
+    let mut report = report_object(history, report);
+    report.read_as = recording.read_as();
+    // A log is stored as transactions, but isolation levels do not apply to it.
+    if !recording.has_model() {
+        report.transactions = None;
+    }
+    for finding in isolation {
+        report.levels.push(level_object(history, finding));
+    }
+    let mut guarantee_verdicts = BTreeMap::new();
+    for finding in guarantees {
+        report.levels.push(guarantee_object(history, finding));
+        guarantee_verdicts.insert(finding.guarantee.name(), Truth::of(&finding.verdict));
+    }
+    let holds = |level| Truth::new(assessment.decided(Requirement::Level(level)));
+    to_line(&AssessmentObject {
         report,
-        single_access: (!isolation.is_empty()).then(|| transaction_levels(holds)),
-        guarantees: guarantees.iter().map(named).collect(),
-        assumed_initial: recording.assumed_initial().map(|initial| match initial {
-            Datum::Int(number) => (*number).into(),
-            _ => serde_json::Value::Null,
-        }),
-    };
-    serde_json::to_string(&object).unwrap_or_default()
+        single_access: if isolation.is_empty() { None } else { Some(transaction_levels(holds)) },
+        guarantees: guarantee_verdicts,
+        assumed_initial: recording.assumed_initial().map(number_or_null),
+    })
+}
+
+fn to_line(object: &impl Serialize) -> String {
+    // Serializing strings, numbers and lists of them cannot fail.
+    serde_json::to_string(object).unwrap_or_default()
+}
+
+fn number_or_null(datum: &Datum) -> serde_json::Value {
+    match datum {
+        Datum::Int(number) => (*number).into(),
+        _ => serde_json::Value::Null,
+    }
 }
 
 fn transaction_levels(holds: impl Fn(Level) -> Truth) -> TransactionLevels {
@@ -217,11 +262,11 @@ fn transaction_levels(holds: impl Fn(Level) -> Truth) -> TransactionLevels {
     }
 }
 
-fn object<'a>(history: &History, report: &'a Report) -> Object<'a> {
-    let holds = |level| {
-        report.finding(level).map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict))
-    };
-    Object {
+fn report_object<'a>(history: &History, report: &'a Report) -> ReportObject<'a> {
+    let holds = |level| Truth::of_level(&report.findings, level);
+    let transactions =
+        if is_transactional(history.model) { Some(transaction_levels(holds)) } else { None };
+    ReportObject {
         name: &report.name,
         format: report.format,
         model: report.model,
@@ -238,125 +283,132 @@ fn object<'a>(history: &History, report: &'a Report) -> Object<'a> {
         monotonic_writes: holds(Level::MonotonicWrites),
         writes_follow_reads: holds(Level::WritesFollowReads),
         eventual: holds(Level::Eventual),
-        transactions: is_transactional(history.model).then(|| transaction_levels(holds)),
-        strongest: name(report.strongest()),
+        transactions,
+        strongest: name_or_none(report.strongest()),
         strongest_all: report.maximal().into_iter().map(Level::name).collect(),
         algorithm: report.finding(Level::Linearizable).map_or("none", |finding| &finding.algorithm),
-        time_ms: report.elapsed.as_secs_f64() * 1e3,
-        levels: report.findings.iter().map(|finding| level(history, finding)).collect(),
-        keys: report.keys.iter().map(|report| key(history, report)).collect(),
-        watch: report.watch.iter().map(watch).collect(),
-        staleness: report.staleness.as_ref().map(staleness),
-        warnings: report
-            .warnings
-            .iter()
-            .map(|warning| WarningObject {
-                kind: warning.kind.name(),
-                line: warning.line,
-                message: &warning.message,
-                count: warning.count,
-            })
-            .collect(),
+        time_ms: milliseconds(report.elapsed),
+        levels: report.findings.iter().map(|finding| level_object(history, finding)).collect(),
+        keys: report.keys.iter().map(|key| key_object(history, key)).collect(),
+        watch: report.watch.iter().map(watch_object).collect(),
+        staleness: report.staleness.as_ref().map(staleness_object),
+        warnings: report.warnings.iter().map(warning_object).collect(),
         read_as: reading::read_as(history),
         unanswered: reading::unanswered(history),
     }
 }
 
-fn name(level: Option<Level>) -> &'static str {
+fn name_or_none(level: Option<Level>) -> &'static str {
     level.map_or("none", Level::name)
 }
 
-fn level<'a>(history: &History, finding: &'a Finding) -> LevelObject<'a> {
-    judged(history, finding.level.name(), &finding.verdict, &finding.algorithm, finding.elapsed)
+fn milliseconds(duration: Duration) -> f64 {
+    duration.as_secs_f64() * 1e3
 }
 
-fn guarantee<'a>(history: &History, finding: &'a GuaranteeFinding) -> LevelObject<'a> {
-    judged(history, finding.guarantee.name(), &finding.verdict, finding.algorithm, finding.elapsed)
+fn level_object<'a>(history: &History, finding: &'a Finding) -> LevelObject<'a> {
+    let name = finding.level.name();
+    verdict_object(history, name, &finding.verdict, &finding.algorithm, finding.elapsed)
 }
 
-fn judged<'a>(
+fn guarantee_object<'a>(history: &History, finding: &'a GuaranteeFinding) -> LevelObject<'a> {
+    let name = finding.guarantee.name();
+    verdict_object(history, name, &finding.verdict, finding.algorithm, finding.elapsed)
+}
+
+/// The entry of `levels` for the level or guarantee called `name`.
+fn verdict_object<'a>(
     history: &History,
-    level: &'static str,
+    name: &'static str,
     verdict: &'a Verdict,
     algorithm: &'a str,
     elapsed: Duration,
 ) -> LevelObject<'a> {
-    let (evidence, unknown) = match verdict {
-        Verdict::Holds(_) => (None, None),
-        Verdict::Violated(found) => (Some(evidence(history, Level::by_name(level), found)), None),
-        Verdict::Unknown(exhausted) => (
-            None,
-            Some(UnknownObject { limit: exhausted.limit.name(), progress: &exhausted.progress }),
-        ),
-    };
-    LevelObject {
-        level,
-        holds: truth(verdict),
+    let mut object = LevelObject {
+        level: name,
+        holds: Truth::of(verdict),
         algorithm,
-        time_ms: elapsed.as_secs_f64() * 1e3,
-        evidence,
-        unknown,
+        time_ms: milliseconds(elapsed),
+        evidence: None,
+        unknown: None,
+    };
+    match verdict {
+        Verdict::Holds(_) => {}
+        Verdict::Violated(evidence) => {
+            object.evidence = Some(evidence_object(history, Level::by_name(name), evidence));
+        }
+        Verdict::Unknown(why) => {
+            object.unknown =
+                Some(UnknownObject { limit: why.limit.name(), progress: &why.progress });
+        }
     }
+    object
 }
 
-fn evidence<'a>(
+/// `level` is the violated level, or `None` for the evidence against a guarantee.
+fn evidence_object<'a>(
     history: &History,
     level: Option<Level>,
     evidence: &'a Evidence,
 ) -> EvidenceObject<'a> {
-    let id = |i: u32| history.operations[i as usize].id;
+    let sentence = match level {
+        Some(level) => explain::headline(history, level, evidence),
+        None => evidence.reason.clone(),
+    };
+    let listed = evidence.operations.iter().take(EVIDENCE_LISTED_MAX);
     EvidenceObject {
         reason: &evidence.reason,
-        sentence: level.map_or_else(
-            || evidence.reason.clone(),
-            |level| explain::headline(history, level, evidence),
-        ),
+        sentence,
         sufficient: evidence.sufficient,
         anomaly: Anomaly::of(&evidence.reason).map(Anomaly::name),
         key: evidence.key.map(|key| history.key(key).to_string()),
-        operations: evidence
-            .operations
-            .iter()
-            .take(EVIDENCE_LISTED_MAX)
-            .map(|&i| {
-                let operation = &history.operations[i as usize];
-                let process = history.process(operation.process).to_string();
-                OperationObject { id: operation.id, line: operation.line, process }
-            })
-            .collect(),
+        operations: listed.map(|&position| operation_object(history, position)).collect(),
         count: evidence.operations.len(),
-        cycle: evidence
-            .cycle
-            .iter()
-            .map(|edge| EdgeObject {
-                before: id(edge.before),
-                after: id(edge.after),
-                why: format!("{:?}", edge.why),
-            })
-            .collect(),
+        cycle: evidence.cycle.iter().map(|edge| edge_object(history, edge)).collect(),
     }
 }
 
-fn key(history: &History, report: &KeyReport) -> KeyObject {
-    let linearizable = report.findings.iter().find(|finding| finding.level == Level::Linearizable);
+fn operation_object(history: &History, position: u32) -> OperationObject {
+    let operation = &history.operations[position as usize];
+    let process = history.process(operation.process).to_string();
+    OperationObject { id: operation.id, line: operation.line, process }
+}
+
+fn edge_object(history: &History, edge: &Edge) -> EdgeObject {
+    EdgeObject {
+        before: history.operations[edge.before as usize].id,
+        after: history.operations[edge.after as usize].id,
+        why: format!("{:?}", edge.why),
+    }
+}
+
+fn key_object(history: &History, report: &KeyReport) -> KeyObject {
     KeyObject {
         key: history.key(report.key).to_string(),
         operations: report.operations,
-        strongest: name(report.strongest()),
-        linearizable: linearizable
-            .map_or(Truth::Unknown("unknown"), |finding| truth(&finding.verdict)),
+        strongest: name_or_none(report.strongest()),
+        linearizable: Truth::of_level(&report.findings, Level::Linearizable),
     }
 }
 
-fn watch(finding: &WatchFinding) -> WatchObject<'_> {
+fn watch_object(finding: &WatchFinding) -> WatchObject<'_> {
     let reason = match &finding.verdict {
         Verdict::Violated(evidence) => Some(&*evidence.reason),
         _ => None,
     };
-    WatchObject { guarantee: finding.guarantee, holds: truth(&finding.verdict), reason }
+    WatchObject { guarantee: finding.guarantee, holds: Truth::of(&finding.verdict), reason }
 }
 
-fn staleness(staleness: &Staleness) -> StalenessObject<'_> {
+fn warning_object(warning: &Warning) -> WarningObject<'_> {
+    WarningObject {
+        kind: warning.kind.name(),
+        line: warning.line,
+        message: &warning.message,
+        count: warning.count,
+    }
+}
+
+fn staleness_object(staleness: &Staleness) -> StalenessObject<'_> {
     StalenessObject {
         fresh: staleness.fresh,
         stale: staleness.stale,

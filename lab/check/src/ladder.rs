@@ -1,10 +1,18 @@
 //! Checks every level of a history, and finds the strongest one that holds, for the whole and key
 //! by key.
 //!
-//! Linearizability comes first, since it implies all others; if it fails, the causal levels, which
-//! are polynomial and whose violation refutes sequential consistency with smaller evidence; then
-//! sequential consistency. Implied verdicts are filled in and marked as such ("implied by
-//! sequential").
+//! The levels form a *ladder* ([`Level::implies`]): if one holds, so do those below it, and if one
+//! is violated, so are those above it. A verdict that follows in this way needs no check, and is
+//! marked, for example as "implied by sequential". The order of the checks is chosen to save work:
+//!
+//! 1. Linearizability. It implies every other level, so a correct store needs no further search.
+//! 2. The causal levels and session guarantees. They take polynomial time, and a violation refutes
+//!    sequential consistency with smaller evidence than its own search would give.
+//! 3. Sequential consistency, which may need exponential time.
+//! 4. Eventual consistency, which only linearizability implies.
+//!
+//! Transactions have a ladder of their own, [`Level::TRANSACTIONS`], which is checked from strong
+//! to weak. This module only orders the checks; their algorithms are in the modules that it calls.
 
 use std::time::Duration;
 
@@ -19,12 +27,12 @@ use crate::registers::{self, Registers};
 use crate::sort;
 use crate::transactions::{self, Judge, is_transactional};
 use crate::verdict::{
-    Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Verdict,
+    Exhausted, Finding, KEYS_LISTED_MAX, KeyReport, Level, Limit, Report, Staleness, Verdict,
 };
 use crate::{causal, eventual, reading, sequential, watch};
 
 /// Keys with more operations in all than this are judged for linearizability alone, not for every
-/// level.
+/// level. It bounds the time that the details on single keys add to the check of the whole history.
 const KEY_LEVELS_OPERATIONS_MAX: usize = 200_000;
 
 /// Checks every level of a history.
@@ -36,7 +44,8 @@ const KEY_LEVELS_OPERATIONS_MAX: usize = 200_000;
 /// {"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}
 /// {"process":1,"f":"read","key":"x","value":null,"start":20,"end":30}
 /// "#;
-/// let history = formats::read_all(text.as_bytes(), "stale", &formats::Options::default()).unwrap().remove(0);
+/// let options = formats::Options::default();
+/// let history = formats::read_all(text.as_bytes(), "stale", &options).unwrap().remove(0);
 /// let report = ladder::check(&history, &Budget::default());
 /// assert_eq!(report.finding(Level::Linearizable).unwrap().verdict.decided(), Some(false));
 /// assert_eq!(report.strongest(), Some(Level::Sequential));
@@ -45,7 +54,7 @@ pub fn check(history: &History, budget: &Budget<'_>) -> Report {
     check_with_final_reads(history, &[], budget)
 }
 
-/// The same, with the invocation times of the reads that are marked as final.
+/// Like [`check`], for an input that marks its final reads. `marked` has their invocation times.
 pub(crate) fn check_with_final_reads(
     history: &History,
     marked: &[Time],
@@ -54,44 +63,21 @@ pub(crate) fn check_with_final_reads(
     let begin = budget.watcher.now();
     // Without a successful operation, unanswered ones leave every level unknown. But if every
     // operation failed, nothing happened, and every level holds. Knossos says the same.
-    if let Some(verdict) = without_success(history)
+    if let Some(unknown) = without_success(history)
         && reading::unanswered(history) > 0
     {
-        let levels: &[Level] =
-            if is_transactional(history.model) { &Level::TRANSACTIONS } else { &Level::ALL };
-        let unknown = |&level| Finding {
-            level,
-            verdict: verdict.clone(),
-            algorithm: "none".into(),
-            elapsed: Duration::ZERO,
-        };
-        return report_of(history, levels.iter().map(unknown).collect());
+        return with_same_verdict_on_all_levels(history, &unknown);
     }
     if is_transactional(history.model) {
         return of_transactions(history, budget);
     }
-    let mut ladder = Ladder { budget, findings: Vec::new() };
-    let (verdict, algorithm, parts) = linearizable::check_parts(history, budget);
+    let mut ladder = Ladder::new(&Level::ALL, budget);
+    let (verdict, algorithm, key_verdicts) = linearizable::check_parts(history, budget);
     ladder.record(Level::Linearizable, verdict, algorithm, begin);
-    ladder.judge_weaker(history);
-    let begin_eventual = budget.watcher.now();
-    let registers = registers::of(history);
-    let judged = registers.as_ref().map_or(history, |registers| &registers.history);
-    let (mut verdict, algorithm, staleness) = match history.model {
-        // It is implied, and only registers have staleness.
-        ModelKind::Set | ModelKind::Counter if ladder.decided(Level::Eventual).is_some() => {
-            (Verdict::holds(), String::new(), None)
-        }
-        _ => eventual::check_with_final_reads(judged, marked),
-    };
-    if let Some(registers) = &registers {
-        translate_from_registers(&mut verdict, registers);
-    }
-    if ladder.decided(Level::Eventual).is_none() {
-        ladder.record(Level::Eventual, verdict, algorithm, begin_eventual);
-    }
+    ladder.judge_causal_and_sequential(history);
+    let staleness = ladder.judge_eventual(history, marked);
     Report {
-        keys: key_reports(history, parts, budget),
+        keys: key_reports(history, key_verdicts, budget),
         watch: watch::check(history),
         staleness,
         elapsed: budget.watcher.now().saturating_sub(begin),
@@ -99,72 +85,86 @@ pub(crate) fn check_with_final_reads(
     }
 }
 
-/// The report on a workload that is only judged for linearizability.
+fn with_same_verdict_on_all_levels(history: &History, verdict: &Verdict) -> Report {
+    let levels: &[Level] =
+        if is_transactional(history.model) { &Level::TRANSACTIONS } else { &Level::ALL };
+    let findings = levels.iter().map(|&level| unchecked(level, verdict.clone()));
+    report_of(history, findings.collect())
+}
+
+/// The finding on a level for which no algorithm ran.
+fn unchecked(level: Level, verdict: Verdict) -> Finding {
+    Finding { level, verdict, algorithm: "none".into(), elapsed: Duration::ZERO }
+}
+
+/// The report on a workload that is only judged for linearizability. Its other levels are unknown.
 pub(crate) fn of_one_verdict(
     history: &History,
     model: &'static str,
     linearizable: Finding,
 ) -> Report {
-    let ladder = Ladder { budget: &Budget::default(), findings: vec![linearizable] };
+    let ladder =
+        Ladder { levels: &Level::ALL, budget: &Budget::default(), findings: vec![linearizable] };
     Report { model, ..report_of(history, ladder.finish()) }
 }
 
 /// Judges the levels of transactions, strong to weak.
-///
-/// A level that holds decides all levels that it implies. The few transactions that violate a level
-/// are tried on the next level, which they may violate as well.
 fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     let begin = budget.watcher.now();
-    let mut ladder = Ladder { budget, findings: Vec::new() };
-    let mut judge = (history.model != ModelKind::Bank).then(|| Judge::new(history, budget));
+    let mut ladder = Ladder::new(&Level::TRANSACTIONS, budget);
+    // One judge serves all levels, because the few transactions that violate one level may violate
+    // the next as well. A bank's transfers contain no reads, so banks have another checker.
+    let is_bank = history.model == ModelKind::Bank;
+    let mut judge = if is_bank { None } else { Some(Judge::new(history, budget)) };
     for level in Level::TRANSACTIONS {
         if ladder.decided(level).is_some() {
             continue;
         }
+        // The time for creating the judge is charged to the first level.
         let since = if ladder.findings.is_empty() { begin } else { budget.watcher.now() };
-        let serializable =
-            ladder.findings.iter().find(|finding| finding.level == Level::Serializable);
-        if let (Level::RepeatableRead, Some(same)) = (level, serializable) {
+        let (verdict, algorithm) = if level == Level::RepeatableRead
+            && let Some(serializable) = ladder.finding(Level::Serializable)
+        {
             // Where there are no predicates the two forbid the same cycles.
-            let verdict = same.verdict.clone();
-            ladder.record_among(
-                &Level::TRANSACTIONS,
-                level,
-                verdict,
-                "as serializable".into(),
-                since,
-            );
-            continue;
-        }
-        let (mut verdict, mut algorithm) = match &mut judge {
-            Some(judge) => (judge.level(level), transactions::ALGORITHM.to_string()),
-            None => transactions::bank::judge(history, level, budget),
+            (serializable.verdict.clone(), "as serializable".into())
+        } else if let Some(judge) = &mut judge {
+            let by_dependencies = judge.level(level);
+            or_search_for_linearization(history, level, by_dependencies, budget)
+        } else {
+            transactions::bank::judge(history, level, budget)
         };
-        if level == Level::Linearizable && judge.is_some() && search_may_decide(history, &verdict) {
-            let all: Vec<u32> = (0..history.operations.len() as u32).collect();
-            verdict = linearizable::search_part(history, &all, budget);
-            algorithm =
-                "wing-gong-lowe (the reads do not determine the order of some writes)".into();
-        }
-        ladder.record_among(&Level::TRANSACTIONS, level, verdict, algorithm, since);
+        ladder.record(level, verdict, algorithm, since);
     }
-    // One order for all, in which sessions are kept, is every level of single operations too.
-    let is_total_order = |finding: &Finding| {
+    // One order of all transactions that respects sessions also proves the levels of single
+    // operations that it implies, so a user may require those too.
+    let proves_total_order = |finding: &Finding| {
         finding.level <= Level::Sequential && finding.verdict.decided() == Some(true)
     };
-    if ladder.findings.iter().any(is_total_order) {
-        ladder.imply(&Level::ALL);
+    if ladder.findings.iter().any(proves_total_order) {
+        ladder.fill_in_implied(&Level::ALL);
     }
     let mut report = report_of(history, ladder.into_sorted());
-    if history.model == ModelKind::Bank
-        && let Some(overdraft) = balances::negative_balance(history)
-    {
-        let line = history.operations[overdraft.operations[0] as usize].line;
-        let message =
-            format!("{}; the levels allow overdrafts, --require bank does not", overdraft.reason);
-        report.warnings.push(Warning { kind: WarningKind::Assumption, line, message, count: 1 });
+    if is_bank {
+        report.warnings.extend(overdraft_warning(history));
     }
-    Report { elapsed: budget.watcher.now().saturating_sub(begin), ..report }
+    report.elapsed = budget.watcher.now().saturating_sub(begin);
+    report
+}
+
+/// Returns the verdict of the check of dependencies with its algorithm's name, unless it left
+/// linearizability unknown and the general search can try instead.
+fn or_search_for_linearization(
+    history: &History,
+    level: Level,
+    by_dependencies: Verdict,
+    budget: &Budget<'_>,
+) -> (Verdict, String) {
+    if level == Level::Linearizable && search_may_decide(history, &by_dependencies) {
+        let verdict = linearizable::search_part(history, &all_positions(history), budget);
+        let algorithm = "wing-gong-lowe (the reads do not determine the order of some writes)";
+        return (verdict, algorithm.into());
+    }
+    (by_dependencies, transactions::ALGORITHM.to_string())
 }
 
 /// Whether the search for a linearization may decide what the check of dependencies left unknown.
@@ -175,90 +175,86 @@ fn search_may_decide(history: &History, verdict: &Verdict) -> bool {
         && history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_)))
 }
 
+/// A warning if a balance was negative. No level forbids that, so it would otherwise go unnoticed.
+fn overdraft_warning(history: &History) -> Option<Warning> {
+    let overdraft = balances::negative_balance(history)?;
+    let line = history.operations[overdraft.operations[0] as usize].line;
+    let message =
+        format!("{}; the levels allow overdrafts, --require bank does not", overdraft.reason);
+    Some(Warning { kind: WarningKind::Assumption, line, message, count: 1 })
+}
+
+fn all_positions(history: &History) -> Vec<u32> {
+    (0..history.operations.len() as u32).collect()
+}
+
 /// The findings so far. Each new verdict also decides the levels that follow from it, so that
 /// those need no check of their own.
 struct Ladder<'a, 'b> {
+    /// The levels that the history is judged by.
+    levels: &'static [Level],
     budget: &'a Budget<'b>,
     findings: Vec<Finding>,
 }
 
-impl Ladder<'_, '_> {
-    /// Notes the verdict on a level of single operations, whose check began at `since`.
-    fn record(&mut self, level: Level, verdict: Verdict, algorithm: String, since: Duration) {
-        self.record_among(&Level::ALL, level, verdict, algorithm, since);
+impl<'a, 'b> Ladder<'a, 'b> {
+    fn new(levels: &'static [Level], budget: &'a Budget<'b>) -> Ladder<'a, 'b> {
+        Ladder { levels, budget, findings: Vec::new() }
     }
 
-    /// Notes a verdict, and what it implies for the levels that a history is judged by.
-    fn record_among(
-        &mut self,
-        levels: &[Level],
-        level: Level,
-        verdict: Verdict,
-        algorithm: String,
-        since: Duration,
-    ) {
-        let elapsed = self.budget.watcher.now().saturating_sub(since);
-        self.findings.push(Finding { level, verdict, algorithm, elapsed });
-        self.imply(levels);
+    fn finding(&self, level: Level) -> Option<&Finding> {
+        self.findings.iter().find(|finding| finding.level == level)
     }
 
     /// Whether a level holds; `None` if it has not been judged, or is unknown.
     fn decided(&self, level: Level) -> Option<bool> {
-        self.findings
-            .iter()
-            .find(|finding| finding.level == level)
-            .and_then(|finding| finding.verdict.decided())
+        self.finding(level)?.verdict.decided()
     }
 
-    /// Fills in what follows from what is known: down from what holds, up from what is violated.
-    fn imply(&mut self, levels: &[Level]) {
+    /// Notes the verdict of a check that began at `since`, and what it implies for other levels.
+    fn record(&mut self, level: Level, verdict: Verdict, algorithm: String, since: Duration) {
+        let elapsed = self.budget.watcher.now().saturating_sub(since);
+        self.findings.push(Finding { level, verdict, algorithm, elapsed });
+        self.fill_in_implied(self.levels);
+    }
+
+    /// Decides each of `levels` that follows from a finding so far.
+    fn fill_in_implied(&mut self, levels: &[Level]) {
         for &level in levels {
             if self.decided(level).is_some() {
                 continue;
             }
-            let from = self.findings.iter().find_map(|known| match &known.verdict {
-                Verdict::Holds(_) if known.level.implies(level) => {
-                    Some((Verdict::holds(), format!("implied by {}", known.level.name())))
-                }
-                Verdict::Violated(evidence) if level.implies(known.level) => Some((
-                    Verdict::Violated(evidence.clone()),
-                    format!("implied by {}", known.level.name()),
-                )),
-                _ => None,
-            });
-            if let Some((verdict, algorithm)) = from {
-                // This may replace an unknown verdict; the time spent on that still counts.
-                let elapsed = self
-                    .findings
-                    .iter()
-                    .find(|finding| finding.level == level)
-                    .map(|finding| finding.elapsed);
-                self.findings.retain(|finding| finding.level != level);
-                self.findings.push(Finding {
-                    level,
-                    verdict,
-                    algorithm,
-                    elapsed: elapsed.unwrap_or_default(),
-                });
-            }
+            let Some((verdict, source)) = self.implied_verdict(level) else { continue };
+            let algorithm = format!("implied by {}", source.name());
+            // This may replace an unknown verdict; the time spent on that still counts.
+            let elapsed = self.finding(level).map_or(Duration::ZERO, |unknown| unknown.elapsed);
+            self.findings.retain(|finding| finding.level != level);
+            self.findings.push(Finding { level, verdict, algorithm, elapsed });
         }
     }
 
-    /// The causal levels and sequential consistency, where they do not follow.
-    fn judge_weaker(&mut self, history: &History) {
-        let registers = registers::of(history);
-        let judged = registers.as_ref().map_or(history, |registers| &registers.history);
-        if causal::LEVELS.iter().any(|level| self.decided(*level).is_none()) {
-            let begin = self.budget.watcher.now();
-            for (level, mut verdict, algorithm) in causal::check(judged, self.budget) {
-                if self.decided(level).is_none() {
-                    if let Some(registers) = &registers {
-                        translate_from_registers(&mut verdict, registers);
-                    }
-                    // One pass judges them all: the time is booked on the first.
-                    self.record(level, verdict, algorithm, begin);
+    /// The verdict that follows for `level` from a stronger level that holds, or from a weaker one
+    /// that is violated, together with that level.
+    fn implied_verdict(&self, level: Level) -> Option<(Verdict, Level)> {
+        for known in &self.findings {
+            match &known.verdict {
+                Verdict::Holds(_) if known.level.implies(level) => {
+                    return Some((Verdict::holds(), known.level));
                 }
+                Verdict::Violated(evidence) if level.implies(known.level) => {
+                    return Some((Verdict::Violated(evidence.clone()), known.level));
+                }
+                _ => {}
             }
+        }
+        None
+    }
+
+    /// Judges the levels between linearizable and eventual, except those that are decided already.
+    fn judge_causal_and_sequential(&mut self, history: &History) {
+        let registers = registers::of(history);
+        if causal::LEVELS.iter().any(|level| self.decided(*level).is_none()) {
+            self.judge_causal(history, registers.as_ref());
         }
         if self.decided(Level::Sequential).is_none() {
             let begin = self.budget.watcher.now();
@@ -267,11 +263,28 @@ impl Ladder<'_, '_> {
         }
     }
 
+    /// Judges the causal levels and the session guarantees, on `registers` if the history had to be
+    /// converted.
+    fn judge_causal(&mut self, history: &History, registers: Option<&Registers>) {
+        let judged = registers.map_or(history, |registers| &registers.history);
+        // One pass judges all these levels, so each verdict that it adds reports the whole time.
+        let begin = self.budget.watcher.now();
+        for (level, mut verdict, algorithm) in causal::check(judged, self.budget) {
+            if self.decided(level).is_some() {
+                continue;
+            }
+            if let Some(registers) = registers {
+                translate_from_registers(&mut verdict, registers);
+            }
+            self.record(level, verdict, algorithm, begin);
+        }
+    }
+
     /// Judges sequential consistency, and names the algorithm. An etcd history is ordered by its
     /// revisions if it has them, and is otherwise judged as `registers`.
     fn sequential(&self, history: &History, registers: Option<&Registers>) -> (Verdict, String) {
         let Some(registers) = registers else { return sequential::check(history, self.budget) };
-        let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+        let all = all_positions(history);
         if let Some(verdict) = revisions::check(history, &all, Binds::Session, self.budget) {
             return (verdict, "revision-order".into());
         }
@@ -280,28 +293,118 @@ impl Ladder<'_, '_> {
         (verdict, algorithm)
     }
 
-    /// A finding for every level, strongest first.
+    /// Judges eventual consistency, and returns the staleness of reads. The check runs even if the
+    /// level is implied, because it also measures the staleness.
+    fn judge_eventual(&mut self, history: &History, marked: &[Time]) -> Option<Staleness> {
+        let is_implied = self.decided(Level::Eventual).is_some();
+        let has_no_staleness = matches!(history.model, ModelKind::Set | ModelKind::Counter);
+        if is_implied && has_no_staleness {
+            return None;
+        }
+        let begin = self.budget.watcher.now();
+        let registers = registers::of(history);
+        let judged = registers.as_ref().map_or(history, |registers| &registers.history);
+        let (mut verdict, algorithm, staleness) = eventual::check_with_final_reads(judged, marked);
+        if !is_implied {
+            if let Some(registers) = &registers {
+                translate_from_registers(&mut verdict, registers);
+            }
+            self.record(Level::Eventual, verdict, algorithm, begin);
+        }
+        staleness
+    }
+
+    /// A finding for every level, strongest first. Levels that were never judged are unknown.
     fn finish(mut self) -> Vec<Finding> {
-        for level in Level::ALL {
-            if !self.findings.iter().any(|finding| finding.level == level) {
+        for &level in self.levels {
+            if self.finding(level).is_none() {
                 let progress = "no checker judged it".to_string();
                 let verdict = Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
-                let elapsed = Duration::ZERO;
-                self.findings.push(Finding { level, verdict, algorithm: "none".into(), elapsed });
+                self.findings.push(unchecked(level, verdict));
             }
         }
         self.into_sorted()
     }
 
-    /// The findings, strongest level first.
+    /// The findings so far, strongest level first.
     fn into_sorted(mut self) -> Vec<Finding> {
         sort::by_key(&mut self.findings, |finding| finding.level as i64);
         self.findings
     }
 }
 
-/// Turns a verdict on the registers of an etcd history into a verdict on the history. A violation
-/// carries over. A level that holds does not, if operations on several keys were split.
+/// The levels of each key, worst first. `key_verdicts` are the verdicts on linearizability, which
+/// come in that order.
+fn key_reports(
+    history: &History,
+    key_verdicts: Vec<PartVerdict>,
+    budget: &Budget<'_>,
+) -> Vec<KeyReport> {
+    let mut keys = separate_keys(history, key_verdicts);
+    // The report on a single key would repeat the report on the history.
+    if keys.len() < 2 {
+        return Vec::new();
+    }
+    keys.truncate(KEYS_LISTED_MAX);
+    let by_key = history.by_key();
+    let mut operations_left = KEY_LEVELS_OPERATIONS_MAX;
+    let mut reports = Vec::new();
+    for (key, linearizable) in keys {
+        let positions = &by_key[key.0 as usize];
+        let mut ladder = Ladder::new(&Level::ALL, budget);
+        if let Some(PartVerdict { verdict, algorithm, .. }) = linearizable {
+            let now = budget.watcher.now();
+            ladder.record(Level::Linearizable, verdict, algorithm.to_string(), now);
+        }
+        if positions.len() <= operations_left && ladder.decided(Level::Sequential).is_none() {
+            operations_left -= positions.len();
+            judge_one_key(&mut ladder, history, positions);
+        }
+        let findings = ladder.into_sorted();
+        reports.push(KeyReport { key, operations: positions.len(), findings });
+    }
+    reports
+}
+
+/// The keys that can be judged separately, each with its verdict on linearizability if it has one.
+fn separate_keys(
+    history: &History,
+    key_verdicts: Vec<PartVerdict>,
+) -> Vec<(Key, Option<PartVerdict>)> {
+    let mut keys = Vec::new();
+    // Without a shared clock there are no verdicts on linearizability, but the weaker levels can
+    // still be judged.
+    if history.clock == Clock::PerProcess && linearizable::is_local(history.model) {
+        for (key, positions) in history.by_key().iter().enumerate() {
+            if !positions.is_empty() {
+                keys.push((Key(key as u32), None));
+            }
+        }
+    }
+    for verdict in key_verdicts {
+        if let Some(key) = verdict.key {
+            keys.push((key, Some(verdict)));
+        }
+    }
+    keys
+}
+
+/// Adds the causal and sequential levels of the operations at `positions` to a key's ladder.
+fn judge_one_key(ladder: &mut Ladder<'_, '_>, history: &History, positions: &[u32]) {
+    let was_linearizability_decided = ladder.decided(Level::Linearizable).is_some();
+    ladder.judge_causal_and_sequential(&history.restricted(positions));
+    for finding in &mut ladder.findings {
+        // The new verdicts name positions in the restricted history. That includes a verdict on
+        // linearizability that was unknown, and is now implied by one of them.
+        let is_earlier = finding.level == Level::Linearizable && was_linearizability_decided;
+        if !is_earlier {
+            translate(&mut finding.verdict, positions);
+        }
+    }
+}
+
+/// Turns a verdict on the registers of a converted history into a verdict on the history. A
+/// violation carries over. A level that holds does not, if the conversion lost information.
 fn translate_from_registers(verdict: &mut Verdict, registers: &Registers) {
     if registers.cut > 0 && verdict.decided() == Some(true) {
         let progress = format!(
@@ -314,65 +417,22 @@ fn translate_from_registers(verdict: &mut Verdict, registers: &Registers) {
     translate(verdict, &registers.origin);
 }
 
-/// The levels of each key, worst first.
-fn key_reports(history: &History, parts: Vec<PartVerdict>, budget: &Budget<'_>) -> Vec<KeyReport> {
-    // Each key with its verdict on linearizability, which needs a shared clock.
-    let mut keys: Vec<(Key, Option<PartVerdict>)> = Vec::new();
-    if history.clock == Clock::PerProcess && linearizable::is_local(history.model) {
-        let parts = history.by_key().into_iter().enumerate().filter(|(_, part)| !part.is_empty());
-        keys.extend(parts.map(|(key, _)| (Key(key as u32), None)));
-    }
-    for part in parts {
-        if let Some(key) = part.key {
-            keys.push((key, Some(part)));
-        }
-    }
-    // The report on a single key would repeat the report on the history.
-    if keys.len() < 2 {
-        return Vec::new();
-    }
-    keys.truncate(KEYS_LISTED_MAX);
-    let by_key = history.by_key();
-    let mut operations_left = KEY_LEVELS_OPERATIONS_MAX;
-    let mut reports = Vec::new();
-    for (key, linearizable) in keys {
-        let part = &by_key[key.0 as usize];
-        let mut ladder = Ladder { budget, findings: Vec::new() };
-        if let Some(PartVerdict { verdict, algorithm, .. }) = linearizable {
-            ladder.record(
-                Level::Linearizable,
-                verdict,
-                algorithm.to_string(),
-                budget.watcher.now(),
-            );
-        }
-        if part.len() <= operations_left && ladder.decided(Level::Sequential).is_none() {
-            operations_left -= part.len();
-            // Only a verdict from before has positions in the whole history already. An unknown
-            // verdict may be replaced, which changes the order of the findings.
-            let was_decided = ladder.decided(Level::Linearizable).is_some();
-            ladder.judge_weaker(&history.restricted(part));
-            for finding in &mut ladder.findings {
-                if finding.level != Level::Linearizable || !was_decided {
-                    translate(&mut finding.verdict, part);
-                }
+/// Converts the positions in a verdict on a derived history to those of the original history:
+/// position `i` becomes `origin[i]`.
+fn translate(verdict: &mut Verdict, origin: &[u32]) {
+    match verdict {
+        Verdict::Holds(witness) => {
+            for position in &mut witness.order {
+                *position = origin[*position as usize];
             }
         }
-        reports.push(KeyReport { key, operations: part.len(), findings: ladder.into_sorted() });
-    }
-    reports
-}
-
-/// Converts a verdict's positions in `part` to positions in the whole history.
-fn translate(verdict: &mut Verdict, part: &[u32]) {
-    let back = |i: &mut u32| *i = part[*i as usize];
-    match verdict {
-        Verdict::Holds(witness) => witness.order.iter_mut().for_each(back),
         Verdict::Violated(evidence) => {
-            evidence.operations.iter_mut().for_each(back);
+            for position in &mut evidence.operations {
+                *position = origin[*position as usize];
+            }
             for edge in &mut evidence.cycle {
-                back(&mut edge.before);
-                back(&mut edge.after);
+                edge.before = origin[edge.before as usize];
+                edge.after = origin[edge.after as usize];
             }
         }
         Verdict::Unknown(_) => {}

@@ -2,38 +2,41 @@
 //! that each read saw.
 //!
 //! "A history is differentiated if each value is written at most once; then the reads-from relation
-//! is a function of the history" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17, section 5). That
-//! relation, `rf`, and the program order `po` are all that the bad-pattern algorithms need, so a
-//! [`ReadsFrom`] contains just these, in a few flat arrays: the operations of one process are
-//! adjacent, so an operation's position in its session is a subtraction, and "is a before b" is one
-//! comparison in a vector clock.
+//! is a function of the history" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17, section 5). If only p
+//! writes 1 to x, and q reads 1 from x, then q's read *reads from* that write, its *source*.
+//! Those checkers need only this relation and the *program order* within each session.
 //!
-//! Nothing is guessed. Only a value that some read *returned* has to be unique, so two equal writes
-//! without a read do no harm; but if a read has two candidates the history is [`Undecidable`] for
-//! these algorithms. A read of a value that was never written is kept as [`Source::ThinAir`], which
-//! violates every level.
+//! A [`ReadsFrom`] holds both in a few flat arrays, and is built in linear time. It numbers the
+//! operations session by session, so an operation's position in its session is a subtraction. These
+//! numbers ([`Op`]) differ from the positions in the history; [`ReadsFrom::origin`] leads back.
 //!
-//! Other outcomes: a failed operation did not happen; a read without a reply is ignored; a write of
-//! unknown outcome happened exactly if its value was read (without a read, both outcomes are
-//! possible, and omitting it is the weakest assumption). In the latter case it may have taken
-//! effect after later operations of its process, so it then forms a session of its own. A
-//! compare-and-set that failed its comparison only says what the value was *not*; it is left out
-//! and counted in [`ReadsFrom::left_out`], and a level that holds without it is then not proven.
+//! Nothing is guessed:
 //!
-//! Left out: operations on several keys at once, and models other than registers and keys with put,
-//! get and delete.
+//! - If a read has two possible sources, the history is [`Undecidable`] for these checkers. Two
+//!   equal writes whose value is never read do no harm.
+//! - A read of a value that was never written gets [`Source::ThinAir`], which violates every level.
+//! - A failed operation did not happen, and a read without a reply says nothing. Both are dropped.
+//! - A write of unknown outcome happened if its value was read. Otherwise it is dropped, which
+//!   demands the least of the store. If it is kept, it may have taken effect after later operations
+//!   of its process, so it then forms a session of its own.
+//! - A compare-and-set whose comparison was false only says what the value was *not*. It is counted
+//!   in [`ReadsFrom::left_out`], and a level that holds without it is not proven.
+//!
+//! Only registers and keys with put, get and delete are supported, with one key in each operation.
 
 use hashbrown::hash_map::Entry;
 use hashbrown::{HashMap, HashSet};
 
-use crate::history::{Call, History, ModelKind, Operation, Outcome, Reply, Value};
+use crate::history::{Call, History, Key, ModelKind, Operation, Outcome, Reply, Value};
 
 /// An operation of a [`ReadsFrom`]: `0..len()`, session by session, in program order.
 pub type Op = u32;
 
-/// The largest number of operations: three numbers at the top are taken.
+/// The largest number of operations: three numbers at the top are taken. They encode the sources
+/// that are not writes.
 pub const OPERATIONS_MAX: usize = u32::MAX as usize - 3;
 
+// A `Source` is stored in four bytes: as one of these numbers, or else as the `Op` of the write.
 const NO_READ: u32 = u32::MAX;
 const INITIAL: u32 = u32::MAX - 1;
 const THIN_AIR: u32 = u32::MAX - 2;
@@ -57,16 +60,16 @@ pub enum Source {
 pub enum Undecidable {
     /// A read returned a value that more than one write wrote.
     Ambiguous {
-        /// The read.
+        /// The position of the read.
         read: u32,
-        /// A write that it may have seen; `None`: the initial value.
+        /// The position of a write that it may have seen; `None` for the initial value.
         one: Option<u32>,
-        /// Another one.
+        /// The position of another write of the same value.
         other: u32,
     },
     /// An operation that is no read, write, delete or compare-and-set of one key.
     NotRegister {
-        /// The operation.
+        /// The position of the first such operation.
         operation: u32,
     },
     /// More operations than [`OPERATIONS_MAX`].
@@ -74,45 +77,50 @@ pub enum Undecidable {
 }
 
 impl Undecidable {
-    /// One sentence for people.
+    /// The reason as one sentence, which names operations by their IDs.
     pub fn words(&self, history: &History) -> String {
-        match self {
+        let id = |position: u32| history.operations[position as usize].id;
+        match *self {
             Undecidable::Ambiguous { read, one, other } => {
-                let read = &history.operations[*read as usize];
-                let value = read_value(read)
-                    .map_or_else(|| "a value".into(), |v| history.value(v).to_string());
+                let read = &history.operations[read as usize];
                 let key = history.key(read.key);
+                let value = match read_value(read) {
+                    Some(value) => history.value(value).to_string(),
+                    None => "a value".into(),
+                };
                 let first = match one {
+                    Some(write) => format!("by operation {}", id(write)),
                     None => "as its initial value".to_string(),
-                    Some(write) => {
-                        format!("by operation {}", history.operations[*write as usize].id)
-                    }
                 };
                 format!(
                     "a read of {key} returned {value}, which was written {first} and by operation {}: not decidable by an algorithm that needs to know which write was read",
-                    history.operations[*other as usize].id
+                    id(other)
                 )
             }
             Undecidable::NotRegister { operation } => format!(
                 "operation {} is not a read, write, delete or compare-and-set of one key",
-                history.operations[*operation as usize].id
+                id(operation)
             ),
             Undecidable::TooLong => format!("more than {OPERATIONS_MAX} operations"),
         }
     }
 }
 
-/// Sessions of reads and writes with known reads-from. See the module's text.
+/// Sessions of reads and writes, with the source of each read.
 ///
-/// Invariants: `starts` ascends and covers all operations; the source of every read is a write of
-/// the same key.
+/// Invariants: `session_starts` ascends and covers all operations; the source of every read is a
+/// write of the same key.
 #[derive(Clone, Debug, Default)]
 pub struct ReadsFrom {
-    starts: Vec<u32>,
-    process: Vec<u32>,
+    /// The first operation of each session, followed by the number of all operations.
+    session_starts: Vec<Op>,
+    /// The session of each operation. Like the next four arrays, it is indexed by [`Op`].
+    session: Vec<u32>,
     key: Vec<u32>,
+    /// The encoded [`Source`] of each operation.
     source: Vec<u32>,
     writes: Vec<bool>,
+    /// The position of each operation in the history.
     origin: Vec<u32>,
     key_count: usize,
     left_out: usize,
@@ -125,8 +133,8 @@ impl ReadsFrom {
     /// use synod_check::reads_from::{ReadsFrom, Source};
     /// use synod_check::generate::Script;
     ///
-    /// let history = Script::new().write("p", "x", 1).read("q", "x", 1).read("q", "y", 0).history();
-    /// let reads_from = ReadsFrom::of(&history).unwrap();
+    /// let script = Script::new().write("p", "x", 1).read("q", "x", 1).read("q", "y", 0);
+    /// let reads_from = ReadsFrom::of(&script.history()).unwrap();
     /// assert_eq!(reads_from.source(1), Source::Write(0));
     /// assert_eq!(reads_from.source(2), Source::Initial);
     /// ```
@@ -134,62 +142,62 @@ impl ReadsFrom {
         if history.operations.len() > OPERATIONS_MAX {
             return Err(Undecidable::TooLong);
         }
-        let supported = matches!(history.model, ModelKind::Register | ModelKind::KeyValue);
-        let candidates = Candidates::of(history);
-        let mut sessions = Sessions::of(history, supported)?;
-        sessions.drop_unread_unknowns(history, &candidates);
-        sessions.lay_out(history, &candidates)
+        let writers = Writers::of(history);
+        let mut sessions = Sessions::of(history)?;
+        sessions.settle_unknown_writes(history, &writers);
+        sessions.lay_out(history, &writers)
     }
 
-    /// How many operations there are.
+    /// The number of operations, without those that were dropped.
     pub fn len(&self) -> usize {
-        self.process.len()
+        self.session.len()
     }
 
-    /// Whether there are none.
+    /// Whether no operation was kept.
     pub fn is_empty(&self) -> bool {
-        self.process.is_empty()
+        self.session.is_empty()
     }
 
-    /// How many sessions there are: one a process, and one for each read write of unknown fate that
-    /// was not its process's last.
+    /// The number of sessions: one for each process that has operations, and one for each write of
+    /// unknown outcome that was read and is not the last operation of its process.
     pub fn sessions(&self) -> usize {
-        self.starts.len().saturating_sub(1)
+        self.session_starts.len().saturating_sub(1)
     }
 
-    /// How many keys there are.
+    /// The number of keys in the history. Every [`ReadsFrom::key`] is below it.
     pub fn keys(&self) -> usize {
         self.key_count
     }
 
-    /// The operations of a session.
+    /// The operations of a session, in program order.
     pub fn session(&self, session: usize) -> std::ops::Range<Op> {
-        self.starts[session]..self.starts[session + 1]
+        self.session_starts[session]..self.session_starts[session + 1]
     }
 
-    /// The session of an operation.
+    /// The session of an operation. It need not be the number of its process in the history.
     pub fn session_of(&self, op: Op) -> usize {
-        self.process[op as usize] as usize
+        self.session[op as usize] as usize
     }
 
     /// How many operations of its session come before this one.
     pub fn position(&self, op: Op) -> u32 {
-        op - self.starts[self.process[op as usize] as usize]
+        op - self.session_starts[self.session_of(op)]
     }
 
-    /// The operation before this one in its session.
+    /// The operation before this one in its session; `None` for the first.
     pub fn previous(&self, op: Op) -> Option<Op> {
-        (self.position(op) > 0).then(|| op - 1)
+        if self.position(op) > 0 { Some(op - 1) } else { None }
     }
 
-    /// The operation after this one in its session.
+    /// The operation after this one in its session; `None` for the last.
     pub fn next(&self, op: Op) -> Option<Op> {
         let next = op + 1;
-        ((next as usize) < self.len() && self.process[next as usize] == self.process[op as usize])
-            .then_some(next)
+        let is_in_same_session =
+            (next as usize) < self.len() && self.session_of(next) == self.session_of(op);
+        if is_in_same_session { Some(next) } else { None }
     }
 
-    /// The key of an operation.
+    /// The number that the history has for an operation's key.
     pub fn key(&self, op: Op) -> u32 {
         self.key[op as usize]
     }
@@ -207,7 +215,7 @@ impl ReadsFrom {
     /// The write that an operation's read part saw, if it was a write.
     pub fn source_write(&self, op: Op) -> Option<Op> {
         let source = self.source[op as usize];
-        (source < THIN_AIR).then_some(source)
+        if source < THIN_AIR { Some(source) } else { None }
     }
 
     /// Whether an operation reads (a compare-and-set both reads and writes).
@@ -220,256 +228,284 @@ impl ReadsFrom {
         self.writes[op as usize]
     }
 
-    /// The operation's position in the history that this was made of.
+    /// The operation's position in the history.
     pub fn origin(&self, op: Op) -> u32 {
         self.origin[op as usize]
     }
 
     /// The first read of a value that was never written.
     pub fn thin_air(&self) -> Option<Op> {
-        self.source.iter().position(|&s| s == THIN_AIR).map(|op| op as Op)
+        self.source.iter().position(|&source| source == THIN_AIR).map(|op| op as Op)
     }
 
-    /// How many operations had to be left out although they say something (failed comparisons).
+    /// The number of compare-and-sets whose comparison was false. They constrain the register's
+    /// value but are not represented, so unless this is 0, the absence of a violation proves
+    /// nothing.
     pub fn left_out(&self) -> usize {
         self.left_out
     }
 
-    /// All operations.
+    /// All operations, session by session.
     pub fn ops(&self) -> std::ops::Range<Op> {
         0..self.len() as Op
     }
 
-    /// The history cut down to some operations, ascending. What violates a level after cutting
-    /// violated it before, as long as every read keeps the write that it saw; so reads whose write
-    /// is cut are dropped, with all that follows from that.
+    /// A copy with only the operations in `keep`, which must be ascending, and reduced further as
+    /// by [`ReadsFrom::closed`]. A violation in the copy is a violation in the original.
     ///
-    /// Operation `i` of the result is the `i`-th kept one; its origin still points into the
-    /// history.
+    /// Operation `i` of the copy is the `i`-th kept one; its origin still points into the history.
     pub fn restricted(&self, keep: &[Op]) -> ReadsFrom {
         let kept = self.closed(keep);
-        let number: HashMap<u32, u32, foldhash::fast::FixedState> =
-            kept.iter().enumerate().map(|(i, &op)| (op, i as u32)).collect();
-        let mut part =
-            ReadsFrom { key_count: self.key_count, starts: vec![0], ..ReadsFrom::default() };
+        let renumbered: HashMap<Op, Op, foldhash::fast::FixedState> =
+            kept.iter().enumerate().map(|(new, &old)| (old, new as Op)).collect();
+        let mut part = ReadsFrom::without_sessions(self.key_count);
         let mut last_session = None;
         for &op in &kept {
-            let session = self.process[op as usize];
+            let session = self.session_of(op);
             if last_session.is_some_and(|last| last != session) {
-                part.starts.push(part.process.len() as u32);
+                part.end_session();
             }
             last_session = Some(session);
-            part.process.push(part.starts.len() as u32 - 1);
-            part.key.push(self.key[op as usize]);
-            let source = self.source[op as usize];
-            part.source.push(if source < THIN_AIR { number[&source] } else { source });
-            part.writes.push(self.writes[op as usize]);
-            part.origin.push(self.origin[op as usize]);
+            part.push_without_source(self.key(op), self.writes(op), self.origin(op));
+            part.source.push(match self.source_write(op) {
+                Some(write) => renumbered[&write],
+                None => self.source[op as usize],
+            });
         }
-        part.starts.push(part.process.len() as u32);
+        part.end_session();
         part
     }
-}
 
-impl ReadsFrom {
-    /// The operations among these, ascending, that can stand without the others: a read goes when
-    /// the write that it saw does.
+    /// The operations of `keep`, in their order, without the reads whose source is missing. Such a
+    /// read would look like one of a value that was never written.
     pub fn closed(&self, keep: &[Op]) -> Vec<Op> {
         let mut kept: Vec<Op> = keep.to_vec();
-        let mut there: HashSet<u32, foldhash::fast::FixedState> = kept.iter().copied().collect();
+        let mut present: HashSet<Op, foldhash::fast::FixedState> = kept.iter().copied().collect();
+        // A compare-and-set that is dropped may be the source of another read, so repeat.
         loop {
-            let before = kept.len();
+            let count_before = kept.len();
             kept.retain(|&op| {
-                let stands = self.source_write(op).is_none_or(|write| there.contains(&write));
-                if !stands {
-                    there.remove(&op);
+                let has_source = self.source_write(op).is_none_or(|write| present.contains(&write));
+                if !has_source {
+                    present.remove(&op);
                 }
-                stands
+                has_source
             });
-            if kept.len() == before {
+            if kept.len() == count_before {
                 return kept;
             }
         }
     }
 
-    /// These operations and the writes that they read, and what those read, ascending.
+    /// These operations together with their sources, and the sources of those, ascending.
     pub fn with_sources(&self, ops: &[Op]) -> Vec<Op> {
         let mut all: Vec<Op> = ops.to_vec();
-        let mut there: HashSet<u32, foldhash::fast::FixedState> = all.iter().copied().collect();
-        let mut at = 0;
-        while at < all.len() {
-            if let Some(write) = self.source_write(all[at])
-                && there.insert(write)
+        let mut present: HashSet<Op, foldhash::fast::FixedState> = all.iter().copied().collect();
+        let mut visited = 0;
+        while visited < all.len() {
+            if let Some(write) = self.source_write(all[visited])
+                && present.insert(write)
             {
                 all.push(write);
             }
-            at += 1;
+            visited += 1;
         }
         all.sort_unstable();
         all.dedup();
         all
     }
+
+    fn without_sessions(key_count: usize) -> ReadsFrom {
+        ReadsFrom { key_count, session_starts: vec![0], ..ReadsFrom::default() }
+    }
+
+    /// Appends an operation to the session that is being built. The caller adds its source.
+    fn push_without_source(&mut self, key: u32, writes: bool, origin: u32) {
+        self.session.push(self.sessions() as u32);
+        self.key.push(key);
+        self.writes.push(writes);
+        self.origin.push(origin);
+    }
+
+    fn end_session(&mut self) {
+        self.session_starts.push(self.len() as Op);
+    }
 }
 
-/// The value that an operation is known to have read: a read's answer, what a compare-and-set that
-/// succeeded expected.
+/// The value that an operation read, if it took effect: the result of a read, or the value that a
+/// compare-and-set expected. For a compare-and-set of unknown outcome, the caller must establish
+/// that it took effect.
 pub(crate) fn read_value(operation: &Operation) -> Option<Value> {
     match (&operation.call, &operation.outcome) {
         (Call::Read, Outcome::Ok(Reply::Value(value))) => Some(*value),
         (Call::Cas { .. }, Outcome::Ok(Reply::Flag(false)) | Outcome::Failed) => None,
-        // Of unknown fate: it is asked only when the write was read, so the comparison did hold.
         (Call::Cas { expected, .. }, _) => Some(*expected),
         _ => None,
     }
 }
 
-/// The writes that may have produced a value of a key: the first two suffice to see that it is not
-/// unique.
-struct Candidates {
-    initial: Value,
-    writes: HashMap<(u32, u32), (u32, Option<u32>), foldhash::fast::FixedState>,
+/// The writes that may have produced each value of each key.
+struct Writers {
+    by_value: HashMap<(Key, Value), FirstTwo, foldhash::fast::FixedState>,
 }
 
-impl Candidates {
-    fn of(history: &History) -> Candidates {
-        let mut writes: HashMap<(u32, u32), (u32, Option<u32>), foldhash::fast::FixedState> =
-            HashMap::default();
-        for (i, operation) in history.operations.iter().enumerate() {
+/// The positions of the first two writes of a value. Two suffice to show that it is not unique.
+#[derive(Clone, Copy)]
+struct FirstTwo {
+    first: u32,
+    second: Option<u32>,
+}
+
+impl Writers {
+    fn of(history: &History) -> Writers {
+        let mut writers = Writers { by_value: HashMap::default() };
+        for (position, operation) in (0..).zip(&history.operations) {
             let Some(value) = operation.value_written() else { continue };
-            match writes.entry((operation.key.0, value.0)) {
-                Entry::Occupied(mut known) => _ = known.get_mut().1.get_or_insert(i as u32),
-                Entry::Vacant(new) => _ = new.insert((i as u32, None)),
+            match writers.by_value.entry((operation.key, value)) {
+                Entry::Vacant(entry) => {
+                    entry.insert(FirstTwo { first: position, second: None });
+                }
+                Entry::Occupied(mut entry) => {
+                    entry.get_mut().second.get_or_insert(position);
+                }
             }
         }
-        Candidates { initial: history.initial, writes }
+        writers
     }
 
-    /// The only write or initial value that the read at this position can have seen.
-    fn source(&self, history: &History, read: u32, value: Value) -> Result<Source, Undecidable> {
-        let key = history.operations[read as usize].key.0;
-        let initial = value == self.initial;
-        match self.writes.get(&(key, value.0)) {
-            None if initial => Ok(Source::Initial),
-            None => Ok(Source::ThinAir),
-            Some(&(write, _)) if initial => {
-                Err(Undecidable::Ambiguous { read, one: None, other: write })
-            }
-            Some(&(write, Some(other))) => {
-                Err(Undecidable::Ambiguous { read, one: Some(write), other })
-            }
-            Some(&(write, None)) => Ok(Source::Write(write)),
+    /// The encoded source of the operation at `position` of the history. `op_at` has the number
+    /// that each position got in the layout.
+    fn source(&self, history: &History, position: u32, op_at: &[Op]) -> Result<u32, Undecidable> {
+        let operation = &history.operations[position as usize];
+        let Some(value) = read_value(operation) else { return Ok(NO_READ) };
+        let is_initial = value == history.initial;
+        let Some(&FirstTwo { first, second }) = self.by_value.get(&(operation.key, value)) else {
+            return Ok(if is_initial { INITIAL } else { THIN_AIR });
+        };
+        if is_initial {
+            return Err(Undecidable::Ambiguous { read: position, one: None, other: first });
         }
+        if let Some(second) = second {
+            return Err(Undecidable::Ambiguous { read: position, one: Some(first), other: second });
+        }
+        let write = op_at[first as usize];
+        assert!(write != DROPPED, "a write that was read is kept");
+        Ok(write)
     }
 }
 
-/// The history's operations by session, as positions.
+/// Stands in for the [`Op`] of an operation that is not in the layout.
+const DROPPED: Op = Op::MAX;
+
+/// The operations that will be kept, before they are numbered.
 struct Sessions {
+    /// The positions in the history of each session's operations.
     sessions: Vec<Vec<u32>>,
     left_out: usize,
 }
 
 impl Sessions {
-    fn of(history: &History, supported: bool) -> Result<Sessions, Undecidable> {
+    /// A session for each process, with the operations that have or may have an effect or a result.
+    fn of(history: &History) -> Result<Sessions, Undecidable> {
+        let has_registers = matches!(history.model, ModelKind::Register | ModelKind::KeyValue);
         let mut sessions: Vec<Vec<u32>> = vec![Vec::new(); history.processes.len()];
         let mut left_out = 0;
-        for (i, operation) in history.operations.iter().enumerate() {
-            let register = supported
-                && match (&operation.call, &operation.outcome) {
-                    (Call::Read, Outcome::Ok(reply)) => matches!(reply, Reply::Value(_)),
-                    (Call::Read | Call::Write(_) | Call::Cas { .. } | Call::Delete, _) => true,
-                    _ => false,
-                };
-            if !register {
-                return Err(Undecidable::NotRegister { operation: i as u32 });
+        for (position, operation) in (0..).zip(&history.operations) {
+            if !has_registers || !is_register_operation(operation) {
+                return Err(Undecidable::NotRegister { operation: position });
             }
             match (&operation.call, &operation.outcome) {
                 (_, Outcome::Failed) | (Call::Read, Outcome::Unknown) => {}
                 (Call::Cas { .. }, Outcome::Ok(Reply::Flag(false))) => left_out += 1,
-                _ => sessions[operation.process.0 as usize].push(i as u32),
+                _ => sessions[operation.process.0 as usize].push(position),
             }
         }
         Ok(Sessions { sessions, left_out })
     }
 
-    /// Writes of unknown fate: gone unless read; read ones that others of their process follow get
-    /// a session each.
-    fn drop_unread_unknowns(&mut self, history: &History, candidates: &Candidates) {
-        let mut unknown: HashMap<u32, bool, foldhash::fast::FixedState> = HashMap::default();
-        for (i, operation) in history.operations.iter().enumerate() {
-            if operation.is_unknown() && operation.value_written().is_some() {
-                unknown.insert(i as u32, false);
-            }
-        }
-        if unknown.is_empty() {
+    /// Drops the writes of unknown outcome that nobody read. Each of the others gets a session of
+    /// its own, unless it ends its session anyway. Left in program order, a write that took effect
+    /// late would look like a violation.
+    fn settle_unknown_writes(&mut self, history: &History, writers: &Writers) {
+        let was_read = unknown_writes(history, writers);
+        if was_read.is_empty() {
             return;
-        }
-        // A compare-and-set of unknown fate that was read reads itself, so what was read is found
-        // from the sure ones on.
-        let mut pending: Vec<u32> = (0..history.operations.len() as u32)
-            .filter(|&i| history.operations[i as usize].is_ok())
-            .collect();
-        while let Some(i) = pending.pop() {
-            let operation = &history.operations[i as usize];
-            let Some(value) = read_value(operation) else { continue };
-            let Some(&(first, second)) = candidates.writes.get(&(operation.key.0, value.0)) else {
-                continue;
-            };
-            for write in [Some(first), second].into_iter().flatten() {
-                if let Some(seen) = unknown.get_mut(&write)
-                    && !*seen
-                {
-                    *seen = true;
-                    pending.push(write);
-                }
-            }
         }
         let mut detached = Vec::new();
         for session in &mut self.sessions {
-            session.retain(|i| unknown.get(i) != Some(&false));
+            session.retain(|position| was_read.get(position) != Some(&false));
             let last = session.last().copied();
-            session.retain(|i| {
-                let stays = !unknown.contains_key(i) || Some(*i) == last;
-                if !stays {
-                    detached.push(vec![*i]);
+            session.retain(|&position| {
+                let must_detach = was_read.contains_key(&position) && Some(position) != last;
+                if must_detach {
+                    detached.push(vec![position]);
                 }
-                stays
+                !must_detach
             });
         }
         self.sessions.extend(detached);
     }
 
-    fn lay_out(self, history: &History, candidates: &Candidates) -> Result<ReadsFrom, Undecidable> {
-        let mut out = ReadsFrom {
-            key_count: history.keys.len(),
-            left_out: self.left_out,
-            starts: vec![0],
-            ..ReadsFrom::default()
-        };
-        let mut number = vec![NO_READ; history.operations.len()];
+    /// Numbers the operations session by session, and then finds the source of each.
+    fn lay_out(self, history: &History, writers: &Writers) -> Result<ReadsFrom, Undecidable> {
+        let mut layout = ReadsFrom::without_sessions(history.keys.len());
+        layout.left_out = self.left_out;
+        let mut op_at = vec![DROPPED; history.operations.len()];
         for session in self.sessions.iter().filter(|session| !session.is_empty()) {
-            let process = out.starts.len() as u32 - 1;
-            for &i in session {
-                number[i as usize] = out.origin.len() as u32;
-                out.origin.push(i);
-                out.process.push(process);
-                out.key.push(history.operations[i as usize].key.0);
-                out.writes.push(history.operations[i as usize].value_written().is_some());
+            for &position in session {
+                let operation = &history.operations[position as usize];
+                op_at[position as usize] = layout.len() as Op;
+                let writes = operation.value_written().is_some();
+                layout.push_without_source(operation.key.0, writes, position);
             }
-            out.starts.push(out.origin.len() as u32);
+            layout.end_session();
         }
-        for &i in &out.origin {
-            out.source.push(match read_value(&history.operations[i as usize]) {
-                None => NO_READ,
-                Some(value) => match candidates.source(history, i, value)? {
-                    Source::Initial => INITIAL,
-                    Source::Write(write) => {
-                        assert!(number[write as usize] != NO_READ, "a write that was read is kept");
-                        number[write as usize]
-                    }
-                    Source::Nothing | Source::ThinAir => THIN_AIR,
-                },
-            });
+        for &position in &layout.origin {
+            layout.source.push(writers.source(history, position, &op_at)?);
         }
-        Ok(out)
+        Ok(layout)
     }
+}
+
+fn is_register_operation(operation: &Operation) -> bool {
+    match (&operation.call, &operation.outcome) {
+        (Call::Read, Outcome::Ok(reply)) => matches!(reply, Reply::Value(_)),
+        (Call::Read | Call::Write(_) | Call::Cas { .. } | Call::Delete, _) => true,
+        _ => false,
+    }
+}
+
+/// The position of each write of unknown outcome, and whether its value was read.
+fn unknown_writes(
+    history: &History,
+    writers: &Writers,
+) -> HashMap<u32, bool, foldhash::fast::FixedState> {
+    let mut was_read: HashMap<u32, bool, _> = HashMap::default();
+    for (position, operation) in (0..).zip(&history.operations) {
+        if operation.is_unknown() && operation.value_written().is_some() {
+            was_read.insert(position, false);
+        }
+    }
+    if was_read.is_empty() {
+        return was_read;
+    }
+    // Start with the operations that succeeded. A compare-and-set that one of them read has
+    // happened too, and so has in turn read the value that it expected.
+    let mut happened: Vec<u32> = (0..history.operations.len() as u32)
+        .filter(|&position| history.operations[position as usize].is_ok())
+        .collect();
+    while let Some(position) = happened.pop() {
+        let operation = &history.operations[position as usize];
+        let Some(value) = read_value(operation) else { continue };
+        let Some(writes) = writers.by_value.get(&(operation.key, value)) else { continue };
+        for write in std::iter::once(writes.first).chain(writes.second) {
+            if let Some(is_marked) = was_read.get_mut(&write)
+                && !*is_marked
+            {
+                *is_marked = true;
+                happened.push(write);
+            }
+        }
+    }
+    was_read
 }

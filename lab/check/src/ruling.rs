@@ -9,7 +9,7 @@ use crate::assessment::{Assessment, Recording, Requirement, judge_session_snapsh
 use crate::budget::Budget;
 use crate::evidence::without_success;
 use crate::guarantees::{self, Guarantee};
-use crate::history::{ModelKind, is_transactional};
+use crate::history::{History, ModelKind, is_transactional};
 use crate::html::report_of;
 use crate::transactions::{self, Judge};
 use crate::verdict::{Evidence, Finding, Level, Report, Verdict};
@@ -23,15 +23,17 @@ use crate::{convergence, explain, linearizable};
 /// let text = r#"{"process":0,"f":"add","value":7,"start":0,"end":5}
 ///               {"process":1,"f":"read","value":[],"start":6,"end":9}"#;
 /// let recording = Reader::default().read_all(text.as_bytes(), "set")?.remove(0);
-/// let ruling = Ruling::of(&recording, Requirement::by_name("eventual").unwrap(), &Budget::default());
+/// let eventual = Requirement::by_name("eventual").unwrap();
+/// let ruling = Ruling::of(&recording, eventual, &Budget::default());
 /// assert_eq!(ruling.holds, Some(false));
-/// assert!(ruling.sentence.starts_with("not eventually consistent: the final read by process 1 lacks 7"));
+/// let beginning = "not eventually consistent: the final read by process 1 lacks 7";
+/// assert!(ruling.sentence.starts_with(beginning));
 /// # Ok::<(), synod_check::formats::ImportError>(())
 /// ```
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct Ruling {
-    /// Whether it holds; `None` if that is unknown, or if the requirement does not apply.
+    /// Whether the requirement is met; `None` if that is unknown, or if it does not apply.
     pub holds: Option<bool>,
     /// The verdict in one sentence.
     pub sentence: String,
@@ -39,97 +41,114 @@ pub struct Ruling {
     pub explanation: String,
     /// For a violation, the positions of its operations in the history.
     pub operations: Vec<u32>,
-    /// For a level, the report from which [`html::page`](crate::html::page) draws it.
+    /// For a violated level, the report from which [`html::page`](crate::html::page) draws it. It
+    /// is `None` if the workload has no model.
     pub report: Option<Report>,
 }
 
 impl Ruling {
-    /// Checks the requirement.
+    /// Checks one requirement. A history in which nothing succeeded meets no requirement: the
+    /// ruling is then unknown.
     pub fn of(recording: &Recording, requirement: Requirement, budget: &Budget<'_>) -> Ruling {
         let history = &recording.history;
-        let (title, verdict) = match requirement {
-            Requirement::Level(level) => {
-                (level.title_in(history.model), level_verdict(recording, level, budget))
-            }
-            Requirement::Guarantee(guarantee) => {
-                (guarantee.title(), guarantee_verdict(recording, guarantee, budget))
-            }
+        let title = match requirement {
+            Requirement::Level(level) => level.title_in(history.model),
+            Requirement::Guarantee(guarantee) => guarantee.title(),
         };
-        let mut ruling = Ruling {
-            holds: None,
-            sentence: String::new(),
-            explanation: String::new(),
-            operations: Vec::new(),
-            report: None,
+        let verdict = match requirement {
+            Requirement::Level(level) => level_verdict(recording, level, budget),
+            Requirement::Guarantee(guarantee) => guarantee_verdict(recording, guarantee, budget),
         };
         let Some(verdict) = without_success(history).or(verdict) else {
-            return Ruling {
-                sentence: format!("{title} does not apply to {}", recording.read_as()),
-                ..ruling
-            };
+            return Ruling::new(None, format!("{title} does not apply to {}", recording.read_as()));
         };
-        if let (Verdict::Holds(_), Some(doubt)) = (&verdict, recording.doubt()) {
-            return Ruling { sentence: format!("cannot decide {title}: {doubt}"), ..ruling };
-        }
-        ruling.holds = verdict.decided();
-        match (&verdict, requirement) {
-            (Verdict::Holds(_), Requirement::Level(_)) => ruling.sentence = title.to_owned(),
-            (Verdict::Holds(_), Requirement::Guarantee(_)) => {
-                ruling.sentence = format!("satisfies {title}")
-            }
+        match (verdict, requirement) {
             (Verdict::Unknown(why), _) => {
-                ruling.sentence = format!("cannot decide {title}: {}", why.progress)
+                Ruling::new(None, format!("cannot decide {title}: {}", why.progress))
             }
-            (Verdict::Violated(evidence), _) => {
-                ruling.describe_violation(recording, requirement, title, evidence);
+            // A history that shows too little can refute a requirement, but cannot confirm it.
+            (Verdict::Holds(_), _) if let Some(doubt) = recording.doubt() => {
+                Ruling::new(None, format!("cannot decide {title}: {doubt}"))
             }
+            (Verdict::Holds(_), Requirement::Level(_)) => Ruling::new(Some(true), title.to_owned()),
+            (Verdict::Holds(_), Requirement::Guarantee(_)) => {
+                Ruling::new(Some(true), format!("satisfies {title}"))
+            }
+            (Verdict::Violated(evidence), Requirement::Level(level)) if recording.has_model() => {
+                Ruling::violated_level(history, level, title, &evidence)
+            }
+            (Verdict::Violated(evidence), _) => Ruling::violated_rule(history, title, &evidence),
         }
-        ruling
     }
 
-    /// Fills in the sentence, explanation, operations and report for a violated requirement.
-    fn describe_violation(
-        &mut self,
-        recording: &Recording,
-        requirement: Requirement,
-        title: &str,
-        evidence: &Evidence,
-    ) {
-        let history = &recording.history;
-        self.operations.clone_from(&evidence.operations);
-        let explanation = match requirement {
-            Requirement::Level(level) if recording.has_model() => {
-                self.sentence =
-                    format!("not {title}: {}", explain::headline(history, level, evidence));
-                if let Some(narrowed) = explain::piece::narrowed(history, level, evidence) {
-                    self.operations = narrowed.operations;
-                }
-                let finding = Finding {
-                    level,
-                    verdict: Verdict::Violated(evidence.clone()),
-                    algorithm: String::new(),
-                    elapsed: Duration::ZERO,
-                };
-                self.report = Some(report_of(history, vec![finding.clone()]));
-                explain::explain(history, &finding)
-            }
-            _ => {
-                self.sentence = format!("violates {title}: {}", evidence.reason);
-                guarantees::finding::describe(history, title, evidence)
-            }
-        };
-        // The first line repeats the sentence.
-        let lines = explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
-        self.explanation = lines.collect::<Vec<_>>().join("\n");
+    /// A ruling that consists of one sentence.
+    fn new(holds: Option<bool>, sentence: String) -> Ruling {
+        Ruling { holds, sentence, explanation: String::new(), operations: Vec::new(), report: None }
     }
+
+    /// The ruling on a violated level, explained in the terms of the history's model.
+    fn violated_level(history: &History, level: Level, title: &str, evidence: &Evidence) -> Ruling {
+        let sentence = format!("not {title}: {}", explain::headline(history, level, evidence));
+        let operations = match explain::piece::narrowed(history, level, evidence) {
+            Some(narrowed) => narrowed.operations,
+            None => evidence.operations.clone(),
+        };
+        let finding = Finding {
+            level,
+            verdict: Verdict::Violated(evidence.clone()),
+            algorithm: String::new(),
+            elapsed: Duration::ZERO,
+        };
+        Ruling {
+            holds: Some(false),
+            sentence,
+            explanation: without_heading(&explain::explain(history, &finding)),
+            operations,
+            report: Some(report_of(history, vec![finding])),
+        }
+    }
+
+    /// The ruling on a violated guarantee, or on a level of a workload without a model. The
+    /// evidence has its own sentence.
+    fn violated_rule(history: &History, title: &str, evidence: &Evidence) -> Ruling {
+        Ruling {
+            holds: Some(false),
+            sentence: format!("violates {title}: {}", evidence.reason),
+            explanation: without_heading(&guarantees::finding::describe(history, title, evidence)),
+            operations: evidence.operations.clone(),
+            report: None,
+        }
+    }
+}
+
+/// Removes the first line of an explanation, which repeats the ruling's sentence, and the
+/// indentation of the lines under it.
+fn without_heading(explanation: &str) -> String {
+    let lines = explanation.lines().skip(1).map(|line| line.strip_prefix("  ").unwrap_or(line));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 /// The verdict on a level: by its own check if it has one, and otherwise by a whole [`Assessment`].
 /// `None` if the level does not apply.
 fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Option<Verdict> {
+    if let Some(verdict) = check_level_alone(recording, level, budget) {
+        return Some(verdict);
+    }
+    let assessment = Assessment::of(recording, budget);
+    // A level may hold by implication without having a finding of its own.
+    if assessment.decided(Requirement::Level(level)) == Some(true) {
+        return Some(Verdict::holds());
+    }
+    Some(assessment.finding(level)?.verdict.clone())
+}
+
+/// Checks a level without the others. `None` means that a whole [`Assessment`] is needed.
+fn check_level_alone(recording: &Recording, level: Level, budget: &Budget<'_>) -> Option<Verdict> {
+    if !recording.has_model() {
+        return None;
+    }
     let history = &recording.history;
-    let direct = match (level, history.model) {
-        _ if !recording.has_model() => None,
+    match (level, history.model) {
         (Level::Eventual, ModelKind::Set | ModelKind::Counter) => {
             Some(convergence::check(history, &recording.final_reads))
         }
@@ -145,20 +164,15 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
             }
         }
         (Level::Linearizable, model) if !is_transactional(model) => {
-            Some(linearizable::check(history, budget).0)
+            let (verdict, _algorithm) = linearizable::check(history, budget);
+            Some(verdict)
         }
         _ => None,
-    };
-    direct.or_else(|| {
-        let assessment = Assessment::of(recording, budget);
-        match assessment.decided(Requirement::Level(level)) {
-            Some(true) => Some(Verdict::holds()),
-            _ => assessment.finding(level).map(|finding| finding.verdict.clone()),
-        }
-    })
+    }
 }
 
-/// The same for a guarantee.
+/// The verdict on a guarantee: by its own check if it has one, and otherwise by a whole
+/// [`Assessment`]. `None` if the guarantee does not apply.
 fn guarantee_verdict(
     recording: &Recording,
     guarantee: Guarantee,
@@ -166,21 +180,19 @@ fn guarantee_verdict(
 ) -> Option<Verdict> {
     let history = &recording.history;
     if guarantee == Guarantee::StrongSessionSnapshotIsolation {
-        return judge_session_snapshots(recording, budget).map(|finding| finding.verdict);
+        return Some(judge_session_snapshots(recording, budget)?.verdict);
     }
-    if guarantee == Guarantee::ReadUncommitted
-        && is_transactional(history.model)
-        && recording.has_model()
-    {
-        return Some(
-            transactions::uncommitted::judge(history, &report_of(history, Vec::new()), budget)
-                .verdict,
-        );
+    let has_transactions = is_transactional(history.model) && recording.has_model();
+    if guarantee == Guarantee::ReadUncommitted && has_transactions {
+        // No level has been judged, so none can imply the verdict.
+        let no_findings = report_of(history, Vec::new());
+        return Some(transactions::uncommitted::judge(history, &no_findings, budget).verdict);
     }
-    let direct = guarantees::check(recording, budget)
-        .into_iter()
-        .find(|finding| finding.guarantee == guarantee);
-    let finding =
-        direct.or_else(|| Assessment::of(recording, budget).guarantee(guarantee).cloned())?;
-    Some(finding.verdict)
+    for finding in guarantees::check(recording, budget) {
+        if finding.guarantee == guarantee {
+            return Some(finding.verdict);
+        }
+    }
+    let assessment = Assessment::of(recording, budget);
+    Some(assessment.guarantee(guarantee)?.verdict.clone())
 }

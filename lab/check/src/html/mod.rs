@@ -6,9 +6,9 @@
 //! found, the history in that order. The page contains data, style and script and works offline; it
 //! draws on a canvas, which handles a hundred thousand bars.
 //!
-//! The template is `page.html`, `page.css` and `page.js`; `render` inserts the data. Left out:
-//! editing, and histories beyond [`OPERATIONS_SHOWN_MAX`], of which a window around the first
-//! violation is shown.
+//! This file turns a history and a report into the data that the script draws. `render` inserts
+//! them into the template, which is `page.html`, `page.css` and `page.js`. Of a history with more
+//! than [`OPERATIONS_SHOWN_MAX`] operations, the page has a window around the first violation.
 
 mod render;
 
@@ -18,7 +18,7 @@ pub(crate) use render::{Bar, BarKind, Page, ShownOperations, render};
 
 use crate::explain::{self, words};
 use crate::history::{Call, Clock, History, Operation, Outcome, Reply, Table, Value};
-use crate::verdict::{Evidence, Finding, Report, Verdict, Why};
+use crate::verdict::{Evidence, Finding, Report, Staleness, Verdict, Why};
 
 /// How many operations a page holds; it has about fifty bytes for each.
 pub const OPERATIONS_SHOWN_MAX: usize = 250_000;
@@ -41,7 +41,7 @@ pub fn page(history: &History, report: &Report) -> String {
     let cited: Vec<u32> =
         evidences(report).flat_map(|evidence| evidence.operations.iter().copied()).collect();
     let shown = ShownOperations::new(history.operations.len(), &cited);
-    let names = |table: &Table| (0..table.len() as u32).map(|i| table.get(i).to_string()).collect();
+    let operations = shown.positions().map(|position| &history.operations[position as usize]);
     let page = Page {
         name: &report.name,
         verdict: report.strongest().map_or("no level holds", |level| level.title()),
@@ -49,31 +49,25 @@ pub fn page(history: &History, report: &Report) -> String {
         total: report.operations,
         processes: names(&history.processes),
         keys: names(&history.keys),
-        bars: shown.positions().map(|i| bar(history, &history.operations[i as usize])).collect(),
-        findings: report.findings.iter().map(|one| finding(history, &shown, one)).collect(),
+        bars: operations.map(|operation| bar(history, operation)).collect(),
+        findings: report.findings.iter().map(|one| finding_json(history, &shown, one)).collect(),
     };
-    let warnings = report
+    let warnings: Vec<String> = report
         .warnings
         .iter()
-        .map(|warning| format!("{} ({} times)", warning.message, warning.count));
-    let staleness = report.staleness.as_ref().map(|staleness| {
-        json!({
-            "fresh": staleness.fresh,
-            "stale": staleness.stale,
-            "oldest": staleness.oldest,
-            "histogram": staleness.histogram,
-        })
-    });
+        .map(|warning| format!("{} ({} times)", warning.message, warning.count))
+        .collect();
     let data = json!({
         "format": report.format,
         "shared": history.clock == Clock::Shared,
-        "warnings": warnings.collect::<Vec<String>>(),
-        "staleness": staleness,
+        "warnings": warnings,
+        "staleness": report.staleness.as_ref().map(staleness_json),
     });
     render(&page, data)
 }
 
-/// A report with nothing but some findings, for those who call single checkers.
+/// A report that has only these findings and the history's warnings. Use it to get a [`page`] for
+/// the verdict of a single checker.
 pub fn report_of(history: &History, findings: Vec<Finding>) -> Report {
     Report {
         name: history.name.clone(),
@@ -89,7 +83,22 @@ pub fn report_of(history: &History, findings: Vec<Finding>) -> Report {
     }
 }
 
-fn finding(history: &History, shown: &ShownOperations, finding: &Finding) -> Json {
+/// The text of every entry of a table, in the order of their numbers.
+fn names(table: &Table) -> Vec<String> {
+    (0..table.len() as u32).map(|id| table.get(id).to_string()).collect()
+}
+
+fn staleness_json(staleness: &Staleness) -> Json {
+    json!({
+        "fresh": staleness.fresh,
+        "stale": staleness.stale,
+        "oldest": staleness.oldest,
+        "histogram": staleness.histogram,
+    })
+}
+
+/// A finding as the script reads it. It names operations by their index among the bars.
+fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -> Json {
     let mut out = json!({
         "level": finding.level.name(),
         "title": finding.level.title(),
@@ -108,6 +117,7 @@ fn finding(history: &History, shown: &ShownOperations, finding: &Finding) -> Jso
             out["headline"] = json!(exhausted.progress);
         }
         Verdict::Violated(evidence) => {
+            // The evidence of a search may be a whole window. Draw a smaller part if one suffices.
             let narrowed = explain::piece::narrowed(history, finding.level, evidence);
             let evidence = narrowed.as_ref().unwrap_or(evidence);
             out["verdict"] = json!("violated");
@@ -120,15 +130,20 @@ fn finding(history: &History, shown: &ShownOperations, finding: &Finding) -> Jso
     out
 }
 
-/// `[before, after, why, words]` of each step whose ends are on the page.
+/// The arrows of a contradiction. Each is an array of the bar at which it starts, the bar at which
+/// it ends, its label, and a sentence. A step is left out unless both its bars are on the page.
 fn steps(history: &History, shown: &ShownOperations, evidence: &Evidence) -> Vec<Json> {
-    let steps = explain::in_reading_order(evidence).into_iter().filter_map(|edge| {
-        let [before, after] = shown.places(&[edge.before, edge.after])[..] else { return None };
-        Some(json!([before, after, why(edge.why), explain::step(history, &edge)]))
-    });
-    steps.collect()
+    let mut steps = Vec::new();
+    for edge in explain::in_reading_order(evidence) {
+        if let [before, after] = shown.places(&[edge.before, edge.after])[..] {
+            let sentence = explain::step(history, &edge);
+            steps.push(json!([before, after, arrow_label(edge.why), sentence]));
+        }
+    }
+    steps
 }
 
+/// The evidence of each violated level, strongest level first.
 fn evidences(report: &Report) -> impl Iterator<Item = &Evidence> {
     report.findings.iter().filter_map(|finding| match &finding.verdict {
         Verdict::Violated(evidence) => Some(evidence),
@@ -136,8 +151,8 @@ fn evidences(report: &Report) -> impl Iterator<Item = &Evidence> {
     })
 }
 
-/// What a bar says: "x=1" for a read, "x:=1" for a write; in words if there is only one object. The
-/// page cuts long ones.
+/// The text in a bar: "x=1" for a read and "x:=1" for a write, or "read 1" and "wrote 1" if there
+/// is only one object. The page shortens a text that does not fit.
 fn label(history: &History, operation: &Operation) -> String {
     let value = |value: &Value| words::quoted(history.value(*value));
     match (words::named(history, operation.key), &operation.call, operation.reply()) {
@@ -162,6 +177,7 @@ fn bar(history: &History, operation: &Operation) -> Bar {
             Call::Cas { .. } => BarKind::CompareAndSet,
             _ => BarKind::Other,
         },
+        // A compare-and-set whose comparison was false changed nothing, and is drawn as failed.
         failed: matches!(operation.outcome, Outcome::Ok(Reply::Flag(false)) | Outcome::Failed),
         label: label(history, operation),
         state: None,
@@ -171,7 +187,7 @@ fn bar(history: &History, operation: &Operation) -> Bar {
     }
 }
 
-fn why(why: Why) -> &'static str {
+fn arrow_label(why: Why) -> &'static str {
     match why {
         Why::RealTime => "real time",
         Why::Session => "session",

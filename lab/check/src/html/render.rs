@@ -1,4 +1,11 @@
 //! The data that the page draws, for any model, and the template that it is inserted into.
+//!
+//! Each operation on the page is a *bar*. A long history is shown only in part, so an operation has
+//! two numbers: its *position* in the history, and its *place* among the bars. The script,
+//! `page.js`, knows only places.
+//!
+//! The bars are stored by column, with one JSON array for each of their fields. An object for each
+//! bar would repeat the names of the fields up to a quarter of a million times.
 
 use std::fmt::Write as _;
 
@@ -8,6 +15,10 @@ use serde_json::{Value as Json, json};
 use super::OPERATIONS_SHOWN_MAX;
 use crate::history::{NEVER, Time};
 
+/// The bits that the column `kind` has in addition to the [`BarKind`]. `page.js` tests them.
+const FAILED_BIT: u8 = 4;
+const UNKNOWN_BIT: u8 = 8;
+
 /// What a page shows.
 pub(crate) struct Page<'a> {
     pub(crate) name: &'a str,
@@ -16,9 +27,12 @@ pub(crate) struct Page<'a> {
     pub(crate) model: &'a str,
     /// How many operations the history has, on the page or not.
     pub(crate) total: usize,
+    /// The name of each process, indexed by [`Bar::process`].
     pub(crate) processes: Vec<String>,
+    /// The name of each key, indexed by [`Bar::key`].
     pub(crate) keys: Vec<String>,
     pub(crate) bars: Vec<Bar>,
+    /// An object for each verdict, with its texts and the places of its operations.
     pub(crate) findings: Vec<Json>,
 }
 
@@ -29,14 +43,16 @@ pub(crate) struct Bar {
     pub(crate) kind: BarKind,
     pub(crate) failed: bool,
     pub(crate) label: String,
-    /// The state after it, in the order that was found.
+    /// The model's state after this operation, in the order that was found. Only a custom model
+    /// describes its states.
     pub(crate) state: Option<String>,
     pub(crate) invoked: Time,
+    /// The time of the reply; [`NEVER`] if the outcome is unknown.
     pub(crate) completed: Time,
     pub(crate) id: u64,
 }
 
-/// The colour of a bar.
+/// The colour of a bar. The variants are in the order of `KINDS` in `page.js`.
 #[derive(Clone, Copy)]
 pub(crate) enum BarKind {
     Read,
@@ -45,94 +61,93 @@ pub(crate) enum BarKind {
     Other,
 }
 
-/// The operations on the page, as positions in the history, and back.
+/// The operations that are on the page. It converts between positions and places.
 pub(crate) struct ShownOperations {
+    /// The position of the operation at each place, ascending.
     positions: Vec<u32>,
-    place: HashMap<u32, u32, foldhash::fast::FixedState>,
+    place_of: HashMap<u32, u32, foldhash::fast::FixedState>,
 }
 
 impl ShownOperations {
-    /// All of `total` operations, or the cited ones and a window around the first of them.
+    /// Chooses among `total` operations. If they are too many, it takes those whose positions the
+    /// evidence has `cited`, and a window around the first of them.
     pub(crate) fn new(total: usize, cited: &[u32]) -> ShownOperations {
-        let count = total.min(OPERATIONS_SHOWN_MAX);
-        let first = cited.first().map_or(0, |&i| i as usize);
-        let from = first.saturating_sub(count / 2).min(total - count);
-        let mut positions: Vec<u32> =
-            (from as u32..(from + count) as u32).chain(cited.iter().copied()).collect();
+        let window_length = total.min(OPERATIONS_SHOWN_MAX);
+        let centre = cited.first().map_or(0, |&position| position as usize);
+        let start = centre.saturating_sub(window_length / 2).min(total - window_length);
+        let window = start as u32..(start + window_length) as u32;
+        let mut positions: Vec<u32> = window.chain(cited.iter().copied()).collect();
         positions.sort_unstable();
         positions.dedup();
-        let place = positions
-            .iter()
-            .enumerate()
-            .map(|(place, &position)| (position, place as u32))
-            .collect();
-        ShownOperations { positions, place }
+        let place_of = positions.iter().copied().zip(0..).collect();
+        ShownOperations { positions, place_of }
     }
 
+    /// The positions of the operations on the page, in the order of their places.
     pub(crate) fn positions(&self) -> impl Iterator<Item = u32> + '_ {
         self.positions.iter().copied()
     }
 
     pub(crate) fn has(&self, position: u32) -> bool {
-        self.place.contains_key(&position)
+        self.place_of.contains_key(&position)
     }
 
+    /// The places of these operations, without those that are not on the page.
     pub(crate) fn places(&self, positions: &[u32]) -> Vec<u32> {
-        positions.iter().filter_map(|position| self.place.get(position).copied()).collect()
+        positions.iter().filter_map(|position| self.place_of.get(position).copied()).collect()
     }
 
-    /// An order is shown only if all of it is on the page.
+    /// The places of an order of operations. It is `None` unless all of them are on the page: with
+    /// a write left out, a correct order would look wrong.
     pub(crate) fn order(&self, positions: &[u32]) -> Option<Vec<u32>> {
-        Some(self.places(positions))
-            .filter(|order| order.len() == positions.len() && !order.is_empty())
+        let places = self.places(positions);
+        let is_complete = places.len() == positions.len();
+        if is_complete && !places.is_empty() { Some(places) } else { None }
     }
 }
 
 /// The page as HTML. `data` is an object with further fields for the script.
 pub(crate) fn render(page: &Page<'_>, mut data: Json) -> String {
-    for (field, value) in columns(page) {
+    for (field, value) in script_fields(page) {
         data[field] = value;
     }
-    // A value may hold anything, also "</script>"; in JSON text "<" may be written as an escape
-    // everywhere.
-    let data = data
-        .to_string()
-        .replace('<', "\\u003c")
-        .replace('\u{2028}', "\\u2028")
-        .replace('\u{2029}', "\\u2029");
-    let title = escape(&format!("{}: {}", page.name, page.verdict));
-    let template = include_str!("page.html");
-    let mut out = String::with_capacity(template.len() + data.len() + 64 * 1024);
-    let mut parts = template.split("{{");
-    out.extend(parts.next());
-    for part in parts {
-        let (name, rest) = part.split_once("}}").unwrap_or(("", part));
-        out.push_str(match name {
-            "title" => &title,
-            "style" => include_str!("page.css"),
-            "script" => include_str!("page.js"),
-            "data" => &data,
-            _ => "",
-        });
-        out.push_str(rest);
-    }
-    out
+    let title = escape_html(&format!("{}: {}", page.name, page.verdict));
+    fill_template(&title, &escape_for_script(&data))
 }
 
-fn columns(page: &Page<'_>) -> [(&'static str, Json); 16] {
+/// Replaces each `{{name}}` in the template. It makes one pass over the template alone, so that
+/// braces in the inserted text are never taken for a placeholder.
+fn fill_template(title: &str, data: &str) -> String {
+    let template = include_str!("page.html");
+    let style = include_str!("page.css");
+    let script = include_str!("page.js");
+    let length = template.len() + style.len() + script.len() + title.len() + data.len();
+    let mut html = String::with_capacity(length);
+    let mut parts = template.split("{{");
+    html.extend(parts.next());
+    for part in parts {
+        let (name, rest) = part.split_once("}}").unwrap_or(("", part));
+        html.push_str(match name {
+            "title" => title,
+            "style" => style,
+            "script" => script,
+            "data" => data,
+            _ => "",
+        });
+        html.push_str(rest);
+    }
+    html
+}
+
+/// The fields of the script's data that come from `page`, with a column for each field of the bars.
+fn script_fields(page: &Page<'_>) -> [(&'static str, Json); 16] {
+    // JavaScript's numbers are exact only up to 2^53, which a time in nanoseconds may exceed. So
+    // the bars have times relative to the first invocation, and that one is passed as text.
     let origin = page.bars.iter().map(|bar| bar.invoked).min().unwrap_or(0);
     let column = |cell: &dyn Fn(&Bar) -> Json| page.bars.iter().map(cell).collect::<Json>();
     let mut texts = Texts::default();
-    let labels: Vec<u32> = page.bars.iter().map(|bar| texts.number(&bar.label)).collect();
-    let states: Option<Vec<Option<u32>>> = (page.bars.iter().any(|bar| bar.state.is_some()))
-        .then(|| page.bars.iter().map(|bar| Some(texts.number(bar.state.as_ref()?))).collect());
-    // 4 more if it failed, 8 more if its outcome is unknown.
-    let kind = |bar: &Bar| {
-        bar.kind as u8 + 4 * u8::from(bar.failed) + 8 * u8::from(bar.completed == NEVER)
-    };
-    let took = |bar: &Bar| {
-        if bar.completed == NEVER { -1 } else { bar.completed.saturating_sub(bar.invoked) }
-    };
+    let labels: Vec<u32> = page.bars.iter().map(|bar| texts.intern(&bar.label)).collect();
+    let states = state_column(&page.bars, &mut texts);
     [
         ("name", json!(page.name)),
         ("model", json!(page.model)),
@@ -145,15 +160,43 @@ fn columns(page: &Page<'_>) -> [(&'static str, Json); 16] {
         ("state", json!(states)),
         ("process", column(&|bar| json!(bar.process))),
         ("key", column(&|bar| json!(bar.key))),
-        ("kind", column(&|bar| json!(kind(bar)))),
+        ("kind", column(&|bar| json!(kind_with_flags(bar)))),
         ("start", column(&|bar| json!(bar.invoked.saturating_sub(origin)))),
-        ("took", column(&|bar| json!(took(bar)))),
+        ("took", column(&|bar| json!(duration(bar)))),
         ("id", column(&|bar| json!(bar.id))),
         ("findings", json!(page.findings)),
     ]
 }
 
-/// Interned texts.
+/// The number of each bar's state in `texts`. The whole column is `None` if no bar has a state.
+fn state_column<'a>(bars: &'a [Bar], texts: &mut Texts<'a>) -> Option<Vec<Option<u32>>> {
+    if bars.iter().all(|bar| bar.state.is_none()) {
+        return None;
+    }
+    let mut column = Vec::with_capacity(bars.len());
+    for bar in bars {
+        column.push(bar.state.as_ref().map(|state| texts.intern(state)));
+    }
+    Some(column)
+}
+
+fn kind_with_flags(bar: &Bar) -> u8 {
+    let mut kind = bar.kind as u8;
+    if bar.failed {
+        kind |= FAILED_BIT;
+    }
+    if bar.completed == NEVER {
+        kind |= UNKNOWN_BIT;
+    }
+    kind
+}
+
+/// The time from invocation to completion; -1 if the operation never completed.
+fn duration(bar: &Bar) -> Time {
+    if bar.completed == NEVER { -1 } else { bar.completed.saturating_sub(bar.invoked) }
+}
+
+/// The distinct labels and states. Many bars have the same text, so they refer to it by number.
 #[derive(Default)]
 struct Texts<'a> {
     texts: Vec<&'a str>,
@@ -161,7 +204,8 @@ struct Texts<'a> {
 }
 
 impl<'a> Texts<'a> {
-    fn number(&mut self, text: &'a str) -> u32 {
+    /// The index of `text` in `texts`, to which it is added if it is new.
+    fn intern(&mut self, text: &'a str) -> u32 {
         *self.numbers.entry(text).or_insert_with(|| {
             self.texts.push(text);
             self.texts.len() as u32 - 1
@@ -169,7 +213,20 @@ impl<'a> Texts<'a> {
     }
 }
 
-fn escape(text: &str) -> String {
+/// JSON text that is safe inside a `<script>` element.
+///
+/// A value of the history may contain `</script>`, which would end the element, or one of the two
+/// Unicode separators that older JavaScript takes for a line break. These characters occur only
+/// inside JSON strings, where an escape means the same.
+fn escape_for_script(data: &Json) -> String {
+    data.to_string()
+        .replace('<', "\\u003c")
+        .replace('\u{2028}', "\\u2028")
+        .replace('\u{2029}', "\\u2029")
+}
+
+/// Escapes text for HTML, so that a history's name cannot inject markup.
+fn escape_html(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {
         match letter {

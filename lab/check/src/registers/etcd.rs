@@ -2,11 +2,21 @@
 //! linearizability.
 //!
 //! The causal checkers and the session guarantees need the write that each read saw. In etcd the
-//! reply contains it: a pair has the revision that wrote it, and for an absent key there is the
-//! revision in the reply's header. So a put writes its revision, a deletion writes a tombstone of
-//! its revision, and a read reads one or the other. A transaction is cut into its operations on
-//! single keys, a range into reads of the keys that it returned: violations remain violations, but
-//! atomicity is not checked, and [`Registers::cut`] reports that.
+//! reply says so, because every change has a revision. So the revision becomes the value:
+//!
+//! | request to etcd | operation on the register |
+//! |---|---|
+//! | a put, answered at revision 7 | writes 7 |
+//! | a read of a pair that was last modified at 7 | reads 7 |
+//! | a deletion, answered at revision 9 | writes the tombstone "deleted at 9" |
+//! | a read at revision 10 that finds no key | reads the last tombstone up to 10, or else nil |
+//!
+//! A transaction is split into its operations on single keys, and a range into reads of the keys
+//! that it returned. A violation by the registers is one by the store. But atomicity is not
+//! checked, and some requests cannot be converted; [`Registers::cut`] counts both.
+//!
+//! The conversion is our own. One pass collects the known changes of each key and sorts them, and a
+//! second pass converts the operations.
 
 use hashbrown::HashMap;
 
@@ -16,67 +26,60 @@ use crate::history::{
     Call, Clock, Datum, History, Key, NEVER, Operation, Outcome, Reply as AnyReply, Value,
 };
 
-/// What is known of a key's past: each change with its revision, ascending.
-type KeyHistories = HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>;
-
-/// The registers of such a history.
+/// Converts a history of etcd's store.
 pub(super) fn registers(history: &History) -> Registers {
-    let mut cutter = Cutter { past: past(history), registers: Registers::none_of(history) };
-    for (i, operation) in history.operations.iter().enumerate() {
-        cutter.operation(i as u32, operation);
+    let changes = KnownChanges::of(history);
+    let mut registers = Registers::none_of(history);
+    for (position, operation) in (0..).zip(&history.operations) {
+        Conversion { changes: &changes, registers: &mut registers, position, operation }.run();
     }
-    let registers = cutter.registers;
     debug_assert!(
         history.clock == Clock::PerProcess
-            || registers.history.operations.is_sorted_by_key(|at| at.invoked)
+            || registers.history.operations.is_sorted_by_key(|operation| operation.invoked)
     );
     registers
 }
 
-/// Every change that a reply names: as its own, or as the last of a pair that was read.
-fn past(history: &History) -> KeyHistories {
-    let mut past = KeyHistories::default();
-    let mut note = |key: Key, revision: i64, change: Change| {
-        if revision > 0 {
-            past.entry(key).or_default().push((revision, change));
+/// Every change that a reply proves: one that its request made, or the last write of a pair that
+/// it read.
+#[derive(Default)]
+struct KnownChanges {
+    /// The changes of each key with their revisions, ascending.
+    by_key: HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>,
+}
+
+impl KnownChanges {
+    fn of(history: &History) -> KnownChanges {
+        let mut known = KnownChanges::default();
+        for operation in &history.operations {
+            if let Call::Etcd(request) = &operation.call
+                && let Some(AnyReply::Etcd(reply)) = operation.reply()
+            {
+                known.note_reply(request, reply);
+            }
         }
-    };
-    for operation in &history.operations {
-        let (Call::Etcd(request), Some(AnyReply::Etcd(reply))) =
-            (&operation.call, operation.reply())
-        else {
-            continue;
-        };
-        match (&**request, &reply.body) {
-            (Request::Put(put), ReplyBody::Nothing) => {
-                note(put.key, reply.revision, Change::Put(put.value))
-            }
-            (Request::Delete(range), ReplyBody::Deleted(1)) if range.end == RangeEnd::Single => {
-                note(range.key, reply.revision, Change::Delete);
-            }
-            (Request::Range(_), ReplyBody::Range(range)) => {
-                range
-                    .pairs
-                    .iter()
-                    .for_each(|pair| note(pair.key, pair.modified, Change::Put(pair.value)));
-            }
+        for changes in known.by_key.values_mut() {
+            changes.sort_unstable_by_key(|(revision, _)| *revision);
+            changes.dedup();
+        }
+        known
+    }
+
+    fn note_reply(&mut self, request: &Request, reply: &Reply) {
+        let revision = reply.revision;
+        match (request, &reply.body) {
+            (Request::Put(put), ReplyBody::Nothing) => self.note_put(put, revision),
+            (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(range, revision),
+            (Request::Range(_), ReplyBody::Range(found)) => self.note_pairs(found),
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
-                for (i, op) in branch.iter().enumerate() {
-                    match (op, replies.get(i)) {
-                        (TxnOp::Put(put), _) => {
-                            note(put.key, reply.revision, Change::Put(put.value))
+                for (index, step) in branch.iter().enumerate() {
+                    match (step, replies.get(index)) {
+                        (TxnOp::Put(put), _) => self.note_put(put, revision),
+                        (TxnOp::Delete(range), Some(TxnReply::Deleted(1))) => {
+                            self.note_delete(range, revision);
                         }
-                        (TxnOp::Delete(range), Some(TxnReply::Deleted(1)))
-                            if range.end == RangeEnd::Single =>
-                        {
-                            note(range.key, reply.revision, Change::Delete);
-                        }
-                        (TxnOp::Range(_), Some(TxnReply::Range(range))) => {
-                            range.pairs.iter().for_each(|pair| {
-                                note(pair.key, pair.modified, Change::Put(pair.value))
-                            });
-                        }
+                        (TxnOp::Range(_), Some(TxnReply::Range(found))) => self.note_pairs(found),
                         _ => {}
                     }
                 }
@@ -84,182 +87,240 @@ fn past(history: &History) -> KeyHistories {
             _ => {}
         }
     }
-    for changes in past.values_mut() {
-        changes.sort_unstable_by_key(|(revision, _)| *revision);
-        changes.dedup();
-    }
-    past
-}
 
-struct Cutter {
-    past: KeyHistories,
-    registers: Registers,
-}
-
-impl Cutter {
-    fn emit(&mut self, i: u32, from: &Operation, key: Key, call: Call, outcome: Outcome) {
-        let completed = if outcome == Outcome::Unknown { NEVER } else { from.completed };
-        let Operation { process, invoked, id, line, .. } = *from;
-        self.registers.history.operations.push(Operation {
-            process,
-            key,
-            call,
-            outcome,
-            invoked,
-            completed,
-            id,
-            line,
-        });
-        self.registers.origin.push(i);
+    fn note_put(&mut self, put: &Put, revision: i64) {
+        self.note(put.key, revision, Change::Put(put.value));
     }
 
-    fn value(&mut self, datum: Datum) -> Value {
-        Value(self.registers.history.values.intern(datum))
-    }
-
-    fn written_at(&mut self, revision: i64) -> Value {
-        self.value(Datum::Int(revision))
-    }
-
-    fn deleted_at(&mut self, revision: i64) -> Value {
-        self.value(Datum::text(format!("deleted at {revision}")))
-    }
-
-    fn operation(&mut self, i: u32, operation: &Operation) {
-        let Call::Etcd(request) = &operation.call else { return };
-        let reply = match operation.reply() {
-            Some(AnyReply::Etcd(reply)) => Some(&**reply),
-            _ => None,
-        };
-        match (&**request, reply) {
-            _ if operation.outcome == Outcome::Failed => {}
-            (Request::Put(put), None) => self.unknown_put(i, operation, put),
-            (Request::Put(put), Some(reply)) => self.put(i, operation, put, reply.revision),
-            (Request::Range(range), Some(Reply { revision, body: ReplyBody::Range(pairs) })) => {
-                self.range(i, operation, range, pairs, *revision);
-            }
-            (Request::Delete(range), Some(Reply { revision, body: ReplyBody::Deleted(count) })) => {
-                self.delete(i, operation, range, *count, *revision);
-            }
-            (
-                Request::Txn(txn),
-                Some(Reply {
-                    revision,
-                    body: ReplyBody::Txn { succeeded: Some(succeeded), replies },
-                }),
-            ) => {
-                let branch = if *succeeded { &txn.then } else { &txn.otherwise };
-                self.registers.cut += usize::from(branch.len() > 1);
-                for (at, op) in branch.iter().enumerate() {
-                    match (op, replies.get(at)) {
-                        (TxnOp::Put(put), _) => self.put(i, operation, put, *revision),
-                        (TxnOp::Range(range), Some(TxnReply::Range(pairs))) => {
-                            self.range(i, operation, range, pairs, *revision)
-                        }
-                        (TxnOp::Delete(range), Some(TxnReply::Deleted(count))) => {
-                            self.delete(i, operation, range, *count, *revision)
-                        }
-                        _ => self.registers.cut += 1,
-                    }
-                }
-            }
-            (Request::Txn(txn), None) => {
-                for op in txn.then.iter().chain(&txn.otherwise) {
-                    if let TxnOp::Put(put) = op {
-                        self.unknown_put(i, operation, put);
-                    }
-                }
-            }
-            (
-                Request::Other
-                | Request::LeaseGrant { .. }
-                | Request::LeaseKeepAlive { .. }
-                | Request::Compact { .. },
-                _,
-            ) => {}
-            // Revocations delete keys that only the store knows; reads of their absence are left
-            // out below.
-            _ => self.registers.cut += 1,
+    /// Notes a deletion that removed one key. If it named a range, that key is not known.
+    fn note_delete(&mut self, range: &DeleteRange, revision: i64) {
+        if range.end == RangeEnd::Single {
+            self.note(range.key, revision, Change::Delete);
         }
     }
 
-    fn put(&mut self, i: u32, from: &Operation, put: &Put, revision: i64) {
-        if revision <= 0 {
-            self.registers.cut += 1;
+    fn note_pairs(&mut self, found: &RangeReply) {
+        for pair in &found.pairs {
+            self.note(pair.key, pair.modified, Change::Put(pair.value));
+        }
+    }
+
+    fn note(&mut self, key: Key, revision: i64, change: Change) {
+        if is_recorded(revision) {
+            self.by_key.entry(key).or_default().push((revision, change));
+        }
+    }
+
+    /// The first revision at which the key of `put` is known to have got its value.
+    fn revision_of(&self, put: &Put) -> Option<i64> {
+        let changes = self.by_key.get(&put.key)?;
+        let (revision, _) = changes.iter().find(|(_, change)| *change == Change::Put(put.value))?;
+        Some(*revision)
+    }
+
+    /// The last known change of a key at or before `revision`, with its own revision.
+    fn last_up_to(&self, key: Key, revision: i64) -> Option<(i64, Change)> {
+        let changes = self.by_key.get(&key)?;
+        let count = changes.partition_point(|(changed_at, _)| *changed_at <= revision);
+        changes[..count].last().copied()
+    }
+}
+
+/// Revisions start at 1. A smaller number means that the input did not record the revision.
+fn is_recorded(revision: i64) -> bool {
+    revision > 0
+}
+
+/// The conversion of one request, which adds any number of operations to the registers.
+struct Conversion<'a> {
+    changes: &'a KnownChanges,
+    registers: &'a mut Registers,
+    /// The position of `operation` in the history of the store.
+    position: u32,
+    operation: &'a Operation,
+}
+
+impl Conversion<'_> {
+    fn run(&mut self) {
+        let operation = self.operation;
+        let Call::Etcd(request) = &operation.call else { return };
+        let touches_no_key = matches!(
+            **request,
+            Request::Other
+                | Request::LeaseGrant { .. }
+                | Request::LeaseKeepAlive { .. }
+                | Request::Compact { .. }
+        );
+        if touches_no_key {
+            return;
+        }
+        match &operation.outcome {
+            Outcome::Failed => {}
+            Outcome::Ok(AnyReply::Etcd(reply)) => self.answered(request, reply),
+            Outcome::Ok(_) | Outcome::Unknown => self.unanswered(request),
+        }
+    }
+
+    fn answered(&mut self, request: &Request, reply: &Reply) {
+        let revision = reply.revision;
+        match (request, &reply.body) {
+            (Request::Put(put), _) => self.put(put, revision),
+            (Request::Range(range), ReplyBody::Range(found)) => self.range(range, found, revision),
+            (Request::Delete(range), ReplyBody::Deleted(count)) => {
+                self.delete(range, *count, revision);
+            }
+            (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
+                let branch = if *succeeded { &txn.then } else { &txn.otherwise };
+                self.branch(branch, replies, revision);
+            }
+            // A refusal, a reply that says too little, or the revocation of a lease, which deletes
+            // keys that only the store knows.
+            _ => self.count_loss(),
+        }
+    }
+
+    fn unanswered(&mut self, request: &Request) {
+        match request {
+            Request::Put(put) => self.unanswered_put(put),
+            // Either branch may have run.
+            Request::Txn(txn) => {
+                for step in txn.then.iter().chain(&txn.otherwise) {
+                    if let TxnOp::Put(put) = step {
+                        self.unanswered_put(put);
+                    }
+                }
+            }
+            _ => self.count_loss(),
+        }
+    }
+
+    /// Converts the branch that a transaction ran.
+    fn branch(&mut self, steps: &[TxnOp], replies: &[TxnReply], revision: i64) {
+        // The registers do not show that the steps were atomic.
+        if steps.len() > 1 {
+            self.count_loss();
+        }
+        for (index, step) in steps.iter().enumerate() {
+            match (step, replies.get(index)) {
+                (TxnOp::Put(put), _) => self.put(put, revision),
+                (TxnOp::Range(range), Some(TxnReply::Range(found))) => {
+                    self.range(range, found, revision);
+                }
+                (TxnOp::Delete(range), Some(TxnReply::Deleted(count))) => {
+                    self.delete(range, *count, revision);
+                }
+                _ => self.count_loss(),
+            }
+        }
+    }
+
+    fn put(&mut self, put: &Put, revision: i64) {
+        if !is_recorded(revision) {
+            self.count_loss();
             return;
         }
         let value = self.written_at(revision);
-        self.emit(i, from, put.key, Call::Write(value), Outcome::Ok(AnyReply::Done));
+        self.add_write(put.key, value);
     }
 
-    /// A put that may have happened: if a pair with its value was read, that pair's revision says
-    /// when.
-    fn unknown_put(&mut self, i: u32, from: &Operation, put: &Put) {
-        let seen = self
-            .past
-            .get(&put.key)
-            .into_iter()
-            .flatten()
-            .find(|(_, change)| *change == Change::Put(put.value));
-        let value = match seen.map(|(revision, _)| *revision) {
+    /// Converts a put that may have happened. If a pair with its value was read, it writes that
+    /// pair's revision: without such a write, the read would return a value that nobody wrote.
+    fn unanswered_put(&mut self, put: &Put) {
+        let value = match self.changes.revision_of(put) {
             Some(revision) => self.written_at(revision),
-            None => self.value(Datum::text(format!("operation {i}"))),
+            // No read returns this value.
+            None => self.intern(Datum::text(format!("operation {}", self.position))),
         };
-        self.emit(i, from, put.key, Call::Write(value), Outcome::Unknown);
+        self.add(put.key, Call::Write(value), Outcome::Unknown);
     }
 
-    fn range(
-        &mut self,
-        i: u32,
-        from: &Operation,
-        range: &Range,
-        reply: &RangeReply,
-        revision: i64,
-    ) {
-        // A read at an old revision says nothing about the present.
+    fn range(&mut self, range: &Range, found: &RangeReply, revision: i64) {
+        // A read at an old revision says nothing about the present, and would look stale.
         if range.revision > 0 {
             return;
         }
-        self.registers.cut += usize::from(range.end != RangeEnd::Single);
-        for pair in &reply.pairs {
-            if pair.modified <= 0 {
-                self.registers.cut += 1;
-                continue;
-            }
-            let value = self.written_at(pair.modified);
-            self.emit(i, from, pair.key, Call::Read, Outcome::Ok(AnyReply::Value(value)));
+        // The registers do not show that the keys were read together, or which keys were absent.
+        let is_single_key = range.end == RangeEnd::Single;
+        if !is_single_key {
+            self.count_loss();
         }
-        if reply.pairs.is_empty() && range.end == RangeEnd::Single {
-            self.absent(i, from, range.key, revision);
+        for pair in &found.pairs {
+            if is_recorded(pair.modified) {
+                let value = self.written_at(pair.modified);
+                self.add_read(pair.key, value);
+            } else {
+                self.count_loss();
+            }
+        }
+        if is_single_key && found.pairs.is_empty() {
+            self.absent(range.key, revision);
         }
     }
 
-    fn delete(&mut self, i: u32, from: &Operation, range: &DeleteRange, count: i64, revision: i64) {
+    /// Converts a deletion that removed `count` keys.
+    fn delete(&mut self, range: &DeleteRange, count: i64, revision: i64) {
         match (range.end, count) {
-            (RangeEnd::Single, 1) if revision > 0 => {
-                let value = self.deleted_at(revision);
-                self.emit(i, from, range.key, Call::Write(value), Outcome::Ok(AnyReply::Done));
+            (RangeEnd::Single, 1) if is_recorded(revision) => {
+                let tombstone = self.deleted_at(revision);
+                self.add_write(range.key, tombstone);
             }
-            (RangeEnd::Single, 0) => self.absent(i, from, range.key, revision),
-            _ => self.registers.cut += 1,
+            // It changed nothing, but saw that the key was absent.
+            (RangeEnd::Single, 0) => self.absent(range.key, revision),
+            _ => self.count_loss(),
         }
     }
 
-    /// The key was not there at this revision: never written, or since its last deletion.
-    fn absent(&mut self, i: u32, from: &Operation, key: Key, revision: i64) {
-        let past = self.past.get(&key).map_or(&[][..], Vec::as_slice);
-        let last =
-            past.partition_point(|(at, _)| *at <= revision).checked_sub(1).map(|at| past[at]);
-        let value = match last {
-            _ if revision <= 0 => None,
-            None => Some(Value::NIL),
-            Some((at, Change::Delete)) => Some(self.deleted_at(at)),
-            // Deleted by an unknown deletion: an expired lease, or an unknown outcome.
-            Some((_, Change::Put(_))) => None,
-        };
-        match value {
-            Some(value) => self.emit(i, from, key, Call::Read, Outcome::Ok(AnyReply::Value(value))),
-            None => self.registers.cut += 1,
+    /// Converts the observation that a key did not exist at `revision`.
+    fn absent(&mut self, key: Key, revision: i64) {
+        if !is_recorded(revision) {
+            self.count_loss();
+            return;
         }
+        match self.changes.last_up_to(key, revision) {
+            None => self.add_read(key, Value::NIL),
+            Some((deleted_at, Change::Delete)) => {
+                let tombstone = self.deleted_at(deleted_at);
+                self.add_read(key, tombstone);
+            }
+            // The deletion is not known: a lease may have ended, or a request timed out. A read of
+            // nil would look stale, so leave the read out.
+            Some((_, Change::Put(_))) => self.count_loss(),
+        }
+    }
+
+    /// Notes that the registers say less than the request did.
+    fn count_loss(&mut self) {
+        self.registers.cut += 1;
+    }
+
+    fn add_read(&mut self, key: Key, value: Value) {
+        self.add(key, Call::Read, Outcome::Ok(AnyReply::Value(value)));
+    }
+
+    fn add_write(&mut self, key: Key, value: Value) {
+        self.add(key, Call::Write(value), Outcome::Ok(AnyReply::Done));
+    }
+
+    /// Adds an operation on a register, with the process and the times of the request.
+    fn add(&mut self, key: Key, call: Call, outcome: Outcome) {
+        let Operation { process, invoked, completed, id, line, .. } = *self.operation;
+        let completed = if outcome == Outcome::Unknown { NEVER } else { completed };
+        let converted = Operation { process, key, call, outcome, invoked, completed, id, line };
+        self.registers.history.operations.push(converted);
+        self.registers.origin.push(self.position);
+    }
+
+    /// The register's value after the put at `revision`.
+    fn written_at(&mut self, revision: i64) -> Value {
+        self.intern(Datum::Int(revision))
+    }
+
+    /// The register's value after the deletion at `revision`.
+    fn deleted_at(&mut self, revision: i64) -> Value {
+        self.intern(Datum::text(format!("deleted at {revision}")))
+    }
+
+    fn intern(&mut self, datum: Datum) -> Value {
+        Value(self.registers.history.values.intern(datum))
     }
 }

@@ -1,9 +1,10 @@
 //! Converts histories whose replies count writes to one plain register for each key, to check the
 //! levels below linearizability.
 //!
-//! The causal checkers and the session guarantees need the write that each read saw, and these
-//! replies contain it: see `etcd` for etcd's store, and `versioned` for registers whose values come
-//! with a version.
+//! The causal checkers and the session guarantees need the write that each read saw. They find it
+//! by the value, and so need unique values. A store that numbers its writes has something better:
+//! the conversion uses that number as the value. `etcd` does so with the revisions of etcd's store,
+//! and `versioned` with the versions of a register.
 
 mod etcd;
 mod plain;

@@ -1,20 +1,23 @@
-//! Plain registers that were made from another history.
+//! The result of converting a history to plain registers, with the way back to the original.
 
 use crate::history::{History, ModelKind};
 
-/// The registers, and the origin of each of their operations.
+/// A history of plain registers that was derived from another history. A violation in it is a
+/// violation in the original.
 pub struct Registers {
-    /// Reads and writes only.
+    /// The reads, writes and compare-and-sets. Keys and processes have their original numbers, but
+    /// the values are new.
     pub history: History,
-    /// For each operation the position of its origin.
+    /// For each operation, the position in the original history of the operation that it came from.
+    /// A position repeats if that operation was split.
     pub origin: Vec<u32>,
-    /// How many operations were cut or left out: with any, what holds for the registers need not
-    /// hold for the store.
+    /// How often the conversion lost information, by splitting an operation or leaving something
+    /// out. Unless it is 0, a level that holds for the registers need not hold for the original.
     pub cut: usize,
 }
 
 impl Registers {
-    /// The registers of a history, without operations yet.
+    /// Registers with the keys, processes and clock of `history`, and no operations yet.
     pub(super) fn none_of(history: &History) -> Registers {
         let mut registers =
             History::empty(history.name.clone(), history.format, ModelKind::Register);

@@ -1,93 +1,132 @@
 //! Converts versioned registers to plain ones, to check the levels below linearizability.
 //!
-//! Each version is a value of its own, so a reply determines the write that it saw. A write of
-//! unknown outcome gets the version at which its value was read, if no other write can have made
-//! it; if several can, the reads of that version are left out, and counted as such.
-
-use hashbrown::HashMap;
+//! A versioned register counts its writes, and each reply has the version. Values may repeat, but
+//! versions do not, so the version becomes the value: a write of "a" that is answered with version
+//! 3 writes 3, and a read of `[3 "a"]` reads 3. Version 0 becomes nil, the initial value.
+//!
+//! A write of unknown outcome has no reply, and so no version. It gets one if a read returns its
+//! value with a version that no answered write has. If several such writes have that value, any of
+//! them may be the source, so the read is left out and counted in [`Registers::cut`].
+//!
+//! The conversion is our own, and takes linear time.
 
 use super::plain::Registers;
 use crate::history::{Call, Datum, History, Key, Operation, Outcome, Reply, Value};
 
-type Makers = HashMap<(Key, Value), Vec<u32>, foldhash::fast::FixedState>;
+type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 
-/// The registers of such a history.
+/// Converts a history of versioned registers.
 pub(super) fn registers(history: &History) -> Registers {
-    let Registers { history: mut registers, mut origin, mut cut } = Registers::none_of(history);
-    let (claimed, unknown) = makers(history);
-    // What was read of a version that no answer claims: who can have written it?
-    let mut made: HashMap<u32, Value, foldhash::fast::FixedState> = HashMap::default();
-    for (i, operation) in history.operations.iter().enumerate() {
-        let mut version = |number: i64| Value(registers.values.intern(Datum::Int(number)));
-        let (call, outcome) = match (&operation.call, &operation.outcome) {
-            (_, Outcome::Failed) => continue,
-            (Call::Read, Outcome::Ok(Reply::Values(read))) => {
-                let Some((number, value)) = version_of(history, read) else {
-                    cut += 1;
-                    continue;
-                };
-                let seen = if number == 0 { Value::NIL } else { version(number) };
-                if number != 0 && !claimed.contains_key(&(operation.key, number)) {
-                    match unknown.get(&(operation.key, value)).map(Vec::as_slice) {
-                        Some([only]) => _ = made.insert(*only, seen),
-                        None | Some([]) => {}
-                        Some(_) => {
-                            cut += 1;
-                            continue;
-                        }
-                    }
-                }
-                (Call::Read, Outcome::Ok(Reply::Value(seen)))
-            }
-            (Call::Write(_), Outcome::Ok(Reply::Number(number))) => {
-                (Call::Write(version(*number)), Outcome::Ok(Reply::Done))
-            }
-            (Call::Cas { .. }, Outcome::Ok(Reply::Number(number))) => {
-                let expected = if *number <= 1 { Value::NIL } else { version(number - 1) };
-                (Call::Cas { expected, new: version(*number) }, Outcome::Ok(Reply::Flag(true)))
-            }
-            (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
-                let own = registers.values.intern(Datum::text(format!("written by operation {i}")));
-                (Call::Write(Value(own)), Outcome::Unknown)
-            }
-            _ => {
-                cut += 1;
-                continue;
-            }
+    let mut converter = Converter::new(history);
+    for (position, operation) in (0..).zip(&history.operations) {
+        if operation.outcome == Outcome::Failed {
+            continue;
+        }
+        let Some((call, outcome)) = converter.convert(position, operation) else {
+            converter.registers.cut += 1;
+            continue;
         };
-        registers.operations.push(Operation { call, outcome, ..operation.clone() });
-        origin.push(i as u32);
+        let converted = Operation { call, outcome, ..operation.clone() };
+        converter.registers.history.operations.push(converted);
+        converter.registers.origin.push(position);
     }
-    for (place, i) in origin.iter().enumerate() {
-        if let Some(version) = made.get(i) {
-            registers.operations[place].call = Call::Write(*version);
-        }
-    }
-    Registers { history: registers, origin, cut }
+    converter.finish()
 }
 
-/// The versions that answers claim, and the writes of unknown outcome by key and value.
-fn makers(history: &History) -> (HashMap<(Key, i64), u32, foldhash::fast::FixedState>, Makers) {
-    let mut claimed = HashMap::default();
-    let mut unknown = Makers::default();
-    for (i, operation) in history.operations.iter().enumerate() {
+struct Converter<'a> {
+    history: &'a History,
+    registers: Registers,
+    /// Each key with each version that the reply to a write reported.
+    acknowledged: hashbrown::HashSet<(Key, i64), foldhash::fast::FixedState>,
+    /// The positions of the writes of unknown outcome, by key and value.
+    unknown_writes: Map<(Key, Value), Vec<u32>>,
+    /// The version that a read revealed for a write of unknown outcome, by the write's position.
+    revealed: Map<u32, Value>,
+}
+
+impl<'a> Converter<'a> {
+    /// Indexes the writes first, because a read may come before the write that it saw.
+    fn new(history: &'a History) -> Converter<'a> {
+        let mut acknowledged = hashbrown::HashSet::default();
+        let mut unknown_writes: Map<(Key, Value), Vec<u32>> = Map::default();
+        for (position, operation) in (0..).zip(&history.operations) {
+            match (&operation.call, &operation.outcome) {
+                (Call::Write(_) | Call::Cas { .. }, Outcome::Ok(Reply::Number(version))) => {
+                    acknowledged.insert((operation.key, *version));
+                }
+                (Call::Write(value) | Call::Cas { new: value, .. }, Outcome::Unknown) => {
+                    unknown_writes.entry((operation.key, *value)).or_default().push(position);
+                }
+                _ => {}
+            }
+        }
+        let registers = Registers::none_of(history);
+        Converter { history, registers, acknowledged, unknown_writes, revealed: Map::default() }
+    }
+
+    /// The call and outcome on a plain register; `None` if the operation must be left out.
+    fn convert(&mut self, position: u32, operation: &Operation) -> Option<(Call, Outcome)> {
         match (&operation.call, &operation.outcome) {
-            (Call::Write(_) | Call::Cas { .. }, Outcome::Ok(Reply::Number(version))) => {
-                claimed.insert((operation.key, *version), i as u32);
+            (Call::Read, Outcome::Ok(Reply::Values(reply))) => {
+                let seen = self.convert_read(operation.key, reply)?;
+                Some((Call::Read, Outcome::Ok(Reply::Value(seen))))
             }
-            (Call::Write(value) | Call::Cas { new: value, .. }, Outcome::Unknown) => {
-                unknown.entry((operation.key, *value)).or_default().push(i as u32);
+            (Call::Write(_), Outcome::Ok(Reply::Number(version))) => {
+                let written = self.intern(Datum::Int(*version));
+                Some((Call::Write(written), Outcome::Ok(Reply::Done)))
             }
-            _ => {}
+            // A compare-and-set that created a version has seen the version before it.
+            (Call::Cas { .. }, Outcome::Ok(Reply::Number(version))) => {
+                let expected =
+                    if *version <= 1 { Value::NIL } else { self.intern(Datum::Int(version - 1)) };
+                let new = self.intern(Datum::Int(*version));
+                Some((Call::Cas { expected, new }, Outcome::Ok(Reply::Flag(true))))
+            }
+            // No read returns this placeholder. `finish` replaces it if the version is revealed.
+            (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
+                let placeholder =
+                    self.intern(Datum::text(format!("written by operation {position}")));
+                Some((Call::Write(placeholder), Outcome::Unknown))
+            }
+            _ => None,
         }
     }
-    (claimed, unknown)
-}
 
-fn version_of(history: &History, read: &[Value]) -> Option<(i64, Value)> {
-    let [version, value] = *read else { return None };
-    match history.value(version) {
-        Datum::Int(number) => Some((*number, value)),
-        _ => None,
+    /// The plain value for a read's reply of `[version value]`. It is `None` if the reply has no
+    /// version, or does not determine the write that it saw.
+    fn convert_read(&mut self, key: Key, reply: &[Value]) -> Option<Value> {
+        let [version, value] = *reply else { return None };
+        let Datum::Int(version) = *self.history.value(version) else { return None };
+        if version == 0 {
+            return Some(Value::NIL);
+        }
+        let seen = self.intern(Datum::Int(version));
+        if self.acknowledged.contains(&(key, version)) {
+            return Some(seen);
+        }
+        match self.unknown_writes.get(&(key, value)).map(Vec::as_slice) {
+            // No write explains the read. Keep it, so that the checkers report the violation.
+            None | Some([]) => Some(seen),
+            Some([only_write]) => {
+                self.revealed.insert(*only_write, seen);
+                Some(seen)
+            }
+            Some(_) => None,
+        }
+    }
+
+    /// Gives the writes of unknown outcome the versions that reads have revealed.
+    fn finish(mut self) -> Registers {
+        let Registers { history, origin, .. } = &mut self.registers;
+        for (operation, position) in history.operations.iter_mut().zip(origin.iter()) {
+            if let Some(version) = self.revealed.get(position) {
+                operation.call = Call::Write(*version);
+            }
+        }
+        self.registers
+    }
+
+    fn intern(&mut self, datum: Datum) -> Value {
+        Value(self.registers.history.values.intern(datum))
     }
 }
