@@ -1,12 +1,15 @@
-//! Generates histories: scripted ones for examples and tests, random ones, and large ones with a
-//! planted violation.
+//! Generates small histories of registers: a [`Script`] spells one out for an example or a test,
+//! and [`tiny`] makes random ones, on which the checkers are compared with brute force.
+//!
+//! [`workload`](crate::workload) generates large histories.
 
 use crate::builder::Builder;
 use crate::history::{Call, Clock, Datum, History, ModelKind, Operation, Outcome, Reply};
 
 /// A small scripted history, one operation after another; the initial value of every key is 0.
 ///
-/// Operations that are given no times get none: only the order inside each process counts.
+/// Unless [`Script::at`] gives times, the history has no shared clock: only the order inside each
+/// process counts.
 ///
 /// ```
 /// use synod_check::generate::Script;
@@ -19,22 +22,36 @@ pub struct Script {
     operations: Vec<ScriptedOperation>,
 }
 
-/// An operation of a script.
 struct ScriptedOperation {
     process: String,
     key: String,
     action: Action,
+    /// The times of invocation and completion, if the script gives them.
     times: Option<(i64, i64)>,
 }
 
 enum Action {
     Read(i64),
     Write(i64),
-    Cas(i64, i64),
+    Cas { expected: i64, new: i64 },
+}
+
+impl Action {
+    /// The call and its successful reply, with their values interned.
+    fn intern(self, builder: &mut Builder) -> (Call, Reply) {
+        let mut value = |number| builder.value(Datum::Int(number));
+        match self {
+            Action::Read(read) => (Call::Read, Reply::Value(value(read))),
+            Action::Write(written) => (Call::Write(value(written)), Reply::Done),
+            Action::Cas { expected, new } => {
+                (Call::Cas { expected: value(expected), new: value(new) }, Reply::Flag(true))
+            }
+        }
+    }
 }
 
 impl Script {
-    /// No operations yet.
+    /// A script without operations.
     pub fn new() -> Script {
         Script::default()
     }
@@ -49,23 +66,23 @@ impl Script {
         self
     }
 
-    /// A process writes a value.
+    /// Appends a write that succeeds.
     pub fn write(self, process: &str, key: &str, value: i64) -> Script {
         self.push(process, key, Action::Write(value))
     }
 
-    /// A process reads a value.
+    /// Appends a read that returns `value`.
     pub fn read(self, process: &str, key: &str, value: i64) -> Script {
         self.push(process, key, Action::Read(value))
     }
 
-    /// A process replaces one value by another, which succeeds.
+    /// Appends a compare-and-set that finds `expected` and writes `new`.
     pub fn cas(self, process: &str, key: &str, expected: i64, new: i64) -> Script {
-        self.push(process, key, Action::Cas(expected, new))
+        self.push(process, key, Action::Cas { expected, new })
     }
 
-    /// When the last operation was called and when it was answered. Real time then counts, so give
-    /// times to all.
+    /// Sets the times of the operation that was appended last. The history then has a shared clock,
+    /// so give times to all operations.
     pub fn at(mut self, invoked: i64, completed: i64) -> Script {
         if let Some(last) = self.operations.last_mut() {
             last.times = Some((invoked, completed));
@@ -73,26 +90,19 @@ impl Script {
         self
     }
 
-    /// The history.
+    /// Builds the history. It sorts the operations by invocation, so with times their positions
+    /// may differ from their order in the script.
     pub fn history(self) -> History {
         let mut builder = Builder::new("script", "script", ModelKind::Register);
         let initial = builder.value(Datum::Int(0));
-        let timed = self.operations.iter().any(|line| line.times.is_some());
+        let has_times = self.operations.iter().any(|scripted| scripted.times.is_some());
         builder.history_mut().initial = initial;
-        builder.history_mut().clock = if timed { Clock::Shared } else { Clock::PerProcess };
-        for (i, line) in self.operations.into_iter().enumerate() {
-            let ScriptedOperation { process, key, action, times } = line;
-            let (invoked, completed) = times.unwrap_or((2 * i as i64, 2 * i as i64 + 1));
-            let (call, reply) = match action {
-                Action::Read(value) => (Call::Read, Reply::Value(builder.value(Datum::Int(value)))),
-                Action::Write(value) => {
-                    (Call::Write(builder.value(Datum::Int(value))), Reply::Done)
-                }
-                Action::Cas(expected, new) => {
-                    let expected = builder.value(Datum::Int(expected));
-                    (Call::Cas { expected, new: builder.value(Datum::Int(new)) }, Reply::Flag(true))
-                }
-            };
+        builder.history_mut().clock = if has_times { Clock::Shared } else { Clock::PerProcess };
+        for (index, scripted) in (0..).zip(self.operations) {
+            let ScriptedOperation { process, key, action, times } = scripted;
+            // Without times, the operations follow one another in the order of the script.
+            let (invoked, completed) = times.unwrap_or((2 * index, 2 * index + 1));
+            let (call, reply) = action.intern(&mut builder);
             let process = builder.process(Datum::text(process));
             let key = builder.key(Datum::text(key));
             let id = builder.id(None);
@@ -112,13 +122,13 @@ impl Script {
     }
 }
 
-/// A small deterministic source of random numbers (SplitMix64: Steele, Lea, Flood 2014). The same
-/// seed, the same history.
+/// A small deterministic source of random numbers (SplitMix64: Steele, Lea, Flood 2014), so that a
+/// seed always gives the same history. It is not suitable for secrets.
 #[derive(Clone, Debug)]
 pub struct Random(u64);
 
 impl Random {
-    /// From a seed.
+    /// A generator whose whole sequence is determined by `seed`.
     pub fn new(seed: u64) -> Random {
         Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(0x632b_e59b_d9b4_e019))
     }
@@ -135,57 +145,88 @@ impl Random {
     /// A number below `limit`, which must not be zero.
     pub fn below(&mut self, limit: usize) -> usize {
         assert!(limit > 0, "there is no number below zero");
+        // Take the bits as a fraction of 2^64, and scale it to the limit.
         ((u128::from(self.bits()) * limit as u128) >> 64) as usize
     }
 
-    /// True so many times out of a hundred.
+    /// True with a probability of `percent` in a hundred.
     pub fn percent(&mut self, percent: usize) -> bool {
         self.below(100) < percent
     }
 }
 
-/// A random history of at most ten operations over one or two keys, with unique values and
-/// overlapping operations, of which every level holds now and then and fails now and then.
+/// An operation of a random history, before its times and its result are chosen.
+struct Planned {
+    process: usize,
+    key: usize,
+    /// The value to write; `None` for a read.
+    write: Option<i64>,
+}
+
+/// A random history of at most ten overlapping operations on one or two keys, with unique values.
+///
+/// It imitates a register that is sometimes faulty. The probabilities have no meaning of their own:
+/// they make every level hold for some of the histories, and fail for others.
 pub fn tiny(random: &mut Random) -> History {
     let processes = 1 + random.below(4);
     let keys = 1 + random.below(2);
     let operations = 3 + random.below(8);
-    let wildness = [0, 10, 30, 60][random.below(4)];
-    let with_cas = random.percent(20);
+    let fault_percent = [0, 10, 30, 60][random.below(4)];
+    let uses_cas = random.percent(20);
+
+    // The plan comes first, so that a faulty read may return what is written later.
+    let mut plan = Vec::with_capacity(operations);
+    for unique_value in 1..=operations as i64 {
+        let process = random.below(processes);
+        let key = random.below(keys);
+        let write = if random.percent(45) { Some(unique_value) } else { None };
+        plan.push(Planned { process, key, write });
+    }
+
     let mut script = Script::new();
-    let mut clock = vec![0i64; processes];
-    // The plan comes first, so that a read may return what is written later.
-    let plan: Vec<(usize, usize, bool)> = (0..operations)
-        .map(|_| (random.below(processes), random.below(keys), random.percent(45)))
-        .collect();
-    let mut current = vec![0i64; keys];
+    let mut busy_until = vec![0i64; processes];
+    let mut registers = vec![0i64; keys];
     let mut now = 0;
-    for (i, &(process, key, writes)) in plan.iter().enumerate() {
+    for planned in &plan {
+        // Time advances more slowly than operations last, so different processes overlap.
         now += random.below(4) as i64;
-        let invoked = now.max(clock[process]) + 1 + random.below(3) as i64;
+        let invoked = now.max(busy_until[planned.process]) + 1 + random.below(3) as i64;
         let completed = invoked + 1 + random.below(6) as i64;
-        clock[process] = completed;
-        let (process, name) = (["p", "q", "r", "s"][process], ["x", "y"][key]);
-        let seen = if random.percent(wildness) {
-            let written: Vec<i64> = (0..operations)
-                .filter(|&j| j != i && plan[j].2 && plan[j].1 == key)
-                .map(|j| j as i64 + 1)
-                .collect();
-            let choice = random.below(written.len() + 1);
-            written.get(choice).copied().unwrap_or(0)
+        busy_until[planned.process] = completed;
+
+        let seen = if random.percent(fault_percent) {
+            any_value(&plan, planned, random)
         } else {
-            current[key]
+            registers[planned.key]
         };
-        let value = i as i64 + 1;
-        script = match (writes, with_cas && random.percent(40)) {
-            (true, true) => script.cas(process, name, seen, value),
-            (true, false) => script.write(process, name, value),
-            (false, _) => script.read(process, name, seen),
+        let is_cas = uses_cas && random.percent(40);
+        let process = ["p", "q", "r", "s"][planned.process];
+        let key = ["x", "y"][planned.key];
+        script = match planned.write {
+            Some(value) if is_cas => script.cas(process, key, seen, value),
+            Some(value) => script.write(process, key, value),
+            None => script.read(process, key, seen),
         };
-        if writes && !random.percent(wildness / 2) {
-            current[key] = value;
-        }
         script = script.at(invoked, completed);
+
+        if let Some(value) = planned.write {
+            let is_lost = random.percent(fault_percent / 2);
+            if !is_lost {
+                registers[planned.key] = value;
+            }
+        }
     }
     script.history()
+}
+
+/// The result of a faulty read: the initial value, or any value that another operation writes to
+/// the key, earlier or later.
+fn any_value(plan: &[Planned], reader: &Planned, random: &mut Random) -> i64 {
+    let mut values: Vec<i64> = plan
+        .iter()
+        .filter(|other| other.key == reader.key && other.write != reader.write)
+        .filter_map(|other| other.write)
+        .collect();
+    values.push(0);
+    values[random.below(values.len())]
 }

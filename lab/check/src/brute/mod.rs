@@ -1,0 +1,101 @@
+//! Brute force: checks every level by its definition, to verify the real algorithms on tiny
+//! histories.
+//!
+//! The real algorithms rely on theorems and shortcuts, in which a mistake gives a wrong verdict.
+//! This module shares no code with them. It enumerates orders of the operations and replays their
+//! values, which takes exponential time but is easy to compare with the definitions. Tests require
+//! both to agree on random histories.
+//!
+//! It takes at most [`OPERATIONS_MAX`] reads, writes and compare-and-sets of registers. The causal
+//! levels and the session guarantees also need the written values to be unique.
+//!
+//! - `operations` converts the history, and decides the operations of unknown outcome.
+//! - `replay` has linearizability, sequential consistency and PRAM.
+//! - `causality` has CC, CM and CCv, and `sessions` the four session guarantees.
+//! - This file has eventual consistency, as [`eventual`](crate::eventual) defines it.
+
+mod causality;
+mod operations;
+mod replay;
+mod sessions;
+
+use self::causality::CausalOrder;
+pub use self::operations::OPERATIONS_MAX;
+use self::operations::{RegisterOperation, settle_unknown, sources};
+use crate::history::{Clock, History};
+use crate::verdict::Level;
+
+/// Whether a level of single operations holds. It is `None` if the history is too large or has
+/// other operations, and for linearizability without a shared clock.
+///
+/// ```
+/// use synod_check::{brute, generate::Script, verdict::Level};
+///
+/// let history = Script::new().write("p", "x", 1).read("q", "x", 1).read("q", "x", 0).history();
+/// assert_eq!(brute::holds(&history, Level::Pram), Some(false));
+/// assert_eq!(brute::holds(&history, Level::ReadYourWrites), Some(true));
+/// ```
+pub fn holds(history: &History, level: Level) -> Option<bool> {
+    let all = operations::of_history(history)?;
+    match level {
+        Level::Linearizable if history.clock == Clock::PerProcess => None,
+        Level::Linearizable => Some(replay::is_linearizable(history, &all)),
+        Level::Eventual => Some(is_eventual(history, &all)),
+        _ => Some(holds_without_real_time(history, &settle_unknown(&all), level)),
+    }
+}
+
+/// Judges a level that depends only on program order and values. No operation may be optional.
+fn holds_without_real_time(history: &History, all: &[RegisterOperation], level: Level) -> bool {
+    let causal_order = || CausalOrder::of(history, all);
+    match level {
+        Level::Sequential => replay::is_sequential(history, all),
+        Level::Pram => replay::is_pipelined(history, all),
+        Level::CausalConvergence => causal_order().is_some_and(|order| order.is_convergent()),
+        Level::CausalMemory => causal_order().is_some_and(|order| order.is_causal_memory()),
+        Level::Causal => causal_order().is_some_and(|order| order.is_weakly_causal()),
+        _ => sessions::holds(history, all, level),
+    }
+}
+
+/// Whether all processes' last reads of each key agree, even if writes came after them. It is the
+/// brute-force counterpart of [`eventual::last_reads_agree`](crate::eventual::last_reads_agree),
+/// and `None` if the history is too large or has other operations.
+pub fn last_reads_agree(history: &History) -> Option<bool> {
+    let all = operations::of_history(history)?;
+    let reads: Vec<&RegisterOperation> = all.iter().filter(|op| op.read.is_some()).collect();
+    Some(last_of_each_process_agree(&reads))
+}
+
+/// Every value that was read was written, and the processes' last reads of a key agree if they
+/// began after all its writes had completed. Without a shared clock, every read counts.
+fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
+    let reads_unwritten_value = sources(&settle_unknown(all), history.initial).is_none();
+    if reads_unwritten_value {
+        return false;
+    }
+    let mut reads_at_rest = Vec::new();
+    for read in all.iter().filter(|op| op.read.is_some()) {
+        let mut writes = all.iter().filter(|op| op.write.is_some() && op.key == read.key);
+        if history.clock == Clock::PerProcess || writes.all(|write| write.completed < read.invoked)
+        {
+            reads_at_rest.push(read);
+        }
+    }
+    last_of_each_process_agree(&reads_at_rest)
+}
+
+/// Whether, for each key, the last of these reads in each process returned the same value.
+fn last_of_each_process_agree(reads: &[&RegisterOperation]) -> bool {
+    let last_value = |read: &RegisterOperation| {
+        reads.iter().rfind(|last| last.process == read.process && last.key == read.key)?.read
+    };
+    for one in reads {
+        for other in reads {
+            if one.key == other.key && last_value(one) != last_value(other) {
+                return false;
+            }
+        }
+    }
+    true
+}

@@ -1,0 +1,162 @@
+//! The four session guarantees (Terry et al., PDIS 1994), as `causal::session` defines them for
+//! histories, for the brute-force checker in the parent module.
+//!
+//! Each guarantee names writes that a read must not miss. The read violates it if such a write is
+//! *newer* than the read's *source*, which is the write that it returned. For example, a process
+//! writes 1 and then 2, and then reads 1: its own write of 2 is newer, so it does not read its
+//! writes. Every condition is evaluated by scanning the operations, in polynomial time.
+
+use super::causality::CausalOrder;
+use super::operations::{RegisterOperation, in_program_order, sources};
+use crate::history::History;
+use crate::verdict::Level;
+
+/// Whether every read keeps the guarantee. Any `level` other than the first three is taken as
+/// writes follow reads.
+pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) -> bool {
+    // A value that was never written violates every guarantee.
+    let Some(sources) = sources(all, history.initial) else { return false };
+    let mut reads = (0..all.len()).filter(|&index| all[index].read.is_some()).map(|index| Read {
+        all,
+        sources: &sources,
+        index,
+        process: all[index].process,
+    });
+    let is_violated = match level {
+        Level::ReadYourWrites => reads.any(|read| read.misses_own_write()),
+        Level::MonotonicWrites => reads.any(|read| read.misses_earlier_write_of_seen_process()),
+        Level::MonotonicReads => {
+            reads.any(|read| read.misses_write_read_before() || read.returns_to_earlier_value())
+        }
+        _ => match CausalOrder::of(history, all) {
+            Some(causal) => reads.any(|read| read.misses_causal_write(&causal)),
+            None => true,
+        },
+    };
+    !is_violated
+}
+
+/// One read, with what its process knew at that point.
+struct Read<'a> {
+    all: &'a [RegisterOperation],
+    /// The source of each operation; `None` for a read of the initial value, and for a plain write.
+    sources: &'a [Option<usize>],
+    index: usize,
+    process: u32,
+}
+
+impl Read<'_> {
+    /// Read your writes: the process's own last write of the key is newer than the source.
+    fn misses_own_write(&self) -> bool {
+        let own_write = self.last_write_by(self.process, |write| write < self.index);
+        own_write.is_some_and(|write| self.is_newer_than_source(write))
+    }
+
+    /// Monotonic writes: the process has seen a write of another process, and so must have that
+    /// process's earlier writes, but one of those is newer than the source. If the process had read
+    /// that write itself, the violation is one of monotonic reads instead.
+    fn misses_earlier_write_of_seen_process(&self) -> bool {
+        for writer in self.processes().filter(|&writer| writer != self.process) {
+            if let Some(write) = self.last_write_by(writer, |write| self.knows(write))
+                && self.is_newer_than_source(write)
+                && !self.has_read_before(write)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Monotonic reads: the process has already read a write that is newer than the source.
+    fn misses_write_read_before(&self) -> bool {
+        for writer in self.processes() {
+            if let Some(write) = self.last_write_by(writer, |write| self.has_read_before(write))
+                && self.is_newer_than_source(write)
+            {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Monotonic reads: the process read the source before, then another value of the key, and now
+    /// the source again. No order of the two writes explains that.
+    fn returns_to_earlier_value(&self) -> bool {
+        let Some(source) = self.sources[self.index] else { return false };
+        let key = self.all[self.index].key;
+        self.own_reads_before(self.index)
+            .skip_while(|&read| self.sources[read] != Some(source))
+            .any(|read| self.all[read].key == key && self.sources[read] != Some(source))
+    }
+
+    /// Writes follow reads: a write lies causally between the source and this read. If the process
+    /// can tell that without the reads of others, one of the other guarantees is violated instead.
+    fn misses_causal_write(&self, causal: &CausalOrder<'_>) -> bool {
+        for writer in self.processes() {
+            let is_in_past = |write| causal.precedes(write, self.index);
+            let Some(write) = self.last_write_by(writer, is_in_past) else { continue };
+            let replaces_source =
+                self.sources[self.index].is_none_or(|source| causal.precedes(source, write));
+            let is_evident_to_process = self.knows(write) && self.is_newer_than_source(write);
+            if replaces_source && !is_evident_to_process {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Whether the process can tell, from program order and its own reads, that `write` came after
+    /// the source of this read.
+    fn is_newer_than_source(&self, write: usize) -> bool {
+        // Every write is newer than the initial value.
+        let Some(source) = self.sources[self.index] else { return true };
+        let writer = self.all[write].process;
+        if writer == self.all[source].process {
+            return source < write;
+        }
+        // Writes of two processes are ordered only if this process made one after seeing the other.
+        writer == self.process && self.has_seen_by(source, write)
+    }
+
+    /// Whether the process made `write` before this read, or has seen it by now.
+    fn knows(&self, write: usize) -> bool {
+        if self.all[write].process == self.process {
+            return write < self.index;
+        }
+        self.has_seen_by(write, self.index)
+    }
+
+    /// Whether the process, in its operations up to and including `last`, read `write` or a later
+    /// write of the same writer.
+    fn has_seen_by(&self, write: usize, last: usize) -> bool {
+        self.own_reads_before(last + 1)
+            .filter_map(|read| self.sources[read])
+            .any(|seen| seen == write || in_program_order(self.all, write, seen))
+    }
+
+    /// Whether an earlier read of the process returned `write`.
+    fn has_read_before(&self, write: usize) -> bool {
+        self.own_reads_before(self.index).any(|read| self.sources[read] == Some(write))
+    }
+
+    /// The reads of the process whose index is below `end`.
+    fn own_reads_before(&self, end: usize) -> impl Iterator<Item = usize> {
+        (0..end).filter(|&index| {
+            self.all[index].process == self.process && self.all[index].read.is_some()
+        })
+    }
+
+    /// The last write of this read's key by `writer`, among those for which `is_wanted` is true.
+    fn last_write_by(&self, writer: u32, is_wanted: impl Fn(usize) -> bool) -> Option<usize> {
+        let key = self.all[self.index].key;
+        (0..self.all.len()).rfind(|&index| {
+            let op = &self.all[index];
+            op.key == key && op.write.is_some() && op.process == writer && is_wanted(index)
+        })
+    }
+
+    /// Every process, with repetitions.
+    fn processes(&self) -> impl Iterator<Item = u32> {
+        self.all.iter().map(|op| op.process)
+    }
+}

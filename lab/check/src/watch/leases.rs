@@ -1,0 +1,229 @@
+//! Lease timing: a lease does not end early, and is not renewed once it was revoked.
+//!
+//! Clients build locks on leases, so either fault can give a lock to two holders. A *renewal* is a
+//! grant or a keep-alive that succeeded. A lease must last for its time to live (TTL) from the
+//! invocation of its last renewal, because the store cannot have started the timer before that.
+//!
+//! No reply reports that a lease has expired. But its keys are deleted then, and a watch sees that.
+//! So if a lease with a TTL of 5 s is renewed at second 10, and a watch hears at second 12 that its
+//! key is gone although no request can have deleted it, the lease ended early.
+//!
+//! The history's times must be nanoseconds. How late a lease may end is not checked, because etcd
+//! does not bound that. The check makes two passes over the operations and one over the events.
+
+use std::collections::BTreeMap;
+
+use hashbrown::HashMap;
+
+use crate::etcd::{Change, RangeEnd, ReplyBody, Request, TxnOp};
+use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time};
+use crate::verdict::{Evidence, Verdict};
+
+const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
+
+/// The requests about one lease ID.
+#[derive(Default)]
+struct Lease {
+    /// The time to live of the last grant, in seconds; 0 if it was not recorded.
+    ttl: i64,
+    /// The positions of the grants and keep-alives that succeeded.
+    renewals: Vec<u32>,
+    /// The positions of the revocations that may have taken effect.
+    revocations: Vec<u32>,
+}
+
+/// The deletion of a key that only the end of its lease can explain.
+#[derive(Clone, Copy)]
+struct Deletion {
+    key: Key,
+    revision: i64,
+    /// The time at which a watch received the event. The lease had ended by then.
+    seen_at: Time,
+}
+
+/// The verdict on all leases. It names the violation with the lowest lease ID.
+pub(super) fn check(history: &History) -> Verdict {
+    let deletions = deletions_by_lease(history);
+    for (id, lease) in leases(history) {
+        if let Some(evidence) = renewed_after_revocation(history, id, &lease) {
+            return Verdict::Violated(evidence);
+        }
+        if let Some(&deletion) = deletions.get(&id)
+            && let Some(evidence) = ended_early(history, id, &lease, deletion)
+        {
+            return Verdict::Violated(evidence);
+        }
+    }
+    Verdict::holds()
+}
+
+/// Whether an operation asks for a new lease, whatever its outcome.
+pub(super) fn is_grant(operation: &Operation) -> bool {
+    let Call::Etcd(request) = &operation.call else { return false };
+    matches!(**request, Request::LeaseGrant { .. })
+}
+
+/// Whether a request about a lease was answered, and not with a refusal.
+fn succeeded(operation: &Operation) -> bool {
+    match operation.reply() {
+        Some(Reply::Etcd(reply)) => reply.body != ReplyBody::LeaseRefused,
+        Some(_) => true,
+        None => false,
+    }
+}
+
+fn leases(history: &History) -> BTreeMap<i64, Lease> {
+    let mut leases: BTreeMap<i64, Lease> = BTreeMap::new();
+    for (position, operation) in (0..).zip(&history.operations) {
+        let Call::Etcd(request) = &operation.call else { continue };
+        match **request {
+            Request::LeaseGrant { id, ttl } if succeeded(operation) => {
+                let lease = leases.entry(id).or_default();
+                lease.ttl = ttl;
+                lease.renewals.push(position);
+            }
+            Request::LeaseKeepAlive { id } if succeeded(operation) => {
+                leases.entry(id).or_default().renewals.push(position);
+            }
+            Request::LeaseRevoke { id } if operation.outcome != Outcome::Failed => {
+                leases.entry(id).or_default().revocations.push(position);
+            }
+            _ => {}
+        }
+    }
+    leases
+}
+
+/// Evidence of a renewal that began after a revocation of the lease had succeeded.
+fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option<Evidence> {
+    let at = |position: u32| &history.operations[position as usize];
+    // A revocation that did not find the lease may have overtaken a grant that timed out.
+    let successful = lease.revocations.iter().copied().filter(|&position| succeeded(at(position)));
+    let revocation = successful.min_by_key(|&position| at(position).completed)?;
+    let renewal =
+        lease.renewals.iter().copied().find(|&position| at(revocation).precedes(at(position)))?;
+    // An ID may be granted again after it was revoked, and may then be renewed.
+    let may_be_granted_again = lease
+        .renewals
+        .iter()
+        .any(|&position| is_grant(at(position)) && at(position).completed > at(revocation).invoked);
+    if may_be_granted_again {
+        return None;
+    }
+    Some(Evidence {
+        operations: vec![revocation.min(renewal), revocation.max(renewal)],
+        reason: format!("lease {id} was renewed after it had been revoked"),
+        sufficient: true,
+        ..Evidence::default()
+    })
+}
+
+/// Evidence that `deletion` was seen before the lease can have expired.
+fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) -> Option<Evidence> {
+    // A revocation may end a lease at any time.
+    if lease.ttl <= 0 || !lease.revocations.is_empty() {
+        return None;
+    }
+    let invoked = |position: u32| history.operations[position as usize].invoked;
+    let last_renewal = lease.renewals.iter().copied().max_by_key(|&position| invoked(position))?;
+    let renewed_at = invoked(last_renewal);
+    let earliest_end = renewed_at.saturating_add(lease.ttl.saturating_mul(NANOSECONDS_PER_SECOND));
+    let Deletion { key, revision, seen_at } = deletion;
+    if seen_at >= earliest_end {
+        return None;
+    }
+    let reason = format!(
+        "lease {id} was renewed at {renewed_at} for {} s, but its key {} was gone at {seen_at} (revision {revision}), {} ns too early",
+        lease.ttl,
+        history.key(key),
+        earliest_end - seen_at
+    );
+    Some(Evidence { operations: vec![last_renewal], reason, ..Evidence::default() })
+}
+
+/// For each lease, the first deletion that a watch saw among the keys that only this lease can
+/// remove. It handles all leases at once, because a long history has many.
+fn deletions_by_lease(history: &History) -> HashMap<i64, Deletion> {
+    let mut deletions: HashMap<i64, Deletion> = HashMap::new();
+    let Some(owners) = Owners::of(history) else { return deletions };
+    for response in history.watches.iter().flat_map(|stream| &stream.responses) {
+        for event in response.events.iter().filter(|event| event.change == Change::Delete) {
+            let Some(lease) = owners.sole_lease(event.key) else { continue };
+            let deletion =
+                Deletion { key: event.key, revision: event.revision, seen_at: response.time };
+            let earliest = deletions.entry(lease).or_insert(deletion);
+            if deletion.seen_at < earliest.seen_at {
+                *earliest = deletion;
+            }
+        }
+    }
+    deletions
+}
+
+/// What can have removed a key.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Owner {
+    /// Every put attached the key to this lease, and no request deleted it. Only the end of the
+    /// lease removes it.
+    Lease(i64),
+    /// Its removal says nothing about a particular lease.
+    Unclear,
+}
+
+/// The owner of each key that a request may have changed.
+#[derive(Default)]
+struct Owners {
+    by_key: HashMap<Key, Owner>,
+}
+
+impl Owners {
+    /// It is `None` if a request may have deleted a range of keys. Ranges are not resolved here, so
+    /// that request may explain any deletion.
+    fn of(history: &History) -> Option<Owners> {
+        let mut owners = Owners::default();
+        for operation in &history.operations {
+            let Call::Etcd(request) = &operation.call else { continue };
+            if operation.outcome == Outcome::Failed {
+                continue;
+            }
+            match &**request {
+                Request::Put(put) => owners.note_put(put.key, put.lease),
+                Request::Delete(range) if range.end != RangeEnd::Single => return None,
+                Request::Delete(range) => owners.note_delete(range.key),
+                // Either branch may have run.
+                Request::Txn(txn) => {
+                    for step in txn.then.iter().chain(&txn.otherwise) {
+                        match step {
+                            TxnOp::Put(put) => owners.note_put(put.key, put.lease),
+                            TxnOp::Delete(range) => owners.note_delete(range.key),
+                            TxnOp::Range(_) => {}
+                        }
+                    }
+                }
+                _ => {}
+            }
+        }
+        Some(owners)
+    }
+
+    /// Notes a put that attaches `key` to `lease`, or to no lease if that is 0.
+    fn note_put(&mut self, key: Key, lease: i64) {
+        let owner = if lease == 0 { Owner::Unclear } else { Owner::Lease(lease) };
+        let known = self.by_key.entry(key).or_insert(owner);
+        if *known != owner {
+            *known = Owner::Unclear;
+        }
+    }
+
+    fn note_delete(&mut self, key: Key) {
+        self.by_key.insert(key, Owner::Unclear);
+    }
+
+    /// The lease whose end is the only possible cause of this key's deletion, if there is one.
+    fn sole_lease(&self, key: Key) -> Option<i64> {
+        match self.by_key.get(&key)? {
+            Owner::Lease(lease) => Some(*lease),
+            Owner::Unclear => None,
+        }
+    }
+}

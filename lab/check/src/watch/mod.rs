@@ -1,0 +1,63 @@
+//! The nine watch guarantees and lease timing, over recorded watch streams.
+//!
+//! A *watch* streams the changes of a range of keys to a client, as events with revisions. etcd
+//! promises that these events are ordered, unique, reliable, atomic, resumable and bookmarkable
+//! (etcd's "API guarantees"). Its robustness suite also checks the filter, the previous value and
+//! the creation flag.
+//!
+//! - `record` collects every change that any stream or reply reported.
+//! - `streams` checks each stream by itself, and against that record. A missing event is only
+//!   detected if its change was recorded elsewhere, so "holds" is relative to the record.
+//! - `leases` checks that no lease ends early, and that none is renewed after it was revoked.
+
+mod leases;
+mod record;
+mod streams;
+
+use self::record::Record;
+use crate::history::History;
+pub use crate::verdict::WatchFinding;
+use crate::verdict::{Evidence, Verdict};
+
+/// The guarantees' names, in the order of the findings; `lease-timing` comes last, where leases
+/// were recorded.
+pub const GUARANTEES: [&str; 9] = [
+    "ordered",
+    "unique",
+    "atomic",
+    "reliable",
+    "resumable",
+    "bookmarkable",
+    "filter",
+    "previous",
+    "created",
+];
+
+/// A finding on each of [`GUARANTEES`] if the history has watch streams, and one on `lease-timing`
+/// if it has a request for a lease.
+pub fn check(history: &History) -> Vec<WatchFinding> {
+    let mut findings = Vec::new();
+    if !history.watches.is_empty() {
+        let record = Record::of(history);
+        for guarantee in GUARANTEES {
+            let verdict = judge_streams(history, &record, guarantee);
+            findings.push(WatchFinding { guarantee, verdict });
+        }
+    }
+    if history.operations.iter().any(leases::is_grant) {
+        findings.push(WatchFinding { guarantee: "lease-timing", verdict: leases::check(history) });
+    }
+    findings
+}
+
+/// The verdict on one guarantee. It names the first stream that violates it.
+fn judge_streams(history: &History, record: &Record<'_>, guarantee: &str) -> Verdict {
+    for stream in &history.watches {
+        if let Some(violation) = streams::violation(guarantee, stream, record) {
+            let reason =
+                format!("stream of client {}, line {}: {violation}", stream.client, stream.line);
+            return Verdict::Violated(Evidence { reason, ..Evidence::default() });
+        }
+    }
+    Verdict::holds()
+}

@@ -1,0 +1,178 @@
+//! The *record*: every change of the store that a history proves, by revision and key. `streams`
+//! compares each watch stream with it.
+//!
+//! The checker cannot see the store's log, so it rebuilds what it can from the events of all
+//! streams and the replies to all writes. The record may have *gaps*: a write that timed out, on a
+//! key that nobody watched, took a revision that nothing reports. In a gap any key may have
+//! changed.
+
+use std::collections::BTreeMap;
+use std::ops::RangeInclusive;
+
+use hashbrown::HashMap;
+
+use crate::etcd::*;
+use crate::history::{Call, Datum, History, Key, Operation, Outcome, Reply as AnyReply};
+
+/// The known changes of the store.
+pub(super) struct Record<'a> {
+    history: &'a History,
+    /// The keys that changed at each revision.
+    by_revision: BTreeMap<i64, Vec<(Key, Change)>>,
+    /// The changes of each key with their revisions, ascending.
+    by_key: HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>,
+    /// The stretches of revisions without a gap, ascending.
+    runs: Vec<RangeInclusive<i64>>,
+    /// A sentence about the first change of which two reports disagree.
+    pub(super) conflict: Option<String>,
+    /// Whether a compaction may have taken effect.
+    pub(super) may_be_compacted: bool,
+}
+
+/// The events of a stream, in the order of their delivery.
+pub(super) fn events(stream: &WatchStream) -> impl Iterator<Item = &WatchEvent> {
+    stream.responses.iter().flat_map(|response| &response.events)
+}
+
+impl<'a> Record<'a> {
+    pub(super) fn of(history: &'a History) -> Record<'a> {
+        let mut record = Record {
+            history,
+            by_revision: BTreeMap::new(),
+            by_key: HashMap::default(),
+            runs: Vec::new(),
+            conflict: None,
+            may_be_compacted: false,
+        };
+        for event in history.watches.iter().flat_map(events) {
+            record.note(event.revision, event.key, event.change);
+        }
+        for operation in &history.operations {
+            record.note_operation(operation);
+        }
+        record.build_indexes();
+        record
+    }
+
+    fn note(&mut self, revision: i64, key: Key, change: Change) {
+        let changes = self.by_revision.entry(revision).or_default();
+        let Some((_, known)) = changes.iter().find(|(changed, _)| *changed == key) else {
+            changes.push((key, change));
+            return;
+        };
+        // A transaction may write a key only once, so two reports of one change must agree.
+        if *known != change && self.conflict.is_none() {
+            let name = self.history.key(key);
+            self.conflict = Some(format!(
+                "the change of {name} at revision {revision} is reported in two different ways"
+            ));
+        }
+    }
+
+    /// Notes what a request certainly changed, according to its reply.
+    fn note_operation(&mut self, operation: &Operation) {
+        let Call::Etcd(request) = &operation.call else { return };
+        if matches!(**request, Request::Compact { .. }) && operation.outcome != Outcome::Failed {
+            self.may_be_compacted = true;
+        }
+        let Some(AnyReply::Etcd(reply)) = operation.reply() else { return };
+        let revision = reply.revision;
+        let is_revision_recorded = revision > 0;
+        if !is_revision_recorded {
+            return;
+        }
+        match (&**request, &reply.body) {
+            (Request::Put(put), ReplyBody::Nothing) => self.note_put(revision, put),
+            (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(revision, range),
+            (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
+                let branch = if *succeeded { &txn.then } else { &txn.otherwise };
+                for (index, step) in branch.iter().enumerate() {
+                    match (step, replies.get(index)) {
+                        (TxnOp::Put(put), _) => self.note_put(revision, put),
+                        (TxnOp::Delete(range), Some(TxnReply::Deleted(1))) => {
+                            self.note_delete(revision, range);
+                        }
+                        _ => {}
+                    }
+                }
+            }
+            _ => {}
+        }
+    }
+
+    fn note_put(&mut self, revision: i64, put: &Put) {
+        self.note(revision, put.key, Change::Put(put.value));
+    }
+
+    /// Notes a deletion that removed one key. If it named a range, that key is not known.
+    fn note_delete(&mut self, revision: i64, range: &DeleteRange) {
+        if range.end == RangeEnd::Single {
+            self.note(revision, range.key, Change::Delete);
+        }
+    }
+
+    /// Derives `runs` and `by_key` from `by_revision`.
+    fn build_indexes(&mut self) {
+        for (&revision, changes) in &self.by_revision {
+            match self.runs.last_mut() {
+                Some(run) if run.end() + 1 == revision => *run = *run.start()..=revision,
+                _ => self.runs.push(revision..=revision),
+            }
+            for &(key, change) in changes {
+                self.by_key.entry(key).or_default().push((revision, change));
+            }
+        }
+    }
+
+    pub(super) fn key_name(&self, key: Key) -> &'a Datum {
+        self.history.key(key)
+    }
+
+    /// Whether a key is in the range that a stream watches. etcd orders keys by their bytes.
+    pub(super) fn is_watched(&self, key: Key, stream: &WatchStream) -> bool {
+        let bytes = |key: Key| match self.key_name(key) {
+            Datum::Text(text) => text.as_bytes(),
+            _ => b"",
+        };
+        match stream.end {
+            RangeEnd::Single => key == stream.key,
+            RangeEnd::Until(end) => bytes(stream.key) <= bytes(key) && bytes(key) < bytes(end),
+            RangeEnd::Open => bytes(stream.key) <= bytes(key),
+        }
+    }
+
+    /// The revision and key of the first change within `revisions` that a stream should have
+    /// delivered, but for which `was_delivered` is false.
+    pub(super) fn first_missing(
+        &self,
+        stream: &WatchStream,
+        revisions: RangeInclusive<i64>,
+        was_delivered: impl Fn(i64, Key) -> bool,
+    ) -> Option<(i64, Key)> {
+        // `BTreeMap::range` panics if the range ends before it starts.
+        if revisions.is_empty() {
+            return None;
+        }
+        for (&revision, changes) in self.by_revision.range(revisions) {
+            for &(key, _) in changes {
+                if self.is_watched(key, stream) && !was_delivered(revision, key) {
+                    return Some((revision, key));
+                }
+            }
+        }
+        None
+    }
+
+    /// The last recorded change of an event's key before that event, with its revision.
+    pub(super) fn change_before(&self, event: &WatchEvent) -> Option<(i64, Change)> {
+        let changes = self.by_key.get(&event.key)?;
+        let earlier = changes.partition_point(|(revision, _)| *revision < event.revision);
+        changes[..earlier].last().copied()
+    }
+
+    /// Whether some revision from `first` to `last` is not in the record.
+    pub(super) fn has_gap(&self, first: i64, last: i64) -> bool {
+        let index = self.runs.partition_point(|run| *run.end() < last);
+        self.runs.get(index).is_none_or(|run| *run.start() > first)
+    }
+}

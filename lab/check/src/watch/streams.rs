@@ -1,0 +1,229 @@
+//! The guarantees of one watch stream, with a function for each. The parent module names their
+//! sources.
+//!
+//! Each function states its guarantee, and returns a sentence about the first violation. Some
+//! compare the stream with the *record* of all known changes. For example, if a put was answered at
+//! revision 6 and a watch of its key delivers revisions 5 and 7, the watch is not reliable.
+//!
+//! A check makes a few passes over the stream's events, and at most one over the recorded changes
+//! in the revisions that the stream covers.
+
+use hashbrown::HashSet;
+
+use super::record::{Record, events};
+use crate::etcd::{Change, Previous, ResponseKind, WatchEvent, WatchStream};
+use crate::history::Key;
+
+/// How a stream violates the guarantee with this name, if it does.
+pub(super) fn violation(
+    guarantee: &str,
+    stream: &WatchStream,
+    record: &Record<'_>,
+) -> Option<String> {
+    match guarantee {
+        "ordered" => ordered(stream),
+        "unique" => unique(stream, record),
+        "atomic" => atomic(stream),
+        "reliable" => reliable(stream, record),
+        "resumable" => resumable(stream, record),
+        "bookmarkable" => bookmarkable(stream, record),
+        "filter" => filter(stream, record),
+        "previous" => previous(stream, record),
+        "created" => events(stream).find_map(|event| created(event, record)),
+        _ => None,
+    }
+}
+
+/// The revision at which a stream was asked to start; `None` if it was to start "from now on".
+fn requested_start(stream: &WatchStream) -> Option<i64> {
+    if stream.revision > 0 { Some(stream.revision) } else { None }
+}
+
+/// Events come in the order of their revisions. Otherwise a cache would end with an old value.
+fn ordered(stream: &WatchStream) -> Option<String> {
+    let mut last = 0;
+    for event in events(stream) {
+        if event.revision < last {
+            let revision = event.revision;
+            return Some(format!("an event of revision {revision} came after one of {last}"));
+        }
+        last = event.revision;
+    }
+    None
+}
+
+/// No change is delivered twice.
+fn unique(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    let mut delivered = HashSet::new();
+    for &WatchEvent { revision, key, .. } in events(stream) {
+        let is_new = delivered.insert((revision, key));
+        if !is_new {
+            let name = record.key_name(key);
+            return Some(format!("the change of {name} at revision {revision} came twice"));
+        }
+    }
+    None
+}
+
+/// The events of one revision come in one response, so that no client sees half a transaction.
+fn atomic(stream: &WatchStream) -> Option<String> {
+    let mut last_revision = None;
+    for response in &stream.responses {
+        let (Some(first), Some(last)) = (response.events.first(), response.events.last()) else {
+            continue;
+        };
+        if last_revision == Some(first.revision) {
+            let revision = first.revision;
+            return Some(format!("the events of revision {revision} came in two responses"));
+        }
+        last_revision = Some(last.revision);
+    }
+    None
+}
+
+/// No change between the first and the last event is missing, and all reports of a change agree.
+fn reliable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    if let Some(conflict) = &record.conflict {
+        return Some(conflict.clone());
+    }
+    let delivered: HashSet<(i64, Key)> =
+        events(stream).map(|event| (event.revision, event.key)).collect();
+    let first = events(stream).map(|event| event.revision).min()?;
+    let last = events(stream).map(|event| event.revision).max()?;
+    let was_delivered = |revision, key| delivered.contains(&(revision, key));
+    let (revision, key) = record.first_missing(stream, first..=last, was_delivered)?;
+    Some(format!(
+        "the change of {} at revision {revision} is missing between {first} and {last}",
+        record.key_name(key)
+    ))
+}
+
+/// A stream that starts at a revision begins with the first change from there on. A client that
+/// reconnects relies on this to lose nothing.
+fn resumable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    let start = requested_start(stream)?;
+    let first = events(stream).next()?.revision;
+    let (revision, key) = record.first_missing(stream, start..=first - 1, |_, _| false)?;
+    Some(format!(
+        "it was to begin at revision {start}, but began with {first}: the change of {} at {revision} is missing",
+        record.key_name(key)
+    ))
+}
+
+/// A progress notification promises that every change up to its revision has been delivered. So
+/// none of them is missing, and none comes later. A client may resume after that revision.
+fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    let mut promised = 0;
+    let mut delivered: HashSet<(i64, Key)> = HashSet::new();
+    // The first revision that the stream must cover. If it started "from now on", only its first
+    // event or notification shows when that was.
+    let mut start = requested_start(stream);
+    for response in &stream.responses {
+        for &WatchEvent { revision, key, .. } in &response.events {
+            if revision <= promised {
+                return Some(format!(
+                    "an event of revision {revision} came after progress {promised} was notified"
+                ));
+            }
+            delivered.insert((revision, key));
+            start.get_or_insert(revision);
+        }
+        if response.kind != ResponseKind::Progress {
+            continue;
+        }
+        let progress = response.revision;
+        let start = *start.get_or_insert(progress + 1);
+        let newly_promised = start.max(promised + 1)..=progress;
+        let was_delivered = |revision, key| delivered.contains(&(revision, key));
+        if let Some((revision, key)) = record.first_missing(stream, newly_promised, was_delivered) {
+            let name = record.key_name(key);
+            return Some(format!(
+                "progress {progress} was notified before the change of {name} at {revision} had come"
+            ));
+        }
+        promised = promised.max(progress);
+    }
+    None
+}
+
+/// Every event is about a watched key, and none is older than the requested start.
+fn filter(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    for &WatchEvent { revision, key, .. } in events(stream) {
+        let is_too_early = requested_start(stream).is_some_and(|start| revision < start);
+        if is_too_early || !record.is_watched(key, stream) {
+            let name = record.key_name(key);
+            return Some(format!(
+                "an event of {name} at revision {revision} is not in what was asked for"
+            ));
+        }
+    }
+    None
+}
+
+/// If the watch asked for previous values, each event has the pair that its change replaced.
+fn previous(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    if stream.previous == Previous::NotWanted {
+        return None;
+    }
+    events(stream).find_map(|event| wrong_previous(event, record))
+}
+
+fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
+    let (changed_at, last_change) = record.change_before(event)?;
+    let name = record.key_name(event.key);
+    let revision = event.revision;
+
+    let Some(Some(pair)) = &event.previous else {
+        // A compaction may have discarded the previous pair, and a gap may hide a deletion.
+        let must_have_one = matches!(last_change, Change::Put(_))
+            && !record.may_be_compacted
+            && !record.has_gap(changed_at, revision);
+        if !must_have_one {
+            return None;
+        }
+        return Some(format!(
+            "the event of {name} at {revision} has no previous value, but there was one of {changed_at}"
+        ));
+    };
+
+    // A pair that is newer than the last recorded change may have been written in a gap.
+    let modified = pair.modified;
+    if modified > changed_at && record.has_gap(changed_at, revision) {
+        return None;
+    }
+    let Change::Put(last_value) = last_change else {
+        return Some(format!(
+            "the event of {name} at {revision} has a previous value, but the key was deleted at {changed_at}"
+        ));
+    };
+    // The input need not record the pair's revision.
+    let has_wrong_revision = modified > 0 && modified != changed_at;
+    if pair.value != last_value || has_wrong_revision {
+        return Some(format!(
+            "the event of {name} at {revision} has a previous value of revision {modified}, but the last was of {changed_at}"
+        ));
+    }
+    None
+}
+
+/// The event of a put says "created" exactly if the key did not exist before it.
+fn created(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
+    let Change::Put(_) = event.change else { return None };
+    let says_created = event.created?;
+    let (changed_at, last_change) = record.change_before(event)?;
+    let revision = event.revision;
+    // A change in a gap may have created or deleted the key.
+    if record.has_gap(changed_at, revision) {
+        return None;
+    }
+    let name = record.key_name(event.key);
+    match last_change {
+        Change::Put(_) if says_created => Some(format!(
+            "the event of {name} at {revision} says created, but it was there since {changed_at}"
+        )),
+        Change::Delete if !says_created => Some(format!(
+            "the event of {name} at {revision} does not say created, but it was deleted at {changed_at}"
+        )),
+        Change::Put(_) | Change::Delete => None,
+    }
+}

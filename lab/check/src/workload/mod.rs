@@ -1,0 +1,226 @@
+//! Generates large histories with small simulated stores of a known level, and plants violations
+//! into them.
+//!
+//! Brute force cannot verify a verdict on a million operations, so such a history must have its
+//! level by construction. A [`Workload`] defines the numbers of processes, operations and keys, and
+//! the [`Store`]; the same workload always gives the same history. A [`Plant`] breaks it in one
+//! place near the middle, as a faulty store would.
+//!
+//! This file simulates the clients and their timing. `stores` has the stores, and `plants` changes
+//! the finished run.
+
+mod plants;
+mod stores;
+
+use std::cmp::Reverse;
+use std::collections::BinaryHeap;
+
+use self::plants::Event;
+use self::stores::{Gossip, LaggingLog, SimulatedStore, SingleCopy, Winner};
+use crate::builder::Builder;
+use crate::generate::Random;
+use crate::history::{Call, Datum, History, ModelKind, Operation, Outcome, Reply, Time};
+
+/// The longest delay of a request or a reply, in ticks.
+const LONGEST_DELAY: usize = 20;
+
+/// The longest pause of a process between a reply and its next call, in ticks. It is shorter than
+/// the delays, so that most processes have a call in flight and operations overlap.
+const LONGEST_PAUSE: usize = 10;
+
+/// How many operations for each process a split brain lasts. The longer it is, the more certain it
+/// is that one half misses a write of the other.
+const SPLIT_OPERATIONS_PER_PROCESS: usize = 40;
+
+/// The simulated store, which determines the level of the history.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Store {
+    /// One copy; every operation takes effect at one moment between call and answer.
+    Linearizable,
+    /// One log of writes; each process reads from a replica of its own that lags behind it, but
+    /// never behind the process's own writes.
+    Sequential,
+    /// A replica for each process, gossip in causal order, and the later Lamport stamp wins
+    /// everywhere: causal convergence.
+    Convergent,
+    /// Like `Convergent`, but the write that arrives last wins: causal memory without convergence.
+    CausalMemory,
+}
+
+/// The planted violation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Plant {
+    /// The history stays as the store produced it.
+    Nothing,
+    /// A process reads a value again that it had seen overwritten.
+    StaleRead,
+    /// Two compare-and-sets from the same value both succeed, so one of the updates is lost.
+    LostUpdate,
+    /// For a while the processes are in two halves, each with a copy of the store of its own; then
+    /// one copy is thrown away. It affects only [`Store::Linearizable`].
+    SplitBrain,
+    /// A process sees a later write of another process, and after that still what was there before
+    /// an earlier one.
+    ReorderedSession,
+}
+
+/// The parameters of a history.
+#[derive(Clone, Copy, Debug)]
+pub struct Workload {
+    /// The number of concurrent clients; at least 2.
+    pub processes: usize,
+    /// The number of registers; at least 1.
+    pub keys: usize,
+    /// The number of operations of all processes together.
+    pub operations: usize,
+    /// The percentage of operations that write. The others read.
+    pub write_percent: usize,
+    /// The store that answers the operations.
+    pub store: Store,
+    /// The violation to plant. A short history may have no suitable place, and then stays correct.
+    pub plant: Plant,
+    /// The seed of all random choices.
+    pub seed: u64,
+}
+
+impl Workload {
+    /// Ten processes, a hundred keys, half of the operations writes, nothing broken.
+    pub fn new(store: Store, operations: usize, seed: u64) -> Workload {
+        Workload {
+            processes: 10,
+            keys: 100,
+            operations,
+            write_percent: 50,
+            store,
+            plant: Plant::Nothing,
+            seed,
+        }
+    }
+
+    /// This workload with a planted violation.
+    pub fn with(self, plant: Plant) -> Workload {
+        Workload { plant, ..self }
+    }
+
+    /// Makes the history.
+    ///
+    /// ```
+    /// use synod_check::workload::{Store, Workload};
+    ///
+    /// let history = Workload::new(Store::Linearizable, 1_000, 1).history();
+    /// assert_eq!(history.operations.len(), 1_000);
+    /// assert!(history.warnings.is_empty());
+    /// ```
+    pub fn history(&self) -> History {
+        assert!(self.processes > 1 && self.keys > 0, "a workload needs two processes and a key");
+        let mut events = self.simulate();
+        match self.plant {
+            // A split brain happens inside the store, during the simulation.
+            Plant::Nothing | Plant::SplitBrain => {}
+            Plant::StaleRead => plants::stale_read(&mut events),
+            Plant::LostUpdate => plants::lost_update(&mut events),
+            Plant::ReorderedSession => plants::reordered_session(&mut events),
+        }
+        self.build(&events)
+    }
+
+    fn new_store(&self) -> Box<dyn SimulatedStore> {
+        let Workload { processes, keys, .. } = *self;
+        match self.store {
+            Store::Linearizable => {
+                let middle = self.operations / 2;
+                let split_length = match self.plant {
+                    Plant::SplitBrain => SPLIT_OPERATIONS_PER_PROCESS * processes,
+                    _ => 0,
+                };
+                Box::new(SingleCopy::new(processes, keys, middle..middle + split_length))
+            }
+            Store::Sequential => Box::new(LaggingLog::new(processes, keys)),
+            Store::Convergent => Box::new(Gossip::new(processes, keys, Winner::LaterStamp)),
+            Store::CausalMemory => Box::new(Gossip::new(processes, keys, Winner::LastToArrive)),
+        }
+    }
+
+    /// Runs the clients. The store serves each request at the moment of its arrival, which lies
+    /// between invocation and completion. The events are in that order.
+    fn simulate(&self) -> Vec<Event> {
+        let mut random = Random::new(self.seed);
+        let mut store = self.new_store();
+        let mut events: Vec<Event> = Vec::with_capacity(self.operations);
+        let mut in_flight = BinaryHeap::new();
+        for process in 0..self.processes {
+            let invoked = random.below(LONGEST_DELAY) as Time;
+            in_flight.push(Reverse(Request::sent(process, invoked, &mut random)));
+        }
+        while events.len() < self.operations {
+            let Reverse(Request { arrival, process, invoked }) =
+                in_flight.pop().expect("every process is always in the queue");
+            let completed = arrival + ticks_up_to(LONGEST_DELAY, &mut random);
+            let key = random.below(self.keys);
+            store.advance(events.len(), process, &mut random);
+            let mut event = Event { process, key, read: None, write: None, invoked, completed };
+            if random.percent(self.write_percent) {
+                // Each value is written once, and differs from the initial 0.
+                let value = events.len() as i64 + 1;
+                store.write(process, key, value);
+                event.write = Some(value);
+            } else {
+                event.read = Some(store.read(process, key));
+            }
+            events.push(event);
+            let next_invoked = completed + ticks_up_to(LONGEST_PAUSE, &mut random);
+            in_flight.push(Reverse(Request::sent(process, next_invoked, &mut random)));
+        }
+        events
+    }
+
+    fn build(&self, events: &[Event]) -> History {
+        let name = format!("{:?} {} operations, seed {}", self.store, self.operations, self.seed);
+        let mut builder = Builder::new(name, "generated", ModelKind::Register);
+        let initial = builder.value(Datum::Int(0));
+        builder.history_mut().initial = initial;
+        for event in events {
+            let process = builder.process(Datum::Int(event.process as i64));
+            let key = builder.key(Datum::text(format!("k{}", event.key)));
+            let read = event.read.map(|value| builder.value(Datum::Int(value)));
+            let write = event.write.map(|value| builder.value(Datum::Int(value)));
+            let (call, reply) = match (read, write) {
+                (Some(expected), Some(new)) => (Call::Cas { expected, new }, Reply::Flag(true)),
+                (Some(value), None) => (Call::Read, Reply::Value(value)),
+                (None, Some(value)) => (Call::Write(value), Reply::Done),
+                (None, None) => continue,
+            };
+            let id = builder.id(None);
+            builder.push(Operation {
+                process,
+                key,
+                call,
+                outcome: Outcome::Ok(reply),
+                invoked: event.invoked,
+                completed: event.completed,
+                id,
+                line: 0,
+            });
+        }
+        builder.finish()
+    }
+}
+
+/// A request on its way to the store. Requests are ordered by their arrival.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Request {
+    arrival: Time,
+    process: usize,
+    invoked: Time,
+}
+
+impl Request {
+    fn sent(process: usize, invoked: Time, random: &mut Random) -> Request {
+        Request { arrival: invoked + ticks_up_to(LONGEST_DELAY, random), process, invoked }
+    }
+}
+
+/// A random duration from 1 to `longest`.
+fn ticks_up_to(longest: usize, random: &mut Random) -> Time {
+    1 + random.below(longest) as Time
+}

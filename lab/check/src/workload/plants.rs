@@ -1,0 +1,114 @@
+//! Plants a violation in a correct run, by changing what one or two operations read. The parent
+//! module generates the run.
+//!
+//! Each function takes the first suitable place from the middle on, so that a checker must find the
+//! violation among many correct operations on both sides. If there is no such place, it changes
+//! nothing. Written values are unique, so a value identifies its write; 0 is the initial value.
+
+use crate::history::Time;
+
+/// A simulated operation. A run lists them in the order in which they took effect. An event that
+/// both reads and writes is a compare-and-set.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Event {
+    pub(super) process: usize,
+    pub(super) key: usize,
+    pub(super) read: Option<i64>,
+    pub(super) write: Option<i64>,
+    pub(super) invoked: Time,
+    pub(super) completed: Time,
+}
+
+impl Event {
+    fn writes(&self, key: usize) -> bool {
+        self.key == key && self.write.is_some()
+    }
+}
+
+/// Makes a process read a, then b, and then a again, although a was written only once.
+pub(super) fn stale_read(events: &mut [Event]) {
+    for at in events.len() / 2..events.len() {
+        if let Some(replaced) = value_seen_replaced(events, at) {
+            events[at].read = Some(replaced);
+            return;
+        }
+    }
+}
+
+/// If the event `at` is a read: a value of its key that its process had read earlier, before it
+/// read another one.
+fn value_seen_replaced(events: &[Event], at: usize) -> Option<i64> {
+    let Event { process, key, read: Some(current), write: None, .. } = events[at] else {
+        return None;
+    };
+    let mut earlier_values = events[..at]
+        .iter()
+        .rev()
+        .filter(|event| event.process == process && event.key == key && event.write.is_none())
+        .filter_map(|event| event.read)
+        .filter(|&value| value != current && value != 0);
+    let newer = earlier_values.next()?;
+    let older = earlier_values.next()?;
+    if older != newer { Some(older) } else { None }
+}
+
+/// Turns two consecutive writes of a key, by different processes, into compare-and-sets that both
+/// succeed on the same value.
+pub(super) fn lost_update(events: &mut [Event]) {
+    for first in events.len() / 2..events.len() {
+        let Event { process, key, write: Some(_), .. } = events[first] else { continue };
+        let Some(replaced) = events[..first].iter().rfind(|event| event.writes(key)) else {
+            continue;
+        };
+        let expected = replaced.write;
+        let Some(second) = (first + 1..events.len()).find(|&at| events[at].writes(key)) else {
+            continue;
+        };
+        if events[second].process != process {
+            events[first].read = expected;
+            events[second].read = expected;
+            return;
+        }
+    }
+}
+
+/// Makes a process see the writes of another one out of order. The writer sets x to 1, x to 2, and
+/// then y to 3; the reader gets 3 from y, and then 1 from x.
+pub(super) fn reordered_session(events: &mut [Event]) {
+    for at in events.len() / 2..events.len() {
+        if let Some(older) = value_before_seen_write(events, at) {
+            events[at].read = Some(older);
+            return;
+        }
+    }
+}
+
+/// If the event `at` can be the last read in the example of [`reordered_session`]: the older value
+/// to give it.
+fn value_before_seen_write(events: &[Event], at: usize) -> Option<i64> {
+    let Event { process: reader, key, read: Some(value), write: None, .. } = events[at] else {
+        return None;
+    };
+    let source = events[..at].iter().rposition(|event| event.write == Some(value))?;
+    let writer = events[source].process;
+    if writer == reader {
+        return None;
+    }
+    let older =
+        events[..source].iter().rfind(|event| event.process == writer && event.writes(key))?;
+
+    let since_source = &events[source + 1..at];
+    let is_later_write = |value: i64| {
+        since_source.iter().any(|event| event.process == writer && event.write == Some(value))
+    };
+    let mut saw_later_write = false;
+    for event in since_source.iter().filter(|event| event.process == reader) {
+        // If the reader has used the key since, the stale value would also violate monotonic reads
+        // or read your writes, and not only the order of the writer's session.
+        if event.key == key {
+            return None;
+        }
+        saw_later_write = saw_later_write || event.read.is_some_and(is_later_write);
+    }
+    if saw_later_write { older.write } else { None }
+}
