@@ -195,6 +195,7 @@ impl Owners {
                     for step in txn.then.iter().chain(&txn.otherwise) {
                         match step {
                             TxnOp::Put(put) => owners.note_put(put.key, put.lease),
+                            TxnOp::Delete(range) if range.end != RangeEnd::Single => return None,
                             TxnOp::Delete(range) => owners.note_delete(range.key),
                             TxnOp::Range(_) => {}
                         }
@@ -225,5 +226,69 @@ impl Owners {
             Owner::Lease(lease) => Some(*lease),
             Owner::Unclear => None,
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::check;
+    use crate::etcd::*;
+    use crate::history::{
+        self, Call, Datum, History, Key, ModelKind, Operation, Outcome, Process, Value,
+    };
+
+    fn answered(request: Request, invoked: i64) -> Operation {
+        let reply = Reply { revision: 0, body: ReplyBody::Nothing };
+        Operation {
+            process: Process(0),
+            key: Key(0),
+            call: Call::Etcd(Box::new(request)),
+            outcome: Outcome::Ok(history::Reply::Etcd(Box::new(reply))),
+            invoked,
+            completed: invoked + 1,
+            id: 0,
+            line: 0,
+        }
+    }
+
+    fn watch_of_deletion(key: Key, time: i64) -> WatchStream {
+        let event =
+            WatchEvent { key, change: Change::Delete, revision: 3, created: None, previous: None };
+        let response = WatchResponse {
+            events: vec![event],
+            revision: 3,
+            kind: ResponseKind::Events,
+            time,
+            error: "".into(),
+        };
+        WatchStream {
+            client: 0,
+            key,
+            end: RangeEnd::Single,
+            revision: 0,
+            progress: Progress::NotWanted,
+            previous: Previous::NotWanted,
+            responses: vec![response],
+            line: 0,
+        }
+    }
+
+    /// A transaction that deletes a range explains why a leased key inside that range is gone.
+    #[test]
+    fn a_range_deleted_in_a_transaction_is_no_early_expiry() {
+        let mut history = History::empty("leases", "test", ModelKind::Etcd);
+        let first = Key(history.keys.intern(Datum::text("a")));
+        let leased = Key(history.keys.intern(Datum::text("b")));
+        history.operations = vec![
+            answered(Request::LeaseGrant { id: 7, ttl: 60 }, 0),
+            answered(Request::Put(Put { key: leased, value: Value::NIL, lease: 7 }), 10),
+        ];
+        history.watches = vec![watch_of_deletion(leased, 30)];
+        assert_eq!(check(&history).decided(), Some(false));
+
+        let delete = TxnOp::Delete(DeleteRange { key: first, end: RangeEnd::Open });
+        let txn = Txn { compares: [].into(), then: [delete].into(), otherwise: [].into() };
+        history.operations.push(answered(Request::Txn(txn), 20));
+        assert_eq!(check(&history).decided(), Some(true));
     }
 }
