@@ -1,144 +1,116 @@
-//! Parses the values of operations, among them the accesses of a transaction:
-//! `[[:append x 1] [:r x [1]] [:w y 2]]`, as in Elle and Jepsen.
+//! Parses and converts the accesses of transactions.
 //!
-//! Accesses have a unique form, so they are parsed at once; only whether a list that was read is a
-//! register's value or the elements appended to a key is decided when all are known.
+//! An *access* is one read, write or append inside a transaction. Jepsen and Elle record a
+//! transaction as a list of them: `[[:append x 1] [:r x [1]] [:w y 2]]`.
+//!
+//! The value of a `:txn` can only be such a list, so it is parsed at once. One question stays open
+//! until the model is known: `[:r x [1]]` may have read a list with one appended element, or a
+//! register whose value is `[1]`. It is parsed as the first, and [`lists_to_values`] corrects that.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
-use super::function::{Function, Mapping};
-use super::logs;
-use super::raw::{RawValue, key_name};
+use super::function::Mapping;
+use super::raw::RawValue;
 use super::survey::Survey;
 use crate::builder::Builder;
 use crate::history::*;
 
-const WHAT: &str = "accesses [[f key value] ..], with f one of r, w, append";
+const EXPECTED: &str = "accesses [[f key value] ..], with f one of r, w, append";
 
-/// Reads the accesses that a form of `text` spells out.
-fn of_form(
+/// Parses the value of a transaction, and notes the kinds of its accesses in the survey. `text` is
+/// the text that `value` was parsed from.
+pub(super) fn from_form(
     builder: &mut Builder,
     survey: &mut Survey,
     mapping: &Mapping,
     value: &Form<'_>,
     text: &str,
 ) -> Result<Box<[Access]>, Malformed> {
-    let accesses = value.seq().ok_or_else(|| value.expected(WHAT))?;
-    accesses
-        .iter()
-        .map(|access| {
-            let name = access
-                .seq()
-                .and_then(|parts| parts.first()?.name())
-                .map(|name| mapping.access(name));
-            let (f, key, value) = match access.seq() {
-                Some([f, key, value]) => (f, key, Some(value)),
-                Some([f, key]) if matches!(name, Some("r" | "read")) => (f, key, None),
-                _ => return Err(access.expected(WHAT)),
-            };
-            let key = builder.key(datum(key));
-            let mut whole = |form: &Form<'_>| RawValue::of(builder, form, text).into_value(builder);
-            let kind = match (name, value) {
-                (Some("r" | "read"), None) => AccessKind::Read(None),
-                (Some("r" | "read"), Some(value)) => match &value.kind {
-                    Kind::Nil => AccessKind::Read(None),
-                    Kind::Seq(members) => {
-                        survey.list_reads = true;
-                        AccessKind::ReadList(Some(members.iter().map(whole).collect()))
-                    }
-                    _ => AccessKind::Read(Some(whole(value))),
-                },
-                (Some("w" | "write"), Some(value)) => {
-                    survey.writes = true;
-                    AccessKind::Write(whole(value))
-                }
-                (Some("append"), Some(value)) => {
-                    survey.appends = true;
-                    AccessKind::Append(whole(value))
-                }
-                _ => {
-                    return Err(f.expected(
-                        "r, w or append; --map NAME=read, write or append declares another name",
-                    ));
-                }
-            };
-            Ok(Access { key, kind })
-        })
-        .collect()
+    let forms = value.seq().ok_or_else(|| value.expected(EXPECTED))?;
+    forms.iter().map(|form| access_from_form(builder, survey, mapping, form, text)).collect()
 }
 
-/// The value of an operation. The accesses of a transaction and a bank transfer have a unique form,
-/// and are parsed at once.
-pub(super) fn value_of(
+/// Parses `[f key value]`, or `[r key]` for a read whose result is not known.
+fn access_from_form(
     builder: &mut Builder,
     survey: &mut Survey,
     mapping: &Mapping,
-    function: Function,
-    value: &Form<'_>,
+    access: &Form<'_>,
     text: &str,
-) -> Result<RawValue, Malformed> {
-    if value.kind == Kind::Nil {
-        return Ok(RawValue::One(Value::NIL));
-    }
-    match function {
-        Function::Send | Function::Dequeue | Function::Txn
-            if function == Function::Send || logs::is_steps(value) =>
-        {
-            survey.log = true;
-            Ok(RawValue::Steps(logs::steps(builder, value, text)?))
-        }
-        Function::Txn => Ok(RawValue::Accesses(of_form(builder, survey, mapping, value, text)?)),
-        Function::Transfer => {
-            let what = "{from, to, amount} for transfer";
-            let part = |name: &str| value.get(name).ok_or_else(|| value.expected(what));
-            let amount =
-                part("amount")?.int().ok_or_else(|| value.expected("a whole number as amount"))?;
-            let (from, to) = (key_name(datum(part("from")?)), key_name(datum(part("to")?)));
-            let transfer = Transfer { from: builder.key(from), to: builder.key(to), amount };
-            Ok(RawValue::Transfer(Box::new(transfer)))
-        }
-        // Two at the least, wherever the key may be.
-        Function::Cas if value.seq().is_none_or(|parts| parts.len() != 2) => {
-            Err(value.expected("two values [expected new] for cas"))
-        }
-        _ => Ok(RawValue::of(builder, value, text)),
-    }
-}
-
-/// Accesses out of a value that was kept as it was said.
-pub(super) fn of_raw(builder: &mut Builder, raw: RawValue) -> Result<Box<[Access]>, Expected> {
-    let RawValue::List(list) = raw else { return Err(WHAT.into()) };
-    let one = |access: RawValue| {
-        let parts: Vec<RawValue> = match access {
-            RawValue::Values(parts) => parts.iter().map(|part| RawValue::One(*part)).collect(),
-            RawValue::List(parts) => parts.into_vec(),
-            _ => return Err(WHAT.to_string()),
-        };
-        let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts)
-        else {
-            return Err(WHAT.to_string());
-        };
-        let f = builder.history_mut().value(f).to_string();
-        let name = builder.history_mut().value(key).clone();
-        let key = builder.key(name);
-        let kind = match &*f {
-            "r" | "read" if value.is_nil() => AccessKind::Read(None),
-            "r" | "read" => AccessKind::Read(Some(value.into_value(builder))),
-            "w" | "write" => AccessKind::Write(value.into_value(builder)),
-            "append" => AccessKind::Append(value.into_value(builder)),
-            _ => return Err(WHAT.to_string()),
-        };
-        Ok(Access { key, kind })
+) -> Result<Access, Malformed> {
+    let (f, key, value) = match access.seq() {
+        Some([f, key, value]) => (f, key, Some(value)),
+        Some([f, key]) => (f, key, None),
+        _ => return Err(access.expected(EXPECTED)),
     };
-    list.into_vec().into_iter().map(one).collect()
+    let name = f.name().map(|name| mapping.access_name(name));
+    if value.is_none() && !matches!(name, Some("r" | "read")) {
+        return Err(access.expected(EXPECTED));
+    }
+    let key = builder.key(datum(key));
+    let Some(value) = value else { return Ok(Access { key, kind: AccessKind::Read(None) }) };
+
+    let mut intern = |form: &Form<'_>| RawValue::from_form(builder, form, text).into_value(builder);
+    let kind = match (name, &value.kind) {
+        // In an invocation, nil stands for the missing result. See `resolve_nil_reads`.
+        (Some("r" | "read"), Kind::Nil) => AccessKind::Read(None),
+        (Some("r" | "read"), Kind::Seq(members)) => {
+            survey.has_txn_list_reads = true;
+            AccessKind::ReadList(Some(members.iter().map(intern).collect()))
+        }
+        (Some("r" | "read"), _) => AccessKind::Read(Some(intern(value))),
+        (Some("w" | "write"), _) => {
+            survey.has_txn_writes = true;
+            AccessKind::Write(intern(value))
+        }
+        (Some("append"), _) => {
+            survey.has_txn_appends = true;
+            AccessKind::Append(intern(value))
+        }
+        _ => {
+            let what = "r, w or append; --map NAME=read, write or append declares another name";
+            return Err(f.expected(what));
+        }
+    };
+    Ok(Access { key, kind })
 }
 
-/// In a history of registers a list that was read is one value.
-pub(super) fn as_values(builder: &mut Builder, accesses: &mut [Access]) {
+/// Converts a value that was not known to hold accesses when it was parsed. Jepsen's long-fork
+/// test, for example, calls its transactions `:read` and `:write`.
+pub(super) fn from_raw(builder: &mut Builder, raw: RawValue) -> Result<Box<[Access]>, Expected> {
+    let RawValue::List(list) = raw else { return Err(EXPECTED.into()) };
+    list.into_iter().map(|access| access_from_raw(builder, access)).collect()
+}
+
+fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Expected> {
+    let parts: Vec<RawValue> = match access {
+        RawValue::Values(parts) => parts.iter().copied().map(RawValue::One).collect(),
+        RawValue::List(parts) => parts.into_vec(),
+        _ => return Err(EXPECTED.into()),
+    };
+    let Ok([RawValue::One(f), RawValue::One(key), value]) = <[RawValue; 3]>::try_from(parts) else {
+        return Err(EXPECTED.into());
+    };
+    // The function and the key were interned as values, like every part of a raw value.
+    let name = builder.history_mut().value(f).to_string();
+    let key_name = builder.history_mut().value(key).clone();
+    let key = builder.key(key_name);
+    let kind = match name.as_str() {
+        "r" | "read" if value.is_nil() => AccessKind::Read(None),
+        "r" | "read" => AccessKind::Read(Some(value.into_value(builder))),
+        "w" | "write" => AccessKind::Write(value.into_value(builder)),
+        "append" => AccessKind::Append(value.into_value(builder)),
+        _ => return Err(EXPECTED.into()),
+    };
+    Ok(Access { key, kind })
+}
+
+/// Turns each list that was read into a single value, for a history of registers.
+pub(super) fn lists_to_values(builder: &mut Builder, accesses: &mut [Access]) {
     for access in accesses {
         if let AccessKind::ReadList(Some(members)) = &mut access.kind {
             let list = match &members[..] {
-                [one, other] => RawValue::Pair(*one, *other),
+                [first, second] => RawValue::Pair(*first, *second),
                 _ => RawValue::Values(std::mem::take(members)),
             };
             access.kind = AccessKind::Read(Some(list.into_value(builder)));
@@ -146,8 +118,9 @@ pub(super) fn as_values(builder: &mut Builder, accesses: &mut [Access]) {
     }
 }
 
-/// Nil that was read is what was there at first: nothing, or an empty list.
-pub(super) fn answered(accesses: &mut [Access], model: ModelKind) {
+/// Gives the reads of nil in a reply their result: nil for a register, no elements for a list.
+/// Left as unknown results, they would agree with every state, and hide a stale read.
+pub(super) fn resolve_nil_reads(accesses: &mut [Access], model: ModelKind) {
     for access in accesses {
         match access.kind {
             AccessKind::Read(None) if model == ModelKind::ListAppend => {
@@ -160,35 +133,41 @@ pub(super) fn answered(accesses: &mut [Access], model: ModelKind) {
     }
 }
 
-/// Transactions of one access each are plain operations on registers, which more checkers
-/// understand. Returns whether the history was converted.
-pub(super) fn as_registers(history: &mut History) -> bool {
-    let one = |operation: &Operation| matches!(&operation.call, Call::Txn(accesses) if accesses.len() == 1);
-    if history.operations.is_empty() || !history.operations.iter().all(one) {
+/// If every transaction has exactly one access, converts the history to plain reads and writes of
+/// registers, which more checkers understand. Returns whether it did.
+pub(super) fn convert_to_registers(history: &mut History) -> bool {
+    let all_are_single = history.operations.iter().all(|op| single_access(&op.call).is_some());
+    if history.operations.is_empty() || !all_are_single {
         return false;
     }
     history.model = ModelKind::Register;
     for operation in &mut history.operations {
-        let reply = match &operation.outcome {
-            Outcome::Ok(Reply::Txn(accesses)) => {
-                match accesses.first().map(|access| &access.kind) {
-                    Some(AccessKind::Read(Some(value))) => Reply::Value(*value),
-                    Some(AccessKind::Read(None)) => Reply::Value(Value::NIL),
-                    _ => Reply::Done,
-                }
-            }
-            _ => Reply::Done,
-        };
-        let Call::Txn(accesses) = &operation.call else { continue };
-        let Some(access) = accesses.first() else { continue };
+        let Some(access) = single_access(&operation.call) else { continue };
         operation.key = access.key;
         operation.call = match access.kind {
             AccessKind::Write(value) => Call::Write(value),
             _ => Call::Read,
         };
-        if operation.is_ok() {
-            operation.outcome = Outcome::Ok(reply);
+        if let Outcome::Ok(reply) = &mut operation.outcome {
+            *reply = register_reply(reply);
         }
     }
     true
+}
+
+/// The access of a transaction that has exactly one.
+pub(super) fn single_access(call: &Call) -> Option<&Access> {
+    match call {
+        Call::Txn(accesses) if accesses.len() == 1 => accesses.first(),
+        _ => None,
+    }
+}
+
+/// The reply to a transaction of one access, as the reply to a plain read or write.
+fn register_reply(reply: &Reply) -> Reply {
+    let Reply::Txn(accesses) = reply else { return Reply::Done };
+    match accesses.first().map(|access| &access.kind) {
+        Some(AccessKind::Read(value)) => Reply::Value(value.unwrap_or(Value::NIL)),
+        _ => Reply::Done,
+    }
 }

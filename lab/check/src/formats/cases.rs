@@ -1,67 +1,83 @@
-//! Parses objects with a whole history each: small example histories, and those with brute-force
-//! verdicts.
+//! Parses *cases*: JSON objects that hold a whole history each. Collections of small example
+//! histories use this format.
 //!
-//! `{"id": 0, "initial_value": 0, "ops": [{"process": 0, "f": "write", "key": "x", "value": 1,
-//! "start": 1, "end": 6}, ..]}`. Many may follow one another in one input; each becomes a history
-//! of its own, named by its `name` or `id`.
+//! ```text
+//! {"id": 0, "initial_value": 0,
+//!  "ops": [{"process": 0, "f": "write", "key": "x", "value": 1, "start": 1, "end": 6}, ..]}
+//! ```
+//!
+//! An input may have many cases, and each becomes a history of its own. The members of `ops` are
+//! operations in our own format, which [`super::lines`] reads.
 
 use std::io::BufRead;
 
 use super::error::{ImportError, Place};
-use super::form::{Notation, datum, parse};
-use super::lines::{self, Lines};
+use super::form::{Form, Malformed, Notation, datum, parse};
+use super::function::Mapping;
+use super::lines::{self, LineBuffer};
 use super::options::{Format, ReadPlan};
 use super::split::{Piece, Splitter};
 use crate::builder::Builder;
 use crate::history::ModelKind;
 use crate::recording::Recording;
 
-/// Reads the histories of an input one by one.
+/// Passes the histories of an input to `sink` one by one.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
-    how: &ReadPlan<'_>,
+    plan: &ReadPlan<'_>,
     sink: &mut dyn FnMut(Recording),
 ) -> Result<(), ImportError> {
     let format = Format::Cases.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);
-    let mut found = false;
+    let mut is_empty = true;
     while let Some(piece) = splitter.next_piece()? {
-        found = true;
-        sink(case(&piece, name, how)?);
+        is_empty = false;
+        let buffer = parse_case(&piece, name, plan.mapping)
+            .map_err(|malformed| piece.error(plan.format, malformed))?;
+        sink(buffer.finish(plan)?);
     }
-    if !found {
+    if is_empty {
         return Err(ImportError::new(format, Place::START, "histories, but there are none"));
     }
     Ok(())
 }
 
-fn case(piece: &Piece<'_>, file: &str, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
-    let fail = |malformed| piece.error(how.format, malformed);
-    let form = parse(piece.text, Notation::Json).map_err(fail)?;
-    let name = match (form.get_some("name"), form.get_some("id")) {
-        (Some(name), _) => datum(name).to_string(),
-        (None, Some(id)) => format!("{file}#{}", datum(id)),
-        (None, None) => file.to_string(),
+fn parse_case<'a>(
+    piece: &Piece<'_>,
+    input_name: &str,
+    mapping: &'a Mapping,
+) -> Result<LineBuffer<'a>, Malformed> {
+    let case = parse(piece.text, Notation::Json)?;
+    let Some(ops) = case.get("ops") else {
+        return Err(case.expected("\"ops\": the operations of the history"));
     };
-    let operations = form
-        .get("ops")
-        .ok_or_else(|| fail(form.expected("\"ops\": the operations of the history")))?;
-    let operations =
-        operations.seq().ok_or_else(|| fail(operations.expected("an array of operations")))?;
-    let mut lines =
-        Lines::new(Builder::new(name, Format::Cases.name(), ModelKind::Register), how.mapping);
-    let (mut at, mut line) = (0, piece.place.line);
+    let operations = ops.seq().ok_or_else(|| ops.expected("an array of operations"))?;
+
+    let name = history_name(&case, input_name);
+    let builder = Builder::new(name, Format::Cases.name(), ModelKind::Register);
+    let mut buffer = LineBuffer::new(builder, mapping);
+    // A case may span many lines, and reports name the line of each operation.
+    let mut line = piece.place.line;
+    let mut counted_until = 0;
     for operation in operations {
-        let next = operation.at as usize;
-        line +=
-            piece.text.as_bytes()[at..next].iter().filter(|byte| **byte == b'\n').count() as u32;
-        at = next;
-        lines.operation(operation, piece.text, line).map_err(fail)?;
+        let start = operation.at as usize;
+        let passed = &piece.text.as_bytes()[counted_until..start];
+        line += passed.iter().filter(|byte| **byte == b'\n').count() as u32;
+        counted_until = start;
+        buffer.add_operation(operation, piece.text, line)?;
     }
-    if let Some(model) = form.get_some("model") {
-        lines.model = Some(lines::model(model).map_err(fail)?);
+    if let Some(model) = case.get_some("model") {
+        buffer.declared_model = Some(lines::parse_model(model)?);
     }
-    lines.initial = form.get("initial_value").or_else(|| form.get("initial")).map(datum);
-    lines.finish(how)
+    buffer.declared_initial = case.get("initial_value").or_else(|| case.get("initial")).map(datum);
+    Ok(buffer)
+}
+
+fn history_name(case: &Form<'_>, input_name: &str) -> String {
+    match (case.get_some("name"), case.get_some("id")) {
+        (Some(name), _) => datum(name).to_string(),
+        (None, Some(id)) => format!("{input_name}#{}", datum(id)),
+        (None, None) => input_name.to_string(),
+    }
 }

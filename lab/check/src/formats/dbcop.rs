@@ -1,23 +1,33 @@
-//! Parses dbcop's histories: sessions of transactions of reads and writes, without times.
+//! Parses the JSON histories of dbcop, a checker of transactional consistency.
 //!
-//! `{"params": .., "data": [[{"events": [{"write": true, "variable": 0, "value": 1, "success":
-//! true}], "success": true}]]}`, or with events as `{"Write": {"variable": 0, "version": 1}}` in
-//! newer versions, which also write the sessions alone, and as text ([`super::dbcop_text`]). A
-//! transaction of one event is a plain operation; if all are, the history is one of registers.
+//! A history is an array of *sessions*, one for each client. A session is an array of transactions,
+//! and a transaction has *events*, which are its reads and writes. There are no times.
+//!
+//! ```text
+//! {"params": {"id": 7},
+//!  "data": [[{"events": [{"write": true, "variable": 0, "value": 1, "success": true}],
+//!             "success": true}]]}
+//! ```
+//!
+//! Newer versions of dbcop write an event as `{"Write": {"variable": 0, "version": 1}}`, and may
+//! write the array of sessions without the object around it. Their text format is read by
+//! [`super::dbcop_text`]. [`super::sessions`] builds the history.
 
 use std::io::BufRead;
 
 use super::error::{ImportError, Place};
 use super::form::{Form, Malformed, Notation, datum, parse};
-use super::initial;
 use super::options::{Format, Options};
+use super::sessions::{Sessions, Transaction, Verb};
 use super::split::Splitter;
-use crate::builder::Builder;
-use crate::history::*;
-use crate::recording::{Recording, Workload};
+use crate::history::{Access, Datum};
+use crate::recording::Recording;
 
-/// Reads the histories of an input one by one. Sessions alone, without the object around them, make
-/// one history.
+const EXPECTED_EVENT: &str = "an event {\"write\": true or false, \"variable\": .., \
+    \"value\": ..}, or {\"Write\"|\"Read\": {\"variable\": .., \"version\": ..}}";
+
+/// Passes the histories of an input to `sink` one by one. Each object is a history. All sessions
+/// outside of objects make one more.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
@@ -26,187 +36,95 @@ pub(super) fn read(
 ) -> Result<(), ImportError> {
     let format = Format::Dbcop.name();
     let mut splitter = Splitter::new(input, Notation::Json, format);
-    let mut loose = Sessions::new(name, format);
-    let mut found = false;
+    let mut bare_sessions = Sessions::new(name, format);
+    let mut is_empty = true;
     while let Some(piece) = splitter.next_piece()? {
-        found = true;
-        let fail = |malformed| piece.error(format, malformed);
-        let form = parse(piece.text, Notation::Json).map_err(fail)?;
+        is_empty = false;
+        let locate = |malformed| piece.error(format, malformed);
+        let form = parse(piece.text, Notation::Json).map_err(locate)?;
+        // The splitter steps into an outermost array, so an array here is a single session.
         if form.seq().is_some() {
-            loose.session(&form, piece.place.line).map_err(fail)?;
-            continue;
+            add_session(&mut bare_sessions, &form, piece.place.line).map_err(locate)?;
+        } else {
+            let sessions = parse_history(&form, name, piece.place.line).map_err(locate)?;
+            sink(sessions.finish(options));
         }
-        let title = match form.get_some("params").and_then(|params| params.get_some("id")) {
-            Some(id) => format!("{name}#{}", datum(id)),
-            None => name.to_string(),
-        };
-        let mut sessions = Sessions::new(&title, format);
-        let data = form.get("data").ok_or_else(|| fail(form.expected("\"data\": the sessions")))?;
-        for session in data.seq().ok_or_else(|| fail(data.expected("an array of sessions")))? {
-            sessions.session(session, piece.place.line).map_err(fail)?;
-        }
-        sink(sessions.finish(options));
     }
-    if !found {
+    if is_empty {
         return Err(ImportError::new(format, Place::START, "sessions, but there are none"));
     }
-    if loose.len() > 0 {
-        sink(loose.finish(options));
+    if bare_sessions.transaction_count() > 0 {
+        sink(bare_sessions.finish(options));
     }
     Ok(())
 }
 
-/// Collects sessions of transactions for a history.
-pub(super) struct Sessions {
-    builder: Builder,
-    sessions: i64,
-    count: i64,
-    several: bool,
-}
-
-impl Sessions {
-    /// None yet.
-    pub(super) fn new(name: &str, format: &'static str) -> Sessions {
-        let mut builder = Builder::new(name, format, ModelKind::TxnRegister);
-        builder.history_mut().clock = Clock::PerProcess;
-        Sessions { builder, sessions: 0, count: 0, several: false }
-    }
-
-    /// How many transactions there are.
-    pub(super) fn len(&self) -> i64 {
-        self.count
-    }
-
-    /// The next transactions are another session's.
-    pub(super) fn begin(&mut self) -> Process {
-        self.sessions += 1;
-        self.numbered(self.sessions - 1)
-    }
-
-    /// The session with this number.
-    pub(super) fn numbered(&mut self, session: i64) -> Process {
-        self.builder.process(Datum::Int(session))
-    }
-
-    /// The next transaction of a session.
-    pub(super) fn transaction(
-        &mut self,
-        process: Process,
-        accesses: Vec<Access>,
-        committed: bool,
-        line: u32,
-    ) {
-        self.several |= accesses.len() != 1;
-        let accesses: Box<[Access]> = accesses.into();
-        let outcome =
-            if committed { Outcome::Ok(Reply::Txn(accesses.clone())) } else { Outcome::Failed };
-        let at = self.count;
-        self.count += 1;
-        let (call, id) = (Call::Txn(accesses), at as u64);
-        let key = Key(0);
-        self.builder.push(Operation {
-            process,
-            key,
-            call,
-            outcome,
-            invoked: at,
-            completed: at,
-            id,
-            line,
-        });
-    }
-
-    /// An access to a variable; a read of `None` found it as it was at first.
-    pub(super) fn access(&mut self, variable: Datum, write: bool, value: Option<Datum>) -> Access {
-        let key = self.builder.key(variable);
-        let value = self.builder.value(value.unwrap_or(Datum::Nil));
-        Access {
-            key,
-            kind: if write { AccessKind::Write(value) } else { AccessKind::Read(Some(value)) },
-        }
-    }
-
-    fn session(&mut self, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
-        let process = self.begin();
-        for transaction in
-            form.seq().ok_or_else(|| form.expected("a session: an array of transactions"))?
-        {
-            let events = transaction.get("events").unwrap_or(transaction);
-            let events = events
-                .seq()
-                .ok_or_else(|| events.expected("a transaction with an array of \"events\""))?;
-            let committed = transaction.get("success").or_else(|| transaction.get("committed"));
-            let mut accesses = Vec::with_capacity(events.len());
-            for event in events {
-                accesses.push(self.event(event)?);
-            }
-            self.transaction(
-                process,
-                accesses,
-                committed.and_then(Form::bool) != Some(false),
-                line,
-            );
-        }
-        Ok(())
-    }
-
-    fn event(&mut self, form: &Form<'_>) -> Result<Access, Malformed> {
-        let what = "an event {\"write\": true or false, \"variable\": .., \"value\": ..}, or {\"Write\"|\"Read\": {\"variable\": .., \"version\": ..}}";
-        let (write, inner) = match (form.get("Read"), form.get("Write"), form.get("write")) {
-            (Some(read), _, _) => (false, read),
-            (_, Some(write), _) => (true, write),
-            (_, _, Some(write)) => {
-                (write.bool().ok_or_else(|| write.expected("true or false"))?, form)
-            }
-            _ => return Err(form.expected(what)),
-        };
-        let variable = inner.get("variable").ok_or_else(|| form.expected(what))?;
-        let value = inner.get("value").or_else(|| inner.get("version"));
-        let value = value.map(datum).filter(|value| *value != Datum::Nil);
-        if write && value.is_none() {
-            return Err(form.expected(what));
-        }
-        if !write && form.get("success").and_then(Form::bool) == Some(false) {
-            return Ok(Access {
-                key: self.builder.key(datum(variable)),
-                kind: AccessKind::Read(None),
-            });
-        }
-        Ok(self.access(datum(variable), write, value))
-    }
-
-    /// The history.
-    pub(super) fn finish(mut self, options: &Options) -> Recording {
-        let declared = self.builder.value(options.initial.clone().unwrap_or(Datum::Nil));
-        let history = self.builder.history_mut();
-        history.initial = declared;
-        let mut workload = Workload::Model;
-        if !self.several && options.model.is_none_or(|model| model == ModelKind::Register) {
-            history.operations.iter_mut().for_each(single);
-            history.model = ModelKind::Register;
-            workload = Workload::SingleAccess;
-        }
-        initial::choose(&mut self.builder, options.initial.as_ref(), None);
-        Recording {
-            workload,
-            initial_declared: options.initial.is_some(),
-            ..self.builder.finish().into()
-        }
-    }
-}
-
-/// A transaction of one access as a plain operation.
-fn single(operation: &mut Operation) {
-    let Call::Txn(accesses) = &operation.call else { return };
-    let [access] = &accesses[..] else { return };
-    operation.key = access.key;
-    let (call, reply) = match access.kind {
-        AccessKind::Write(value) => (Call::Write(value), Reply::Done),
-        AccessKind::Read(Some(value)) => (Call::Read, Reply::Value(value)),
-        _ => (Call::Read, Reply::Done),
+/// Parses an object with `params` and `data`.
+fn parse_history(object: &Form<'_>, input_name: &str, line: u32) -> Result<Sessions, Malformed> {
+    let name = match object.get_some("params").and_then(|params| params.get_some("id")) {
+        Some(id) => format!("{input_name}#{}", datum(id)),
+        None => input_name.to_string(),
     };
-    operation.call = call;
-    if operation.is_ok() {
-        operation.outcome = Outcome::Ok(reply);
+    let data = object.get("data").ok_or_else(|| object.expected("\"data\": the sessions"))?;
+    let forms = data.seq().ok_or_else(|| data.expected("an array of sessions"))?;
+    let mut sessions = Sessions::new(&name, Format::Dbcop.name());
+    for session in forms {
+        add_session(&mut sessions, session, line)?;
     }
+    Ok(sessions)
+}
+
+fn add_session(sessions: &mut Sessions, session: &Form<'_>, line: u32) -> Result<(), Malformed> {
+    let process = sessions.begin_session();
+    let Some(forms) = session.seq() else {
+        return Err(session.expected("a session: an array of transactions"));
+    };
+    for form in forms {
+        let transaction = parse_transaction(sessions, form, line)?;
+        sessions.add(process, transaction);
+    }
+    Ok(())
+}
+
+/// Parses an object with `events`, or a bare array of events. A transaction is committed unless it
+/// says otherwise.
+fn parse_transaction(
+    sessions: &mut Sessions,
+    transaction: &Form<'_>,
+    line: u32,
+) -> Result<Transaction, Malformed> {
+    let array = transaction.get("events").unwrap_or(transaction);
+    let Some(events) = array.seq() else {
+        return Err(array.expected("a transaction with an array of \"events\""));
+    };
+    let mut accesses = Vec::with_capacity(events.len());
+    for event in events {
+        accesses.push(parse_event(sessions, event)?);
+    }
+    let success = transaction.get("success").or_else(|| transaction.get("committed"));
+    let is_committed = success.and_then(Form::bool) != Some(false);
+    Ok(Transaction { accesses, is_committed, line })
+}
+
+fn parse_event(sessions: &mut Sessions, event: &Form<'_>) -> Result<Access, Malformed> {
+    let (verb, fields) = match (event.get("Read"), event.get("Write"), event.get("write")) {
+        (Some(fields), _, _) => (Verb::Read, fields),
+        (_, Some(fields), _) => (Verb::Write, fields),
+        (_, _, Some(flag)) => match flag.bool() {
+            Some(true) => (Verb::Write, event),
+            Some(false) => (Verb::Read, event),
+            None => return Err(flag.expected("true or false")),
+        },
+        _ => return Err(event.expected(EXPECTED_EVENT)),
+    };
+    let variable = fields.get("variable").ok_or_else(|| event.expected(EXPECTED_EVENT))?;
+    let value = fields.get("value").or_else(|| fields.get("version")).map_or(Datum::Nil, datum);
+    if verb == Verb::Write && value == Datum::Nil {
+        return Err(event.expected(EXPECTED_EVENT));
+    }
+    // The value of a failed read did not come from the database, so it must not be judged.
+    if verb == Verb::Read && event.get("success").and_then(Form::bool) == Some(false) {
+        return Ok(sessions.failed_read(datum(variable)));
+    }
+    Ok(sessions.access(verb, datum(variable), value))
 }

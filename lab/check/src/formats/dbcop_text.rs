@@ -1,40 +1,53 @@
-//! Parses dbcop's histories as text, `.hist`: `[x:=1 y:=2] [y==2 x:=3]`, transactions of a session
-//! after one another.
+//! Parses the text format of dbcop (`.hist`): sessions of transactions, without times.
 //!
-//! `x:=1` writes, `x==1` reads, `x==?` reads the initial value. `[..]!` was not committed. A line
-//! of dashes ends a session, `//` begins a comment.
+//! ```text
+//! [x:=1 y:=2] [y==2 x:=3]!   // The first session. Its second transaction was aborted.
+//! ---
+//! [x==1 z==?]                // The second session.
+//! ```
+//!
+//! Brackets enclose a transaction, whose reads and writes are called *events*. `x:=1` writes,
+//! `x==1` reads, and `x==?` reads the initial value. [`super::sessions`] builds the history.
 
 use std::io::BufRead;
 
-use super::dbcop::Sessions;
 use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::options::{Format, OPERATIONS_MAX, Options};
-use crate::history::{Access, Datum};
+use super::sessions::{Sessions, Transaction, Verb};
+use crate::history::{Access, Datum, Process};
 use crate::recording::Recording;
 
-/// Whether an input begins as such a text does.
-pub(super) fn is(head: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(&head[..head.len().min(4096)]);
-    let first = text.lines().map(str::trim).find(|line| {
-        !line.is_empty() && !line.starts_with("//") && !line.bytes().all(|byte| byte == b'-')
-    });
-    let inner = first.and_then(|line| line.strip_prefix('['));
-    let event = inner.map(|inner| inner.trim_start().split([' ', ']']).next().unwrap_or_default());
-    event.is_some_and(|event| split(event).is_some())
+/// The first transaction is looked for in this many bytes, which leaves room for a few comments.
+const BYTES_TO_DETECT: usize = 4096;
+
+/// Whether the first line with content starts like `[x:=1`. A bracket alone could be JSON or EDN.
+pub(super) fn recognizes(head: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(&head[..head.len().min(BYTES_TO_DETECT)]);
+    let has_content =
+        |line: &&str| !line.is_empty() && !line.starts_with("//") && !is_session_separator(line);
+    let Some(line) = text.lines().map(str::trim).find(has_content) else { return false };
+    let Some(events) = line.strip_prefix('[') else { return false };
+    let first_event = events.trim_start().split([' ', ']']).next().unwrap_or_default();
+    split_event(first_event).is_some()
 }
 
-/// `x:=1` as a variable, whether it is a write, and a value.
-fn split(event: &str) -> Option<(&str, bool, &str)> {
-    let (at, write) = match (event.find(":="), event.find("==")) {
-        (Some(at), _) => (at, true),
-        (None, Some(at)) => (at, false),
-        (None, None) => return None,
+fn is_session_separator(line: &str) -> bool {
+    !line.is_empty() && line.bytes().all(|byte| byte == b'-')
+}
+
+/// Splits `x:=1` or `x==1` into the variable, the verb and the value.
+fn split_event(event: &str) -> Option<(&str, Verb, &str)> {
+    let (verb, (variable, value)) = match event.split_once(":=") {
+        Some(sides) => (Verb::Write, sides),
+        None => (Verb::Read, event.split_once("==")?),
     };
-    let (variable, value) = (&event[..at], &event[at + 2..]);
-    let word = !variable.is_empty()
+    let is_identifier = !variable.is_empty()
         && variable.chars().all(|letter| letter.is_alphanumeric() || letter == '_');
-    (word && !value.is_empty()).then_some((variable, write, value))
+    if !is_identifier || value.is_empty() {
+        return None;
+    }
+    Some((variable, verb, value))
 }
 
 /// Reads the whole input as one history.
@@ -45,68 +58,96 @@ pub(super) fn read(
 ) -> Result<Recording, ImportError> {
     let format = Format::Dbcop.name();
     let mut sessions = Sessions::new(name, format);
-    let mut process = sessions.begin();
+    let mut process = sessions.begin_session();
     let mut bytes = Vec::new();
     let mut number = 0;
     loop {
         bytes.clear();
         number += 1;
-        let fail = |column: usize, expected: &str| {
-            ImportError::new(format, Place { line: number, column: column as u32 + 1 }, expected)
-        };
-        let read = input.read_until(b'\n', &mut bytes);
-        if read
-            .map_err(|error| ImportError::read(format, Place { line: number, column: 1 }, &error))?
-            == 0
-        {
-            break;
+        match input.read_until(b'\n', &mut bytes) {
+            Ok(0) => break,
+            Ok(_) => {}
+            Err(error) => {
+                return Err(ImportError::unreadable(format, Place::start_of(number), &error));
+            }
         }
-        // A comment may be in any encoding.
-        let comment = bytes.windows(2).position(|pair| pair == b"//").unwrap_or(bytes.len());
-        let line = std::str::from_utf8(&bytes[..comment]);
-        let text = line.map_err(|error| fail(error.valid_up_to(), NOT_UTF8))?.trim_end();
-        if !text.trim().is_empty() && text.trim().bytes().all(|byte| byte == b'-') {
-            process = sessions.begin();
-            continue;
-        }
-        let mut at = 0;
-        while let Some(begin) = text[at..].find(|letter: char| !letter.is_whitespace()) {
-            let open = at + begin;
-            if !text[open..].starts_with('[') {
-                return Err(fail(open, "a transaction [x:=1 y==2], or --- between sessions"));
-            }
-            let close = text[open..].find(']').ok_or_else(|| fail(text.len(), "']'"))?;
-            let mut accesses: Vec<Access> = Vec::new();
-            for event in text[open + 1..open + close].split_whitespace() {
-                let place = event.as_ptr() as usize - text.as_ptr() as usize;
-                let (variable, write, value) = split(event)
-                    .ok_or_else(|| fail(place, "x:=1 (a write), x==1 or x==? (a read)"))?;
-                let value = match value {
-                    "?" if !write => None,
-                    value => {
-                        let number = value
-                            .parse()
-                            .map_err(|_| fail(place, "a whole number as the value"))?;
-                        Some(Datum::Int(number))
-                    }
-                };
-                accesses.push(sessions.access(Datum::text(variable), write, value));
-            }
-            at = open + close + 1;
-            let committed = !text[at..].starts_with('!');
-            at += usize::from(!committed);
-            sessions.transaction(process, accesses, committed, number);
-            if sessions.len() as usize > OPERATIONS_MAX {
-                return Err(fail(0, &format!("at most {OPERATIONS_MAX} operations")));
-            }
+        let line = Line::without_comment(&bytes, number)?;
+        if is_session_separator(line.text.trim()) {
+            process = sessions.begin_session();
+        } else {
+            line.add_transactions(&mut sessions, process)?;
         }
     }
-    if sessions.len() == 0 {
-        return Err(ImportError::new(
-            format,
-            Place { line: number, column: 1 },
-            "transactions, but there are none",
-        ));
+    if sessions.transaction_count() == 0 {
+        return Err(error_at(number, 0, "transactions, but there are none"));
     }
     Ok(sessions.finish(options))
+}
+
+fn error_at(line: u32, offset: usize, expected: &str) -> ImportError {
+    ImportError::new(Format::Dbcop.name(), Place::in_line(line, offset), expected)
+}
+
+/// A line of the input, without its comment and trailing space.
+struct Line<'a> {
+    text: &'a str,
+    number: u32,
+}
+
+impl<'a> Line<'a> {
+    fn without_comment(bytes: &'a [u8], number: u32) -> Result<Line<'a>, ImportError> {
+        // Cut the comment off before decoding, so that it may be in any encoding.
+        let end = bytes.windows(2).position(|pair| pair == b"//").unwrap_or(bytes.len());
+        match std::str::from_utf8(&bytes[..end]) {
+            Ok(text) => Ok(Line { text: text.trim_end(), number }),
+            Err(error) => Err(error_at(number, error.valid_up_to(), NOT_UTF8)),
+        }
+    }
+
+    /// An error at the start of `part`, which must be a slice of this line's text.
+    fn expected(&self, part: &str, what: &str) -> ImportError {
+        let offset = part.as_ptr() as usize - self.text.as_ptr() as usize;
+        error_at(self.number, offset, what)
+    }
+
+    fn add_transactions(
+        &self,
+        sessions: &mut Sessions,
+        process: Process,
+    ) -> Result<(), ImportError> {
+        let mut rest = self.text.trim_start();
+        while !rest.is_empty() {
+            let Some(opened) = rest.strip_prefix('[') else {
+                let what = "a transaction [x:=1 y==2], or --- between sessions";
+                return Err(self.expected(rest, what));
+            };
+            let Some((events, after)) = opened.split_once(']') else {
+                return Err(error_at(self.number, self.text.len(), "']'"));
+            };
+            let mut accesses = Vec::new();
+            for event in events.split_whitespace() {
+                accesses.push(self.parse_event(sessions, event)?);
+            }
+            let is_committed = !after.starts_with('!');
+            sessions.add(process, Transaction { accesses, is_committed, line: self.number });
+            if sessions.transaction_count() > OPERATIONS_MAX {
+                let place = Place::start_of(self.number);
+                return Err(ImportError::too_many_operations(Format::Dbcop.name(), place));
+            }
+            rest = after.strip_prefix('!').unwrap_or(after).trim_start();
+        }
+        Ok(())
+    }
+
+    fn parse_event(&self, sessions: &mut Sessions, event: &str) -> Result<Access, ImportError> {
+        let Some((variable, verb, value)) = split_event(event) else {
+            return Err(self.expected(event, "x:=1 (a write), x==1 or x==? (a read)"));
+        };
+        let value = match value.parse() {
+            Ok(number) => Datum::Int(number),
+            Err(_) if verb == Verb::Read && value == "?" => Datum::Nil,
+            Err(_) => return Err(self.expected(event, "a whole number as the value")),
+        };
+        Ok(sessions.access(verb, Datum::text(variable), value))
+    }
 }

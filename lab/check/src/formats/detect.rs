@@ -1,112 +1,139 @@
-//! Detects the format of an input by its beginning.
+//! Detects the format of an input from its *head*: its first [`HEAD_BYTES`] bytes.
+//!
+//! The head may end in the middle of a value, so it is searched as text and not parsed. A wrong
+//! guess can be overridden with `--format`. The formats are listed in [`super`].
 
+use super::encoding::UTF8_BOM;
 use super::error::{ImportError, Place, found};
 use super::options::Format;
 use super::{dbcop_text, jepsen_log, plume, textbook};
 
-/// How much of an input is looked at to tell its format.
+/// The length of the head. It must reach past the comments or log messages before a history.
 pub(super) const HEAD_BYTES: usize = 64 << 10;
 
-/// Tells the format by the beginning of an input.
+/// Jepsen's log begins with messages about the setup, so this many lines are searched for its
+/// traces.
+const LOG_LINES_TO_DETECT: usize = 1000;
+
+/// A first line of up to this many bytes is taken for the start of a pretty-printed object, whose
+/// field names are on the following lines.
+const SHORT_LINE_BYTES: usize = 40;
+
+const EXPECTED: &str = "a history: EDN or JSON operations ('{', '[', '('), or lines of a Jepsen \
+    log or history.txt (0  :invoke  :read  nil), or a line for each process \
+    (P1: write(x,1) -> read(y,0))";
+
+/// Detects the format of an input from its first bytes, which must not be compressed.
 pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
-    let start = Place::START;
-    let fail = |place, expected: &str| Err(ImportError::new("unknown", place, expected));
-    let mut place = start;
-    let mut rest = head;
-    if let Some(after) = rest.strip_prefix(b"\xef\xbb\xbf") {
-        rest = after;
+    if let Some(zero) = head.iter().position(|byte| *byte == 0) {
+        let expected =
+            "a history as text or gzip, but the input is binary; unpack other archives first";
+        return Err(error_after(&head[..zero], expected));
     }
-    if let Some(at) = head.iter().position(|byte| *byte == 0) {
-        head[..at].iter().for_each(|byte| place.pass(*byte));
-        return fail(
-            place,
-            "a history as text or gzip, but the input is binary; unpack other archives first",
-        );
-    }
-    if textbook::is(rest) && !is_log(rest) {
+    let text = head.strip_prefix(UTF8_BOM).unwrap_or(head);
+    // The prefix of a log message can resemble a process's name in textbook notation.
+    if textbook::recognizes(text) && !is_jepsen_log(text) {
         return Ok(Format::Cases);
     }
-    // Skip space and EDN comments.
-    let mut commented = false;
-    loop {
-        match rest.first() {
-            None if commented => return fail(place, "a history after the comments"),
-            None => return fail(place, "a history, but the input is empty"),
-            Some(byte) if byte.is_ascii_whitespace() => {
-                place.pass(*byte);
-                rest = &rest[1..];
-            }
-            Some(b';') => {
-                commented = true;
-                let end = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
-                rest[..end].iter().for_each(|byte| place.pass(*byte));
-                rest = &rest[end..];
-            }
-            // What people put before a history that they copied.
-            _ if rest.starts_with(b"//") || rest.starts_with(b"```") || rest.starts_with(b"# ") => {
-                let end = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
-                rest[..end].iter().for_each(|byte| place.pass(*byte));
-                rest = &rest[end..];
-            }
-            Some(_) => break,
+
+    let preamble = Preamble::of(text);
+    let (skipped, content) = text.split_at(preamble.length);
+    match content.first() {
+        None if preamble.has_edn_comment => {
+            Err(error_after(skipped, "a history after the comments"))
         }
-    }
-    if commented {
-        return Ok(Format::Edn);
-    }
-    let what = "a history: EDN or JSON operations ('{', '[', '('), or lines of a Jepsen log or history.txt (0  :invoke  :read  nil), or a line for each process (P1: write(x,1) -> read(y,0))";
-    match rest[0] {
-        b'(' | b'#' => Ok(Format::Edn),
-        _ if dbcop_text::is(rest) || plume::is(rest) => Ok(Format::Dbcop),
-        b'{' | b'[' => detect_in_brackets(rest),
-        _ if is_log(rest) => Ok(Format::JepsenLog),
-        _ => fail(place, &format!("{what}{}", found(&String::from_utf8_lossy(rest)))),
+        None => Err(error_after(skipped, "a history, but the input is empty")),
+        // Only EDN has comments after a semicolon, lists in parentheses, and tags.
+        _ if preamble.has_edn_comment => Ok(Format::Edn),
+        Some(b'(' | b'#') => Ok(Format::Edn),
+        // This comes before the brackets, because dbcop's text starts with one.
+        _ if dbcop_text::recognizes(content) || plume::recognizes(content) => Ok(Format::Dbcop),
+        Some(b'{' | b'[') => detect_in_brackets(content),
+        _ if is_jepsen_log(content) => Ok(Format::JepsenLog),
+        _ => {
+            let quoted = found(&String::from_utf8_lossy(content));
+            Err(error_after(skipped, &format!("{EXPECTED}{quoted}")))
+        }
     }
 }
 
-/// Whether some line, of those that are here, is an event of a log.
-fn is_log(head: &[u8]) -> bool {
+/// An error at the end of `before`, which is the text before the mistake.
+fn error_after(before: &[u8], expected: &str) -> ImportError {
+    ImportError::new("unknown", Place::START.after(before), expected)
+}
+
+/// The space and the comments before a history.
+struct Preamble {
+    /// The length in bytes.
+    length: usize,
+    has_edn_comment: bool,
+}
+
+impl Preamble {
+    fn of(text: &[u8]) -> Preamble {
+        let mut rest = text.trim_ascii_start();
+        let mut has_edn_comment = false;
+        loop {
+            let is_edn_comment = rest.starts_with(b";");
+            // People paste a history with a note, a Markdown fence or a heading before it.
+            let is_note =
+                rest.starts_with(b"//") || rest.starts_with(b"```") || rest.starts_with(b"# ");
+            if !is_edn_comment && !is_note {
+                return Preamble { length: text.len() - rest.len(), has_edn_comment };
+            }
+            has_edn_comment |= is_edn_comment;
+            let line_end = rest.iter().position(|byte| *byte == b'\n').unwrap_or(rest.len());
+            rest = rest[line_end..].trim_ascii_start();
+        }
+    }
+}
+
+/// Whether one of the first lines is an event, or a message of one of Jepsen's loggers.
+fn is_jepsen_log(head: &[u8]) -> bool {
     let text = String::from_utf8_lossy(&head[..head.len().min(HEAD_BYTES)]);
-    text.lines().take(1000).any(|line| jepsen_log::is_event(line) || line.contains("jepsen."))
+    let mut lines = text.lines().take(LOG_LINES_TO_DETECT);
+    lines.any(|line| jepsen_log::is_event(line) || line.contains("jepsen."))
 }
 
-/// EDN if the first map's first key is a keyword; else JSON, and the names of its keys tell.
-fn detect_in_brackets(head: &[u8]) -> Result<Format, ImportError> {
-    let inner = head.iter().position(|byte| !byte.is_ascii_whitespace() && !b"[{(,".contains(byte));
-    match inner.map(|at| head[at]) {
-        Some(b':' | b';' | b'#') => return Ok(Format::Edn),
-        Some(b'}' | b']') | None => return Ok(Format::Edn),
-        Some(b'"') => {}
+/// Tells EDN from JSON by the first key inside the brackets: `:process` or `"process"`.
+fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
+    let is_opening = |byte: &u8| byte.is_ascii_whitespace() || b"[{(,".contains(byte);
+    let first_key = content.iter().take_while(|byte| is_opening(byte)).count();
+    match content.get(first_key) {
+        Some(b':' | b';' | b'#') => Ok(Format::Edn),
+        // Without any key, EDN's parser will say what is missing.
+        Some(b'}' | b']') | None => Ok(Format::Edn),
+        Some(b'"') => Ok(detect_json(content)),
         Some(_) => {
-            let mut place = Place::START;
-            head[..inner.unwrap_or(0)].iter().for_each(|byte| place.pass(*byte));
-            return Err(ImportError::new(
-                "unknown",
-                place,
-                "a key: a keyword (EDN) or a name in quotes (JSON)",
-            ));
+            let expected = "a key: a keyword (EDN) or a name in quotes (JSON)";
+            Err(error_after(&content[..first_key], expected))
         }
     }
-    // Sessions of transactions lie in an array of arrays.
-    let mut brackets = head.iter().filter(|byte| !byte.is_ascii_whitespace());
-    if brackets.next() == Some(&b'[') && brackets.next() == Some(&b'[') {
-        return Ok(Format::Dbcop);
+}
+
+/// Tells the JSON formats apart by the field names of the first object.
+fn detect_json(content: &[u8]) -> Format {
+    // Only dbcop has an array of arrays: its sessions of transactions.
+    let visible = content.iter().filter(|byte| !byte.is_ascii_whitespace());
+    if visible.take(2).eq(b"[[") {
+        return Format::Dbcop;
     }
-    // The keys of the first object; the head may cut it short, so they are looked for as text.
-    let text = String::from_utf8_lossy(head);
-    let first = text
-        .split_once('\n')
-        .map_or(&*text, |(line, _)| if line.len() > 40 { line } else { &*text });
-    let has = |name: &str| first.contains(&format!("\"{name}\""));
-    Ok(if has("ClientId") || (has("Request") && has("Responses")) {
-        Format::Robustness
-    } else if has("params") || has("data") && has("events") {
-        Format::Dbcop
-    } else if has("ops") {
-        Format::Cases
-    } else if has("type") && (has("invoke") || !has("start")) && !has("synod") {
-        Format::Events
-    } else {
-        Format::Synod
-    })
+    let text = String::from_utf8_lossy(content);
+    let first_object = match text.split_once('\n') {
+        Some((line, _)) if line.len() > SHORT_LINE_BYTES => line,
+        _ => &*text,
+    };
+    let has = |name: &str| first_object.contains(&format!("\"{name}\""));
+    if has("ClientId") || (has("Request") && has("Responses")) {
+        return Format::Robustness;
+    }
+    if has("params") || (has("data") && has("events")) {
+        return Format::Dbcop;
+    }
+    if has("ops") {
+        return Format::Cases;
+    }
+    // Our own lines may have a `type` as well, but they have a `start` and are never an `invoke`.
+    let is_event = has("type") && (has("invoke") || !has("start")) && !has("synod");
+    if is_event { Format::Events } else { Format::Synod }
 }

@@ -1,25 +1,48 @@
-//! Drains without a reply: each may have taken any number of elements.
+//! Expands the drains that got no reply into single dequeues.
 //!
-//! A completed drain is one take for each element that it took. An incomplete one took an unknown
-//! number, but no more than the elements that went in and never came out; so it becomes that many
-//! takes of unknown outcome.
+//! A *drain* takes elements from a queue until it is empty. The models know only dequeues, so a
+//! completed drain is stored as one dequeue for each element that it returned. A drain without a
+//! reply may have taken any number of elements. Stored as a single dequeue, it could explain the
+//! absence of only one, and the others would be reported as lost.
+//!
+//! So it becomes one dequeue of unknown outcome for each element that went in and never came out.
+//! After enqueues of 1, 2 and 3 and a dequeue of 1, for example, it becomes two dequeues. The
+//! checker is free to let each of them happen or not. This rule is our own. Its cost is linear in
+//! the length of the expanded history.
 
+use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 
 use crate::history::{Call, History, Key, Operation, Outcome, Reply, Value};
 
-/// Turns the unanswered calls on these lines into as many takes as they can have been.
-pub(super) fn spread(history: &mut History, lines: &[u32]) {
-    let lines: HashSet<u32, foldhash::fast::FixedState> = lines.iter().copied().collect();
-    let open = |operation: &Operation| {
-        operation.is_unknown() && operation.call == Call::Dequeue && lines.contains(&operation.line)
+/// Repeats each drain of unknown outcome once for every element that it can have taken.
+/// `drain_lines` has the input lines of drains, because their calls look like any other dequeue.
+pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
+    let drain_lines: HashSet<u32, FixedState> = drain_lines.iter().copied().collect();
+    let is_unanswered_drain = |operation: &Operation| {
+        operation.is_unknown()
+            && operation.call == Call::Dequeue
+            && drain_lines.contains(&operation.line)
     };
-    if !history.operations.iter().any(open) {
+    if !history.operations.iter().any(is_unanswered_drain) {
         return;
     }
-    let mut inside: HashMap<Key, usize, foldhash::fast::FixedState> = HashMap::default();
+    let remaining = count_remaining_elements(history);
+    let mut expanded = Vec::with_capacity(history.operations.len());
     for operation in &history.operations {
-        let count = inside.entry(operation.key).or_default();
+        // A drain stays in the history even if it can have taken nothing.
+        let copies =
+            if is_unanswered_drain(operation) { remaining[&operation.key].max(1) } else { 1 };
+        expanded.extend(std::iter::repeat_n(operation, copies).cloned());
+    }
+    history.operations = expanded;
+}
+
+/// For the key of every operation, how many elements were enqueued and not dequeued.
+fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState> {
+    let mut remaining: HashMap<Key, usize, FixedState> = HashMap::default();
+    for operation in &history.operations {
+        let count = remaining.entry(operation.key).or_default();
         match (&operation.call, &operation.outcome) {
             (Call::Enqueue(_), Outcome::Ok(_)) => *count += 1,
             (Call::Dequeue, Outcome::Ok(Reply::Value(value))) if *value != Value::NIL => {
@@ -28,13 +51,5 @@ pub(super) fn spread(history: &mut History, lines: &[u32]) {
             _ => {}
         }
     }
-    let spread = history.operations.iter().flat_map(|operation| {
-        let count = if open(operation) {
-            inside.get(&operation.key).copied().unwrap_or(1).max(1)
-        } else {
-            1
-        };
-        std::iter::repeat_n(operation, count).cloned()
-    });
-    history.operations = spread.collect();
+    remaining
 }

@@ -1,54 +1,68 @@
 //! Decodes an input to UTF-8 text, from the encodings that editors, Windows and spreadsheets
 //! produce.
 //!
-//! A file may begin with a byte-order mark, be in UTF-16 (with or without one), or have the line
-//! ends of old Macs. Its first bytes show that; a plain file is passed through unchanged. A
-//! national code page cannot be detected, so such text is refused where it occurs, and the message
-//! contains the solution.
+//! A file may be in UTF-16, or have the line ends of old Macs. It may begin with a *byte-order
+//! mark*, an invisible character whose bytes show the encoding. The first bytes of a file reveal
+//! all of that. A national code page cannot be detected, so the parsers refuse such text where it
+//! occurs, with [`NOT_UTF8`].
 
 use std::io::{BufRead, Read};
+use std::ops::Range;
 
-/// What a text that is not UTF-8 is answered with.
-pub(super) const NOT_UTF8: &str = "text in UTF-8 (this looks like a Windows code page: save the file as UTF-8, or run it through iconv)";
+/// What an error says it expected, if a text is not valid UTF-8.
+pub(super) const NOT_UTF8: &str = "text in UTF-8 (this looks like a Windows code page: save the \
+    file as UTF-8, or run it through iconv)";
 
-/// How a text is written down.
+/// The byte-order mark in UTF-8.
+pub(super) const UTF8_BOM: &[u8] = b"\xef\xbb\xbf";
+
+/// The UTF-16 units that are the first half of a character.
+const HIGH_SURROGATES: Range<u16> = 0xd800..0xdc00;
+
+/// How many bytes are decoded at a time. Larger chunks need fewer reads and more memory.
+const CHUNK_BYTES: usize = 1 << 16;
+
+/// The encoding of an input. `mark` is the length of its byte-order mark in bytes, or 0 for none.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Encoding {
-    /// As it should be; with so many bytes of a mark before it.
-    Utf8 { mark: usize },
-    /// Two bytes a unit, low one first.
-    Utf16Little { mark: usize },
-    /// Two bytes a unit, high one first.
-    Utf16Big { mark: usize },
+    Utf8 {
+        mark: usize,
+    },
+    Utf16Little {
+        mark: usize,
+    },
+    Utf16Big {
+        mark: usize,
+    },
     /// UTF-8 whose lines end with a carriage return alone.
-    OldMac { mark: usize },
+    OldMac {
+        mark: usize,
+    },
 }
 
 impl Encoding {
-    /// Told by the first bytes of an input.
+    /// Detects the encoding from the first bytes of an input.
     pub(super) fn of(head: &[u8]) -> Encoding {
         match head {
             [0xff, 0xfe, ..] => return Encoding::Utf16Little { mark: 2 },
             [0xfe, 0xff, ..] => return Encoding::Utf16Big { mark: 2 },
-            // A history begins with a letter, digit or bracket, which has a zero byte next to it in
-            // UTF-16.
-            [first, 0, second, 0, ..] if *first != 0 && *second != 0 => {
-                return Encoding::Utf16Little { mark: 0 };
-            }
-            [0, first, 0, second, ..] if *first != 0 && *second != 0 => {
-                return Encoding::Utf16Big { mark: 0 };
-            }
+            // A history begins with ASCII characters, and in UTF-16 each of those has a zero byte.
+            [1..=0xff, 0, 1..=0xff, 0, ..] => return Encoding::Utf16Little { mark: 0 },
+            [0, 1..=0xff, 0, 1..=0xff, ..] => return Encoding::Utf16Big { mark: 0 },
             _ => {}
         }
-        let mark = if head.starts_with(b"\xef\xbb\xbf") { 3 } else { 0 };
-        let returns = head.iter().position(|byte| *byte == b'\r');
-        // Elsewhere a return comes with a line feed.
-        let alone = returns.is_some_and(|at| at + 1 < head.len() && !head.contains(&b'\n'));
-        if alone { Encoding::OldMac { mark } } else { Encoding::Utf8 { mark } }
+        let mark = if head.starts_with(UTF8_BOM) { UTF8_BOM.len() } else { 0 };
+        // A carriage return at the very end does not count: the head may have cut `\r\n` in two.
+        let first_return = head.iter().position(|byte| *byte == b'\r');
+        let has_return = first_return.is_some_and(|at| at + 1 < head.len());
+        if has_return && !head.contains(&b'\n') {
+            return Encoding::OldMac { mark };
+        }
+        Encoding::Utf8 { mark }
     }
 
-    /// How many bytes the mark has.
-    pub(super) fn mark(self) -> usize {
+    /// The length of the byte-order mark.
+    pub(super) fn mark_bytes(self) -> usize {
         match self {
             Encoding::Utf8 { mark }
             | Encoding::OldMac { mark }
@@ -58,62 +72,74 @@ impl Encoding {
     }
 }
 
-/// The text of an input in UTF-8 with lines that end with a line feed.
+/// A reader that yields an input as UTF-8, with lines that end with a line feed.
 pub(super) struct Decoded<R> {
     input: R,
     encoding: Encoding,
-    ready: Vec<u8>,
-    at: usize,
-    /// A first half of a character or unit, until the other half has been read.
-    rest: Vec<u8>,
+    /// The decoded text of the current chunk.
+    decoded: Vec<u8>,
+    /// How many bytes of `decoded` the caller has consumed.
+    consumed: usize,
+    /// The first bytes of a UTF-16 character whose other bytes are in the next chunk.
+    partial: Vec<u8>,
 }
 
-const CHUNK_BYTES: usize = 1 << 16;
-
 impl<R: BufRead> Decoded<R> {
-    /// Over an input whose mark has not been read yet.
+    /// The caller must have skipped the input's byte-order mark.
     pub(super) fn new(input: R, encoding: Encoding) -> Decoded<R> {
-        Decoded { input, encoding, ready: Vec::new(), at: 0, rest: Vec::new() }
+        Decoded { input, encoding, decoded: Vec::new(), consumed: 0, partial: Vec::new() }
     }
 
+    /// Decodes the next chunk. `decoded` is empty afterwards only at the end of the input.
     fn refill(&mut self) -> std::io::Result<()> {
-        self.ready.clear();
-        self.at = 0;
-        while self.ready.is_empty() {
-            let mut raw = std::mem::take(&mut self.rest);
-            let before = raw.len();
-            self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut raw)?;
-            let end = raw.len() == before;
-            if end && raw.is_empty() {
+        self.decoded.clear();
+        self.consumed = 0;
+        while self.decoded.is_empty() {
+            let mut chunk = std::mem::take(&mut self.partial);
+            let count = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
+            if count == 0 {
+                // Half a unit at the end is dropped, and half a character becomes U+FFFD.
+                self.decoded = self.decode(chunk);
                 return Ok(());
             }
-            match self.encoding {
-                Encoding::Utf8 { .. } => self.ready = raw,
-                Encoding::OldMac { .. } => {
-                    raw.iter_mut().filter(|byte| **byte == b'\r').for_each(|byte| *byte = b'\n');
-                    self.ready = raw;
-                }
-                Encoding::Utf16Little { .. } => self.wide(&raw, u16::from_le_bytes, end),
-                Encoding::Utf16Big { .. } => self.wide(&raw, u16::from_be_bytes, end),
-            }
+            let complete = chunk.len() - self.partial_bytes(&chunk);
+            self.partial = chunk.split_off(complete);
+            self.decoded = self.decode(chunk);
         }
         Ok(())
     }
 
-    fn wide(&mut self, raw: &[u8], unit: fn([u8; 2]) -> u16, end: bool) {
-        let mut units: Vec<u16> =
-            raw.chunks_exact(2).map(|pair| unit([pair[0], pair[1]])).collect();
-        let mut whole = units.len() * 2;
-        if !end && units.last().is_some_and(|unit| (0xd800..0xdc00).contains(unit)) {
-            units.pop();
-            whole -= 2;
-        }
-        if !end {
-            self.rest = raw[whole..].to_vec();
-        }
-        let text = char::decode_utf16(units).map(|one| one.unwrap_or(char::REPLACEMENT_CHARACTER));
-        self.ready = text.collect::<String>().into_bytes();
+    /// How many bytes at the end of a chunk cannot be decoded without the next chunk.
+    fn partial_bytes(&self, chunk: &[u8]) -> usize {
+        let (units, odd_byte) = chunk.as_chunks::<2>();
+        let last_unit = match self.encoding {
+            Encoding::Utf8 { .. } | Encoding::OldMac { .. } => return 0,
+            Encoding::Utf16Little { .. } => units.last().copied().map(u16::from_le_bytes),
+            Encoding::Utf16Big { .. } => units.last().copied().map(u16::from_be_bytes),
+        };
+        let ends_in_character = last_unit.is_some_and(|unit| HIGH_SURROGATES.contains(&unit));
+        if ends_in_character { 2 + odd_byte.len() } else { odd_byte.len() }
     }
+
+    fn decode(&self, mut chunk: Vec<u8>) -> Vec<u8> {
+        match self.encoding {
+            Encoding::Utf8 { .. } => chunk,
+            Encoding::OldMac { .. } => {
+                for byte in chunk.iter_mut().filter(|byte| **byte == b'\r') {
+                    *byte = b'\n';
+                }
+                chunk
+            }
+            Encoding::Utf16Little { .. } => decode_utf16(&chunk, u16::from_le_bytes),
+            Encoding::Utf16Big { .. } => decode_utf16(&chunk, u16::from_be_bytes),
+        }
+    }
+}
+
+fn decode_utf16(chunk: &[u8], to_unit: fn([u8; 2]) -> u16) -> Vec<u8> {
+    let (pairs, _odd_byte) = chunk.as_chunks::<2>();
+    let units: Vec<u16> = pairs.iter().copied().map(to_unit).collect();
+    String::from_utf16_lossy(&units).into_bytes()
 }
 
 impl<R: BufRead> Read for Decoded<R> {
@@ -128,14 +154,14 @@ impl<R: BufRead> Read for Decoded<R> {
 
 impl<R: BufRead> BufRead for Decoded<R> {
     fn fill_buf(&mut self) -> std::io::Result<&[u8]> {
-        if self.at >= self.ready.len() {
+        if self.consumed >= self.decoded.len() {
             self.refill()?;
         }
-        Ok(&self.ready[self.at..])
+        Ok(&self.decoded[self.consumed..])
     }
 
     fn consume(&mut self, count: usize) {
-        self.at += count;
+        self.consumed += count;
     }
 }
 
@@ -146,7 +172,9 @@ mod tests {
     fn decoded(bytes: &[u8]) -> String {
         let encoding = Encoding::of(bytes);
         let mut text = String::new();
-        Decoded::new(&bytes[encoding.mark()..], encoding).read_to_string(&mut text).expect("text");
+        Decoded::new(&bytes[encoding.mark_bytes()..], encoding)
+            .read_to_string(&mut text)
+            .expect("text");
         text
     }
 

@@ -1,19 +1,35 @@
-//! Why an input cannot be read, and where.
+//! The error for an input that cannot be read as a history.
+//!
+//! Every error has the same form, so that a user can find and fix the mistake in a large file:
+//! `line 7, column 12: expected a process number`.
 
-/// A place in a text, from 1.
+use super::options::OPERATIONS_MAX;
+
+/// A position in the text of an input.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Place {
-    /// Line.
+    /// The line, counted from 1.
     pub line: u32,
-    /// Column, in bytes. In textbook notation, which people type, it is in characters.
+    /// The column, counted from 1, in bytes. In textbook notation, which people type, it is in
+    /// characters.
     pub column: u32,
 }
 
 impl Place {
-    /// Where every text begins.
     pub(super) const START: Place = Place { line: 1, column: 1 };
 
-    pub(super) fn pass(&mut self, byte: u8) {
+    /// The first column of a line.
+    pub(super) fn start_of(line: u32) -> Place {
+        Place { line, column: 1 }
+    }
+
+    /// The place that is `offset` bytes after the start of a line.
+    pub(super) fn in_line(line: u32, offset: usize) -> Place {
+        Place { line, column: offset as u32 + 1 }
+    }
+
+    /// Moves past one byte of the text. The numbers saturate, since an input may have any length.
+    pub(super) fn advance(&mut self, byte: u8) {
         if byte == b'\n' {
             self.line = self.line.saturating_add(1);
             self.column = 1;
@@ -22,31 +38,34 @@ impl Place {
         }
     }
 
-    /// The place `offset` bytes into a text that begins here.
-    pub(super) fn after(mut self, text: &str, offset: u32) -> Place {
-        text.as_bytes().iter().take(offset as usize).for_each(|byte| self.pass(*byte));
+    /// The place after a text that begins here.
+    pub(super) fn after(mut self, text: &[u8]) -> Place {
+        for &byte in text {
+            self.advance(byte);
+        }
         self
     }
 }
 
 /// Why an input could not be read.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("line {}, column {}: expected {expected}{}", place.line, place.column, shown_begin(begun))]
+#[error("line {}, column {}: expected {expected}{}", place.line, place.column, begun_note(begun))]
 pub struct ImportError {
-    /// The format it was read as.
+    /// The name of the format that the input was read as, or `unknown` if none was detected.
     pub format: &'static str,
-    /// Where.
+    /// Where the mistake was found.
     pub place: Place,
-    /// What would have been right.
+    /// What should have been there, as a phrase that follows the word "expected".
     pub expected: String,
-    /// Where the form began that is not closed, if that is the trouble.
+    /// If the input ends inside a value, where that value begins.
     pub begun: Option<Place>,
 }
 
-fn shown_begin(begun: &Option<Place>) -> String {
-    begun
-        .map(|at| format!(" (begun at line {}, column {})", at.line, at.column))
-        .unwrap_or_default()
+fn begun_note(begun: &Option<Place>) -> String {
+    match begun {
+        Some(place) => format!(" (begun at line {}, column {})", place.line, place.column),
+        None => String::new(),
+    }
 }
 
 impl ImportError {
@@ -58,17 +77,20 @@ impl ImportError {
         ImportError { format, place, expected: expected.into(), begun: None }
     }
 
-    pub(super) fn read(format: &'static str, place: Place, error: &std::io::Error) -> ImportError {
+    pub(super) fn unreadable(
+        format: &'static str,
+        place: Place,
+        error: &std::io::Error,
+    ) -> ImportError {
         ImportError::new(format, place, format!("readable input ({error})"))
     }
 
-    pub(super) fn begun(mut self, place: Place) -> ImportError {
-        self.begun = Some(place);
-        self
+    pub(super) fn too_many_operations(format: &'static str, place: Place) -> ImportError {
+        ImportError::new(format, place, format!("at most {OPERATIONS_MAX} operations"))
     }
 }
 
-/// An error quotes this many characters of the text that was not understood.
+/// An error quotes this many characters: enough to find the text, and few enough for one line.
 const QUOTED_CHARACTERS: usize = 40;
 
 /// The end of an error: a line of its own that quotes the beginning of the text that was not
@@ -87,5 +109,6 @@ pub(super) fn found(unread: &str) -> String {
     format!(",\nbut found \"{quoted}{more}\"")
 }
 
-/// What an operation expected to find, for an [`ImportError`].
+/// The error of a function that does not know its place in the input: a phrase that follows the
+/// word "expected". The caller makes an [`ImportError`] of it.
 pub(super) type Expected = String;

@@ -1,190 +1,118 @@
-//! Parses operations on etcd's store, and watch streams, in our JSON lines.
+//! Parses the requests, replies and watch streams of etcd's store in our JSON lines.
 //!
-//! `{"process":1,"start":5,"end":9,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}`.
-//! Requests are named after etcd's: `range`, `put`, `delete`, `txn`, `lease_grant`, `lease_revoke`,
-//! `keep_alive`, `compact`, `other`. Fields that a reply lacks are not checked.
-//! `docs/reference/history-format.md` lists every field.
+//! ```text
+//! {"process":1,"start":5,"end":9,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}
+//! {"watch":{"key":"a"},"responses":[{"events":[{"type":"put","key":"a","revision":2}]}]}
+//! ```
+//!
+//! [`super::lines`] reads the process and the times, and calls this file for the rest. The names
+//! follow etcd's API; `docs/reference/history-format.md` lists every field. A number that a request
+//! omits is 0, as in etcd. A number that is missing from the body of a reply becomes
+//! [`UNRECORDED`], and is not checked.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
-use super::times::Times;
+use super::times::TimeScale;
 use crate::builder::Builder;
 use crate::etcd::*;
 use crate::history::{Datum, Key, Value};
 
-fn key(builder: &mut Builder, map: &Form<'_>) -> Result<Key, Malformed> {
-    let key = map.get_some("key").ok_or_else(|| map.expected("a \"key\""))?;
-    Ok(builder.key(Datum::text(datum(key).to_string())))
-}
+const EXPECTED_REQUEST: &str = "a request: {\"range\"|\"put\"|\"delete\"|\"txn\"|\"lease_grant\"|\
+    \"lease_revoke\"|\"keep_alive\"|\"compact\"|\"other\": {..}}";
 
-fn value(builder: &mut Builder, map: &Form<'_>) -> Value {
-    let value = map.get("value").map_or(Datum::Nil, datum);
-    builder.value(value)
-}
+const EXPECTED_IN_TXN: &str = "{\"range\"|\"put\"|\"delete\": {..}}";
 
-fn number(map: &Form<'_>, name: &str, default: i64) -> Result<i64, Malformed> {
-    match map.get_some(name) {
-        None => Ok(default),
-        Some(form) => {
-            form.whole().ok_or_else(|| form.expected(format!("a whole number as \"{name}\"")))
-        }
-    }
-}
-
-fn flag(map: &Form<'_>, name: &str) -> Result<Option<bool>, Malformed> {
-    match map.get_some(name) {
-        None => Ok(None),
-        Some(form) => form
-            .bool()
-            .map(Some)
-            .ok_or_else(|| form.expected(format!("true or false as \"{name}\""))),
-    }
-}
-
-fn end(builder: &mut Builder, map: &Form<'_>) -> RangeEnd {
-    match map.get_some("end").map(datum) {
-        None => RangeEnd::Single,
-        Some(end) => match end.to_string() {
-            end if end == "\0" => RangeEnd::Open,
-            end if end.is_empty() => RangeEnd::Single,
-            end => RangeEnd::Until(builder.key(Datum::text(end))),
-        },
-    }
-}
-
-fn range(builder: &mut Builder, map: &Form<'_>) -> Result<Range, Malformed> {
-    fields::check(&fields::RANGE, map)?;
-    Ok(Range {
-        key: key(builder, map)?,
-        end: end(builder, map),
-        revision: number(map, "revision", 0)?,
-        limit: number(map, "limit", 0)?,
-        serializable: flag(map, "serializable")?.unwrap_or(false),
-    })
-}
-
-fn put(builder: &mut Builder, map: &Form<'_>) -> Result<Put, Malformed> {
-    fields::check(&fields::PUT, map)?;
-    Ok(Put { key: key(builder, map)?, value: value(builder, map), lease: number(map, "lease", 0)? })
-}
-
-fn delete(builder: &mut Builder, map: &Form<'_>) -> Result<DeleteRange, Malformed> {
-    Ok(DeleteRange { key: key(builder, map)?, end: end(builder, map) })
-}
-
-/// The one entry of an object like `{"put": {..}}`.
-fn only<'f, 'a>(
-    form: &'f Form<'a>,
-    what: &'static str,
-) -> Result<(&'f str, &'f Form<'a>), Malformed> {
-    match form.map() {
-        Some([(name, inner)]) => Ok((name.name().unwrap_or_default(), inner)),
-        _ => Err(form.expected(what)),
-    }
-}
-
-const REQUESTS: &str = "a request: {\"range\"|\"put\"|\"delete\"|\"txn\"|\"lease_grant\"|\"lease_revoke\"|\"keep_alive\"|\"compact\"|\"other\": {..}}";
-
-/// A request.
+/// Parses the `request` of an operation.
 pub(super) fn request(builder: &mut Builder, form: &Form<'_>) -> Result<Request, Malformed> {
-    let (name, inner) = only(form, REQUESTS)?;
+    let (name, body) = single_entry(form, EXPECTED_REQUEST)?;
     Ok(match name {
-        "range" => Request::Range(range(builder, inner)?),
-        "put" => Request::Put(put(builder, inner)?),
-        "delete" => Request::Delete(delete(builder, inner)?),
+        "range" => Request::Range(range(builder, body)?),
+        "put" => Request::Put(put(builder, body)?),
+        "delete" => Request::Delete(delete(builder, body)?),
         "txn" => Request::Txn(Txn {
-            compares: list(inner, "compare")?
-                .iter()
-                .map(|form| compare(builder, form))
-                .collect::<Result<_, _>>()?,
-            then: list(inner, "then")?
-                .iter()
-                .map(|form| txn_op(builder, form))
-                .collect::<Result<_, _>>()?,
-            otherwise: list(inner, "else")?
-                .iter()
-                .map(|form| txn_op(builder, form))
-                .collect::<Result<_, _>>()?,
+            compares: array(builder, body, "compare", compare)?,
+            then: array(builder, body, "then", txn_op)?,
+            otherwise: array(builder, body, "else", txn_op)?,
         }),
         "lease_grant" => {
-            Request::LeaseGrant { id: number(inner, "id", 0)?, ttl: number(inner, "ttl", 0)? }
+            Request::LeaseGrant { id: number(body, "id", 0)?, ttl: number(body, "ttl", 0)? }
         }
-        "lease_revoke" => Request::LeaseRevoke { id: number(inner, "id", 0)? },
-        "keep_alive" => Request::LeaseKeepAlive { id: number(inner, "id", 0)? },
-        "compact" => Request::Compact { revision: number(inner, "revision", 0)? },
+        "lease_revoke" => Request::LeaseRevoke { id: number(body, "id", 0)? },
+        "keep_alive" => Request::LeaseKeepAlive { id: number(body, "id", 0)? },
+        "compact" => Request::Compact { revision: number(body, "revision", 0)? },
         "other" => Request::Other,
-        _ => return Err(form.expected(REQUESTS)),
+        _ => return Err(form.expected(EXPECTED_REQUEST)),
     })
 }
 
-fn list<'f, 'a>(map: &'f Form<'a>, name: &str) -> Result<&'f [Form<'a>], Malformed> {
-    match map.get_some(name) {
-        None => Ok(&[]),
-        Some(form) => form.seq().ok_or_else(|| form.expected(format!("an array as \"{name}\""))),
-    }
+fn range(builder: &mut Builder, object: &Form<'_>) -> Result<Range, Malformed> {
+    fields::check(&fields::RANGE, object)?;
+    Ok(Range {
+        key: key(builder, object)?,
+        end: range_end(builder, object),
+        revision: number(object, "revision", 0)?,
+        limit: number(object, "limit", 0)?,
+        serializable: is_set(object, "serializable")?,
+    })
 }
 
+fn put(builder: &mut Builder, object: &Form<'_>) -> Result<Put, Malformed> {
+    fields::check(&fields::PUT, object)?;
+    Ok(Put {
+        key: key(builder, object)?,
+        value: value(builder, object),
+        lease: number(object, "lease", 0)?,
+    })
+}
+
+fn delete(builder: &mut Builder, object: &Form<'_>) -> Result<DeleteRange, Malformed> {
+    Ok(DeleteRange { key: key(builder, object)?, end: range_end(builder, object) })
+}
+
+/// One operation in the `then` or the `else` of a transaction.
 fn txn_op(builder: &mut Builder, form: &Form<'_>) -> Result<TxnOp, Malformed> {
-    let what = "{\"range\"|\"put\"|\"delete\": {..}}";
-    let (name, inner) = only(form, what)?;
+    let (name, body) = single_entry(form, EXPECTED_IN_TXN)?;
     Ok(match name {
-        "range" => TxnOp::Range(range(builder, inner)?),
-        "put" => TxnOp::Put(put(builder, inner)?),
-        "delete" => TxnOp::Delete(delete(builder, inner)?),
-        _ => return Err(form.expected(what)),
+        "range" => TxnOp::Range(range(builder, body)?),
+        "put" => TxnOp::Put(put(builder, body)?),
+        "delete" => TxnOp::Delete(delete(builder, body)?),
+        _ => return Err(form.expected(EXPECTED_IN_TXN)),
     })
 }
 
-fn compare(builder: &mut Builder, form: &Form<'_>) -> Result<Compare, Malformed> {
-    fields::check(&fields::COMPARE, form)?;
-    let key = key(builder, form)?;
-    let to = form.get("to").ok_or_else(|| form.expected("\"to\": what is compared with"))?;
-    let whole = || to.whole().ok_or_else(|| to.expected("a whole number"));
-    let target = match form.get("target").and_then(Form::name) {
-        Some("version") => CompareTarget::Version(whole()?),
-        Some("create") => CompareTarget::Create(whole()?),
-        Some("mod") => CompareTarget::Mod(whole()?),
-        Some("lease") => CompareTarget::Lease(whole()?),
+/// One condition of a transaction, such as `{"key":"a","target":"mod","result":"=","to":0}`.
+fn compare(builder: &mut Builder, object: &Form<'_>) -> Result<Compare, Malformed> {
+    fields::check(&fields::COMPARE, object)?;
+    let key = key(builder, object)?;
+    let to = object.get("to").ok_or_else(|| object.expected("\"to\": what is compared with"))?;
+    let to_number = || to.whole_number().ok_or_else(|| to.expected("a whole number"));
+    let target = match object.get("target").and_then(Form::name) {
+        Some("version") => CompareTarget::Version(to_number()?),
+        Some("create") => CompareTarget::Create(to_number()?),
+        Some("mod") => CompareTarget::Mod(to_number()?),
+        Some("lease") => CompareTarget::Lease(to_number()?),
         Some("value") => CompareTarget::Value(builder.value(datum(to))),
-        _ => return Err(form.expected("\"target\": version, create, mod, value or lease")),
+        _ => return Err(object.expected("\"target\": version, create, mod, value or lease")),
     };
-    let result = match form.get("result").and_then(Form::name) {
+    let result = match object.get("result").and_then(Form::name) {
         None | Some("=") => CompareResult::Equal,
         Some("!=") => CompareResult::NotEqual,
         Some(">") => CompareResult::Greater,
         Some("<") => CompareResult::Less,
-        Some(_) => return Err(form.expected("\"result\": =, !=, > or <")),
+        Some(_) => return Err(object.expected("\"result\": =, !=, > or <")),
     };
     Ok(Compare { key, target, result })
 }
 
-fn pair(builder: &mut Builder, form: &Form<'_>) -> Result<KeyValue, Malformed> {
-    fields::check(&fields::PAIR, form)?;
-    Ok(KeyValue {
-        key: key(builder, form)?,
-        value: value(builder, form),
-        create: number(form, "create", UNRECORDED)?,
-        modified: number(form, "mod", UNRECORDED)?,
-        version: number(form, "version", UNRECORDED)?,
-        lease: number(form, "lease", UNRECORDED)?,
-    })
-}
-
-fn range_reply(builder: &mut Builder, form: &Form<'_>) -> Result<RangeReply, Malformed> {
-    let pairs =
-        list(form, "pairs")?.iter().map(|form| pair(builder, form)).collect::<Result<_, _>>()?;
-    Ok(RangeReply { pairs, count: number(form, "count", UNRECORDED)? })
-}
-
-/// A reply to `request`.
+/// Parses the `reply` of an operation. It does not name its own kind, so `request` must show that.
 pub(super) fn reply(
     builder: &mut Builder,
-    form: &Form<'_>,
+    object: &Form<'_>,
     request: &Request,
 ) -> Result<Reply, Malformed> {
-    fields::check(&fields::REPLY, form)?;
-    let revision = number(form, "revision", 0)?;
-    if let Some(error) = form.get_some("error") {
+    fields::check(&fields::REPLY, object)?;
+    let revision = number(object, "revision", 0)?;
+    if let Some(error) = object.get_some("error") {
         let body = match error.name() {
             Some("compacted") => ReplyBody::Compacted,
             Some("future") => ReplyBody::FutureRevision,
@@ -194,117 +122,177 @@ pub(super) fn reply(
         return Ok(Reply { revision, body });
     }
     let body = match request {
-        Request::Range(_) if form.get("pairs").is_some() || form.get("count").is_some() => {
-            ReplyBody::Range(range_reply(builder, form)?)
+        // Without both fields the result was not recorded, which must not count as an empty range.
+        Request::Range(_) if object.get("pairs").is_some() || object.get("count").is_some() => {
+            ReplyBody::Range(range_reply(builder, object)?)
         }
-        Request::Delete(_) => ReplyBody::Deleted(number(form, "deleted", UNRECORDED)?),
-        Request::Txn(_) => {
-            let replies = list(form, "replies")?.iter().map(|form| {
-                let what = "{\"range\"|\"put\"|\"delete\": {..}}";
-                let (name, inner) = only(form, what)?;
-                Ok(match name {
-                    "range" => TxnReply::Range(range_reply(builder, inner)?),
-                    "put" => TxnReply::Put,
-                    "delete" => TxnReply::Deleted(number(inner, "deleted", UNRECORDED)?),
-                    _ => return Err(form.expected(what)),
-                })
-            });
-            ReplyBody::Txn {
-                replies: replies.collect::<Result<_, _>>()?,
-                succeeded: flag(form, "succeeded")?,
-            }
-        }
+        Request::Delete(_) => ReplyBody::Deleted(number(object, "deleted", UNRECORDED)?),
+        Request::Txn(_) => ReplyBody::Txn {
+            replies: array(builder, object, "replies", txn_reply)?,
+            succeeded: flag(object, "succeeded")?,
+        },
         _ => ReplyBody::Nothing,
     };
     Ok(Reply { revision, body })
 }
 
-/// A recorded watch stream.
-pub(super) fn watch(
+/// The reply to one operation of a transaction.
+fn txn_reply(builder: &mut Builder, form: &Form<'_>) -> Result<TxnReply, Malformed> {
+    let (name, body) = single_entry(form, EXPECTED_IN_TXN)?;
+    Ok(match name {
+        "range" => TxnReply::Range(range_reply(builder, body)?),
+        "put" => TxnReply::Put,
+        "delete" => TxnReply::Deleted(number(body, "deleted", UNRECORDED)?),
+        _ => return Err(form.expected(EXPECTED_IN_TXN)),
+    })
+}
+
+fn range_reply(builder: &mut Builder, object: &Form<'_>) -> Result<RangeReply, Malformed> {
+    let pairs = array(builder, object, "pairs", key_value)?;
+    Ok(RangeReply { pairs, count: number(object, "count", UNRECORDED)? })
+}
+
+fn key_value(builder: &mut Builder, object: &Form<'_>) -> Result<KeyValue, Malformed> {
+    fields::check(&fields::PAIR, object)?;
+    let key = key(builder, object)?;
+    state_of_key(builder, key, object)
+}
+
+/// The value of `key` with its revisions, its version and its lease.
+fn state_of_key(builder: &mut Builder, key: Key, object: &Form<'_>) -> Result<KeyValue, Malformed> {
+    Ok(KeyValue {
+        key,
+        value: value(builder, object),
+        create: number(object, "create", UNRECORDED)?,
+        modified: number(object, "mod", UNRECORDED)?,
+        version: number(object, "version", UNRECORDED)?,
+        lease: number(object, "lease", UNRECORDED)?,
+    })
+}
+
+/// Parses a line with a watch request and all its responses, and adds it to the history.
+pub(super) fn add_watch(
     builder: &mut Builder,
-    times: Times,
-    form: &Form<'_>,
+    time_scale: TimeScale,
+    object: &Form<'_>,
     line: u32,
 ) -> Result<(), Malformed> {
-    let request = form.get("watch").ok_or_else(|| form.expected("\"watch\""))?;
-    let stream = WatchStream {
-        client: number(request, "client", 0)?,
-        key: key(builder, request)?,
-        end: end(builder, request),
-        revision: number(request, "revision", 0)?,
-        progress: if flag(request, "progress")?.unwrap_or(false) {
-            Progress::Wanted
-        } else {
-            Progress::NotWanted
-        },
-        previous: if flag(request, "previous")?.unwrap_or(false) {
-            Previous::Wanted
-        } else {
-            Previous::NotWanted
-        },
-        responses: list(form, "responses")?
-            .iter()
-            .map(|form| response(builder, times, form))
-            .collect::<Result<_, _>>()?,
-        line,
-    };
+    let request = object.get("watch").ok_or_else(|| object.expected("\"watch\""))?;
+    let client = number(request, "client", 0)?;
+    let key = key(builder, request)?;
+    let end = range_end(builder, request);
+    let revision = number(request, "revision", 0)?;
+    let progress =
+        if is_set(request, "progress")? { Progress::Wanted } else { Progress::NotWanted };
+    let previous =
+        if is_set(request, "previous")? { Previous::Wanted } else { Previous::NotWanted };
+    let responses = array(builder, object, "responses", |builder, response| {
+        watch_response(builder, time_scale, response)
+    })?;
+    let stream = WatchStream { client, key, end, revision, progress, previous, responses, line };
     builder.history_mut().watches.push(stream);
     Ok(())
 }
 
-fn response(
+fn watch_response(
     builder: &mut Builder,
-    times: Times,
-    form: &Form<'_>,
+    time_scale: TimeScale,
+    object: &Form<'_>,
 ) -> Result<WatchResponse, Malformed> {
-    let progress = flag(form, "progress")?.unwrap_or(false);
-    Ok(WatchResponse {
-        events: list(form, "events")?
-            .iter()
-            .map(|form| event(builder, form))
-            .collect::<Result<_, _>>()?,
-        revision: number(form, "revision", 0)?,
-        kind: if progress { ResponseKind::Progress } else { ResponseKind::Events },
-        time: form.get_some("time").map_or(Ok(0), |time| times.ticks(time, "time"))?,
-        error: form
-            .get_some("error")
-            .map(|error| datum(error).to_string().into())
-            .unwrap_or_default(),
-    })
+    let is_progress = is_set(object, "progress")?;
+    let kind = if is_progress { ResponseKind::Progress } else { ResponseKind::Events };
+    let events = array(builder, object, "events", watch_event)?;
+    let revision = number(object, "revision", 0)?;
+    let time = match object.get_some("time") {
+        Some(time) => time_scale.ticks(time, "time")?,
+        None => 0,
+    };
+    let error = object.get_some("error").map(|error| datum(error).to_string()).unwrap_or_default();
+    Ok(WatchResponse { events, revision, kind, time, error: error.into() })
 }
 
-fn event(builder: &mut Builder, form: &Form<'_>) -> Result<WatchEvent, Malformed> {
-    let key = key(builder, form)?;
-    let change = match form.get("type").and_then(Form::name) {
-        Some("put") => Change::Put(value(builder, form)),
+fn watch_event(builder: &mut Builder, object: &Form<'_>) -> Result<WatchEvent, Malformed> {
+    let key = key(builder, object)?;
+    let change = match object.get("type").and_then(Form::name) {
+        Some("put") => Change::Put(value(builder, object)),
         Some("delete") => Change::Delete,
-        _ => return Err(form.expected("\"type\": put or delete")),
+        _ => return Err(object.expected("\"type\": put or delete")),
     };
-    let previous = match form.get("previous") {
+    let previous = match object.get("previous") {
+        // The previous state was not recorded, and is not checked.
         None => None,
-        Some(form) if form.map().is_none() => Some(None),
-        Some(form) => {
-            let mut pair = pair_without_key(builder, form)?;
-            pair.key = key;
-            Some(Some(pair))
+        // `null` claims that the key did not exist.
+        Some(previous) if previous.map().is_none() => Some(None),
+        Some(previous) => Some(Some(state_of_key(builder, key, previous)?)),
+    };
+    let revision = number(object, "revision", 0)?;
+    Ok(WatchEvent { key, change, revision, created: flag(object, "created")?, previous })
+}
+
+/// The name and the value of an object with exactly one field, such as `{"put": {..}}`.
+fn single_entry<'f, 'a>(
+    object: &'f Form<'a>,
+    expected: &'static str,
+) -> Result<(&'f str, &'f Form<'a>), Malformed> {
+    match object.map() {
+        Some([(name, body)]) => Ok((name.name().unwrap_or_default(), body)),
+        _ => Err(object.expected(expected)),
+    }
+}
+
+/// The field `key`. Even a number becomes a text, because etcd orders its keys as bytes.
+fn key(builder: &mut Builder, object: &Form<'_>) -> Result<Key, Malformed> {
+    let key = object.get_some("key").ok_or_else(|| object.expected("a \"key\""))?;
+    Ok(builder.key(Datum::text(datum(key).to_string())))
+}
+
+/// The field `value`, or nil without one.
+fn value(builder: &mut Builder, object: &Form<'_>) -> Value {
+    builder.value(object.get("value").map_or(Datum::Nil, datum))
+}
+
+/// The field `end`. As in etcd, an empty end means just the key, and a zero byte means no end.
+fn range_end(builder: &mut Builder, object: &Form<'_>) -> RangeEnd {
+    let Some(end) = object.get_some("end") else { return RangeEnd::Single };
+    let end = datum(end).to_string();
+    match end.as_str() {
+        "" => RangeEnd::Single,
+        "\0" => RangeEnd::Open,
+        _ => RangeEnd::Until(builder.key(Datum::text(end))),
+    }
+}
+
+fn number(object: &Form<'_>, name: &str, default: i64) -> Result<i64, Malformed> {
+    let Some(field) = object.get_some(name) else { return Ok(default) };
+    field.whole_number().ok_or_else(|| field.expected(format!("a whole number as \"{name}\"")))
+}
+
+/// A boolean field, or `None` if it is missing.
+fn flag(object: &Form<'_>, name: &str) -> Result<Option<bool>, Malformed> {
+    let Some(field) = object.get_some(name) else { return Ok(None) };
+    match field.bool() {
+        Some(flag) => Ok(Some(flag)),
+        None => Err(field.expected(format!("true or false as \"{name}\""))),
+    }
+}
+
+/// A boolean field that is false if it is missing.
+fn is_set(object: &Form<'_>, name: &str) -> Result<bool, Malformed> {
+    Ok(flag(object, name)? == Some(true))
+}
+
+/// Parses each member of the array in a field. A missing field is an empty array.
+fn array<T, Members: FromIterator<T>>(
+    builder: &mut Builder,
+    object: &Form<'_>,
+    name: &str,
+    parse_member: impl Fn(&mut Builder, &Form<'_>) -> Result<T, Malformed>,
+) -> Result<Members, Malformed> {
+    let members = match object.get_some(name) {
+        None => &[],
+        Some(field) => {
+            field.seq().ok_or_else(|| field.expected(format!("an array as \"{name}\"")))?
         }
     };
-    Ok(WatchEvent {
-        key,
-        change,
-        revision: number(form, "revision", 0)?,
-        created: flag(form, "created")?,
-        previous,
-    })
-}
-
-fn pair_without_key(builder: &mut Builder, form: &Form<'_>) -> Result<KeyValue, Malformed> {
-    Ok(KeyValue {
-        key: Key(0),
-        value: value(builder, form),
-        create: number(form, "create", UNRECORDED)?,
-        modified: number(form, "mod", UNRECORDED)?,
-        version: number(form, "version", UNRECORDED)?,
-        lease: number(form, "lease", UNRECORDED)?,
-    })
+    members.iter().map(|member| parse_member(builder, member)).collect()
 }

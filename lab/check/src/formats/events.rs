@@ -1,28 +1,32 @@
-//! Parses invocation and completion events: Jepsen's, Knossos' and Elle's EDN, and the same in
-//! JSON.
+//! Parses histories of events: the EDN of Jepsen, Knossos and Elle, and the same maps in JSON.
 //!
-//! `{:process 0, :type :invoke, :f :read, :value nil}` ...
-//! `{:process 0, :type :ok, :f :read, :value 3}`. The order of the events is the truth about time;
-//! `:time` is used where it agrees. `:fail` did not happen, `:info` may have. Events of processes
-//! that are not clients (`:nemesis`) are skipped. Without `:process` one operation is answered
-//! before the next is called. A history of `:ok` events alone, such as the POPL'17 examples, has no
-//! invocations and so no real time: only the order inside each process is kept. The meaning of the
-//! values is decided once all events are known ([`super::reading`]).
+//! An operation is two *events* of one process, its invocation and its completion:
+//!
+//! ```text
+//! {:process 0, :type :invoke, :f :read, :value nil}
+//! {:process 0, :type :ok, :f :read, :value 3}
+//! ```
+//!
+//! A completion of type `:fail` means that the operation did not happen, and `:info` that it may
+//! have. The order of the events defines real time; `:time` is used only where it agrees.
+//!
+//! This file parses single events. [`super::script`] collects them, and builds the history once the
+//! last one is known.
 
 use std::io::BufRead;
 
-use super::accesses;
 use super::error::{ImportError, Place};
-use super::fields::{EVENT, Fields};
+use super::fields::{self, FieldChecker};
 use super::form::{Form, Malformed, Notation, datum};
 use super::function::{Function, Mapping};
-use super::options::{Format, OPERATIONS_MAX, ReadPlan};
+use super::options::{Format, ReadPlan};
 use super::pipeline::for_each_form;
 use super::raw::RawValue;
-use super::script::{Event, Kind, Refusal, Script};
-use super::times::Times;
+use super::replay::{Event, EventType, Refusal};
+use super::script::Script;
+use super::times::TimeScale;
 use crate::builder::Builder;
-use crate::history::*;
+use crate::history::{ModelKind, Time};
 use crate::recording::Recording;
 
 /// Reads a whole input as one history.
@@ -30,74 +34,55 @@ pub(super) fn read(
     input: impl BufRead,
     notation: Notation,
     name: &str,
-    how: &ReadPlan<'_>,
+    plan: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
     let format = match notation {
         Notation::Edn => Format::Edn.name(),
         Notation::Json => Format::Events.name(),
     };
-    let mut events = Events::new(Builder::new(name, format, ModelKind::Register), how.mapping);
+    let mut parser = EventParser {
+        script: Script::new(Builder::new(name, format, ModelKind::Register)),
+        field_checker: FieldChecker::new(&fields::EVENT),
+        mapping: plan.mapping,
+        time_scale: TimeScale::default(),
+    };
     for_each_form(input, notation, format, |piece, form| {
-        events
-            .event(form, piece.text, piece.place.line)
-            .map_err(|malformed| piece.error(format, malformed))?;
-        if events.script.len() > 2 * OPERATIONS_MAX {
-            let expected = format!("at most {OPERATIONS_MAX} operations");
-            return Err(ImportError::new(format, piece.place, expected));
+        let added = parser.add_event(form, piece.text, piece.place.line);
+        added.map_err(|malformed| piece.error(format, malformed))?;
+        if parser.script.is_too_long() {
+            return Err(ImportError::too_many_operations(format, piece.place));
         }
         Ok(())
     })?;
-    if events.script.len() == 0 {
-        let place = Place::START;
-        return Err(ImportError::new(format, place, "operations, but there are none"));
+    if parser.script.is_empty() {
+        return Err(ImportError::new(format, Place::START, "operations, but there are none"));
     }
-    events.script.finish(how)
+    parser.script.finish(plan)
 }
 
-/// Takes events one by one.
-struct Events<'a> {
+struct EventParser<'a> {
     script: Script,
-    fields: Fields,
+    field_checker: FieldChecker,
     mapping: &'a Mapping,
-    times: Times,
+    time_scale: TimeScale,
 }
 
-impl<'a> Events<'a> {
-    fn new(builder: Builder, mapping: &'a Mapping) -> Events<'a> {
-        Events {
-            script: Script::new(builder),
-            fields: Fields::new(&EVENT),
-            mapping,
-            times: Times::default(),
-        }
-    }
-
-    /// One event, a form of `text`.
-    fn event(&mut self, map: &Form<'_>, text: &str, line: u32) -> Result<(), Malformed> {
+impl EventParser<'_> {
+    /// Parses one event and adds it to the script. `text` is the text that `map` was parsed from.
+    fn add_event(&mut self, map: &Form<'_>, text: &str, line: u32) -> Result<(), Malformed> {
         if map.map().is_none() {
             return Err(map.expected("an operation as a map"));
         }
-        self.fields.check(map)?;
+        self.field_checker.check(map)?;
         let process = map.get("process");
-        if let Some(process) = process
-            && process.int().is_none()
-            && process.name().is_none_or(|name| name == "nemesis")
-        {
+        if process.is_some_and(|process| !is_client(process)) {
             return Ok(());
         }
-        let kind = map.get("type").ok_or_else(|| map.expected("an operation with a type"))?;
-        let kind = kind
-            .name()
-            .and_then(Kind::by_name)
-            .ok_or_else(|| kind.expected("invoke, ok, fail or info as the type"))?;
+        let event_type = parse_type(map)?;
         let function = match map.get_some("f") {
+            Some(f) => self.mapping.function_in(f)?,
+            // Histories for Elle may leave it out, because they have only transactions.
             None => Function::Txn,
-            Some(f) => {
-                let name = f
-                    .name()
-                    .ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
-                self.mapping.function(name).map_err(|expected| f.expected(expected))?
-            }
         };
         if function == Function::Ignore {
             return Ok(());
@@ -106,41 +91,65 @@ impl<'a> Events<'a> {
         if value.is_none() && map.get_some("f").is_none() {
             return Err(map.expected("an operation with f or value"));
         }
-        let raw = match value {
-            // What became of the others says the type alone; their values may be anything, also an
-            // error.
-            _ if matches!(kind, Kind::Fail | Kind::Info) && self.script.has_calls() => {
-                RawValue::Nothing
+        // The value of a `:fail` or an `:info` may be anything, such as an error message. It is not
+        // needed if the invocation has the argument.
+        let is_unsuccessful = matches!(event_type, EventType::Fail | EventType::Info);
+        let is_value_unneeded = is_unsuccessful && self.script.has_invocations();
+        let value = match value {
+            Some(value) if !is_value_unneeded => {
+                self.script.parse_value(self.mapping, function, value, text)?
             }
-            None => RawValue::Nothing,
-            Some(value) => accesses::value_of(
-                &mut self.script.builder,
-                &mut self.script.survey,
-                self.mapping,
-                function,
-                value,
-                text,
-            )?,
+            _ => RawValue::Nothing,
         };
+
         let builder = &mut self.script.builder;
         let key = map.get_some("key").map(|key| builder.key(datum(key)));
         let process = process.map(|process| builder.process(datum(process)));
-        let id = map.get("index").and_then(Form::whole).and_then(|index| u64::try_from(index).ok());
-        let time = map.get("time");
-        if let Some(factor) = time.and_then(|time| self.times.rescale(time)) {
-            self.script.scale_times(factor);
-        }
-        // The order of the events is enough, so a time in another notation is not an error.
-        let time = time.and_then(|time| self.times.ticks(time, "time").ok());
-        let is_final = kind == Kind::Invoke
+        let is_final_read = event_type == EventType::Invoke
             && function == Function::Read
             && map.get("final?").and_then(Form::bool) == Some(true);
-        let refusal = match (kind == Kind::Fail).then(|| map.get("refusal")?.name()).flatten() {
-            Some("mismatch") => Some(Refusal::Mismatch),
-            Some("absent") => Some(Refusal::Absent),
-            _ => None,
+        let event = Event {
+            process,
+            event_type,
+            function,
+            key,
+            value,
+            time: self.parse_time(map),
+            id: map.get("index").and_then(Form::unsigned_number),
+            line,
+            is_final_read,
+            refusal: if event_type == EventType::Fail { parse_refusal(map) } else { None },
         };
-        let event = Event { process, kind, function, key, raw, time, id, line, is_final, refusal };
         self.script.push(event).map_err(|expected| map.expected(expected))
+    }
+
+    /// The event's time in ticks. The order of the events is enough for a check, so a time in an
+    /// unknown notation counts as missing, and is not an error.
+    fn parse_time(&mut self, map: &Form<'_>) -> Option<Time> {
+        let time = map.get("time")?;
+        if let Some(factor) = self.time_scale.adapt_to(time) {
+            self.script.scale_times(factor);
+        }
+        self.time_scale.ticks(time, "time").ok()
+    }
+}
+
+/// Whether a process is a client of the store. Jepsen also records the actions of its *nemesis*,
+/// the process that injects faults.
+fn is_client(process: &Form<'_>) -> bool {
+    process.int().is_some() || process.name().is_some_and(|name| name != "nemesis")
+}
+
+fn parse_type(map: &Form<'_>) -> Result<EventType, Malformed> {
+    let form = map.get("type").ok_or_else(|| map.expected("an operation with a type"))?;
+    let event_type = form.name().and_then(EventType::by_name);
+    event_type.ok_or_else(|| form.expected("invoke, ok, fail or info as the type"))
+}
+
+fn parse_refusal(map: &Form<'_>) -> Option<Refusal> {
+    match map.get("refusal")?.name()? {
+        "mismatch" => Some(Refusal::Mismatch),
+        "absent" => Some(Refusal::Absent),
+        _ => None,
     }
 }

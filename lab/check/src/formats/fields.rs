@@ -7,14 +7,15 @@
 
 use super::form::{Form, Malformed};
 
-/// The fields of a kind of object, and common other names for them.
-pub(super) struct Known {
+/// The field names of one kind of object.
+pub(super) struct Schema {
     names: &'static [&'static str],
-    /// `(common name, correct name)`.
-    meant: &'static [(&'static str, &'static str)],
+    /// Pairs of a name that people use by mistake, and the correct name.
+    synonyms: &'static [(&'static str, &'static str)],
 }
 
-const MEANT: &[(&str, &str)] = &[
+/// Mistakes that are no typing errors, and so are not found by their edit distance.
+const SYNONYMS: &[(&str, &str)] = &[
     ("stop", "end"),
     ("finish", "end"),
     ("finished", "end"),
@@ -48,147 +49,169 @@ const MEANT: &[(&str, &str)] = &[
 /// Fields that many histories have and that are not needed, though some resemble ours.
 const HARMLESS: &[&str] = &["time", "index", "error", "node", "line", "link", "position", "final?"];
 
-/// An operation of our own lines.
-pub(super) const OPERATION: Known = Known {
+/// An operation in our own format.
+pub(super) const OPERATION: Schema = Schema {
     names: &[
         "process", "f", "key", "value", "result", "start", "end", "type", "id", "request", "reply",
     ],
-    meant: MEANT,
+    synonyms: SYNONYMS,
 };
 
-/// The first of our own lines.
-pub(super) const HEADER: Known =
-    Known { names: &["synod", "version", "name", "model", "initial", "clock"], meant: MEANT };
+/// The optional first line of our own format.
+pub(super) const HEADER: Schema = Schema {
+    names: &["synod", "version", "name", "model", "initial", "clock"],
+    synonyms: SYNONYMS,
+};
 
-const fn known(names: &'static [&'static str]) -> Known {
-    Known { names, meant: &[] }
-}
+// The parts of requests to etcd's store, and of its replies.
+pub(super) const RANGE: Schema = Schema::new(&["key", "end", "revision", "limit", "serializable"]);
+pub(super) const PUT: Schema = Schema::new(&["key", "value", "lease"]);
+pub(super) const COMPARE: Schema = Schema::new(&["key", "target", "result", "to"]);
+pub(super) const PAIR: Schema = Schema::new(&["key", "value", "create", "mod", "version", "lease"]);
+pub(super) const REPLY: Schema =
+    Schema::new(&["revision", "pairs", "count", "deleted", "succeeded", "replies", "error"]);
 
-/// Requests to etcd's store, and what they are answered.
-pub(super) const RANGE: Known = known(&["key", "end", "revision", "limit", "serializable"]);
-pub(super) const PUT: Known = known(&["key", "value", "lease"]);
-pub(super) const COMPARE: Known = known(&["key", "target", "result", "to"]);
-pub(super) const PAIR: Known = known(&["key", "value", "create", "mod", "version", "lease"]);
-pub(super) const REPLY: Known =
-    known(&["revision", "pairs", "count", "deleted", "succeeded", "replies", "error"]);
-
-/// An event of Jepsen's.
-pub(super) const EVENT: Known = Known {
+/// An invocation or a completion in Jepsen's format.
+pub(super) const EVENT: Schema = Schema {
     names: &["process", "type", "f", "value", "key", "time", "index"],
-    meant: &[("op", "f"), ("func", "f"), ("function", "f"), ("status", "type"), ("val", "value")],
+    synonyms: &[
+        ("op", "f"),
+        ("func", "f"),
+        ("function", "f"),
+        ("status", "type"),
+        ("val", "value"),
+    ],
 };
 
-/// Checks the fields of many objects of one kind.
-pub(super) struct Fields {
-    known: &'static Known,
-    /// Names that were checked and are not needed.
-    others: Vec<String>,
-    /// The names of the last object, in order: mostly the next one has the same.
-    last: Vec<String>,
-}
-
-impl Fields {
-    /// For objects of this kind.
-    pub(super) fn new(known: &'static Known) -> Fields {
-        Fields { known, others: Vec::new(), last: Vec::new() }
-    }
-
-    /// Refuses an object with a field that reads like one that it lacks.
-    pub(super) fn check(&mut self, map: &Form<'_>) -> Result<(), Malformed> {
-        let pairs = map.map().unwrap_or_default();
-        let names = || pairs.iter().map(|(form, _)| form.name().unwrap_or_default());
-        if names().eq(self.last.iter().map(String::as_str)) {
-            return Ok(());
+/// Refuses an object with an unknown field that resembles a field that the object lacks.
+pub(super) fn check(schema: &Schema, object: &Form<'_>) -> Result<(), Malformed> {
+    for (field, _) in object.map().unwrap_or_default() {
+        let Some(name) = field.name() else { continue };
+        if schema.names.contains(&name) {
+            continue;
         }
-        for (form, _) in pairs {
-            let Some(name) = form.name() else { continue };
-            if self.known.names.contains(&name) || self.others.iter().any(|other| other == name) {
-                continue;
-            }
-            match self.known.meant(name) {
-                Some(meant) if map.get(meant).is_none() => {
-                    return Err(self.known.misspelt(form, name, meant));
-                }
-                Some(_) => {}
-                None => self.others.push(name.to_string()),
-            }
-        }
-        self.last = names().map(str::to_string).collect();
-        Ok(())
-    }
-}
-
-/// The same for objects whose kind changes from one to the next.
-pub(super) fn check(known: &Known, map: &Form<'_>) -> Result<(), Malformed> {
-    for (form, _) in map.map().unwrap_or_default() {
-        let Some(name) = form.name().filter(|name| !known.names.contains(name)) else { continue };
-        if let Some(meant) = known.meant(name).filter(|meant| map.get(meant).is_none()) {
-            return Err(known.misspelt(form, name, meant));
+        if let Some(meant) = schema.meant(name)
+            && object.get(meant).is_none()
+        {
+            return Err(schema.misspelt(field, name, meant));
         }
     }
     Ok(())
 }
 
-impl Known {
-    fn misspelt(&self, form: &Form<'_>, name: &str, meant: &str) -> Malformed {
-        form.expected(format!(
+/// Does the same as [`check`] for the millions of operations of a history, by remembering results.
+pub(super) struct FieldChecker {
+    schema: &'static Schema,
+    /// The unknown names so far that resemble no field.
+    unrelated_names: Vec<String>,
+    /// The names of the last accepted object, in order. The next one usually has the same.
+    last_names: Vec<String>,
+}
+
+impl FieldChecker {
+    pub(super) fn new(schema: &'static Schema) -> FieldChecker {
+        FieldChecker { schema, unrelated_names: Vec::new(), last_names: Vec::new() }
+    }
+
+    pub(super) fn check(&mut self, object: &Form<'_>) -> Result<(), Malformed> {
+        let entries = object.map().unwrap_or_default();
+        let names = entries.iter().map(|(field, _)| field.name().unwrap_or_default());
+        if names.clone().eq(self.last_names.iter().map(String::as_str)) {
+            return Ok(());
+        }
+        for (field, _) in entries {
+            let Some(name) = field.name() else { continue };
+            let is_accepted = self.schema.names.contains(&name)
+                || self.unrelated_names.iter().any(|unrelated| unrelated == name);
+            if is_accepted {
+                continue;
+            }
+            match self.schema.meant(name) {
+                Some(meant) if object.get(meant).is_none() => {
+                    return Err(self.schema.misspelt(field, name, meant));
+                }
+                // This name is not remembered, because a later object may lack the real field.
+                Some(_) => {}
+                None => self.unrelated_names.push(name.to_string()),
+            }
+        }
+        self.last_names = names.map(str::to_string).collect();
+        Ok(())
+    }
+}
+
+impl Schema {
+    const fn new(names: &'static [&'static str]) -> Schema {
+        Schema { names, synonyms: &[] }
+    }
+
+    fn misspelt(&self, field: &Form<'_>, name: &str, meant: &str) -> Malformed {
+        field.expected(format!(
             "a field that there is instead of {name:?}, which may mean {meant:?}: {}",
             self.names.join(", ")
         ))
     }
 
-    /// The field that a name is most likely meant to be.
+    /// The field that an unknown name probably stands for.
     fn meant(&self, name: &str) -> Option<&'static str> {
-        let lower = name.to_ascii_lowercase();
         if HARMLESS.contains(&name) {
             return None;
         }
-        let raw = self.meant.iter().find(|(written, _)| *written == lower).map(|(_, meant)| *meant);
-        let raw = raw.filter(|meant| self.names.contains(meant));
-        raw.or_else(|| {
-            let close = |known: &&&str| {
-                let errors = if known.len() < 4 {
-                    0
-                } else if known.len() < 7 {
-                    1
-                } else {
-                    2
-                };
-                distance(&lower, known)
-                    <= errors.max(usize::from(known.len() > 2 && lower.len() > 2))
-            };
-            self.names.iter().find(close).copied()
-        })
+        let name = name.to_ascii_lowercase();
+        // Several schemas share one list of synonyms, so the correct name may not be in this one.
+        if let Some((_, correct)) = self.synonyms.iter().find(|(synonym, _)| *synonym == name)
+            && self.names.contains(correct)
+        {
+            return Some(correct);
+        }
+        self.names.iter().copied().find(|field| is_typing_error(&name, field))
     }
 }
 
-/// How many letters were left out, put in, exchanged or swapped with the next.
-fn distance(one: &str, other: &str) -> usize {
-    let (one, other) = (one.as_bytes(), other.as_bytes());
-    if one.len().abs_diff(other.len()) > 2 {
-        return usize::MAX;
-    }
-    let mut before: Vec<usize> = Vec::new();
-    let mut last: Vec<usize> = (0..=other.len()).collect();
+/// Whether `name` is close enough to `field` to be a typing error. Longer fields tolerate more
+/// edits. One edit turns `id` or `f` into many unrelated names, so those tolerate none.
+fn is_typing_error(name: &str, field: &str) -> bool {
+    let tolerated_edits = match field.len() {
+        0..=2 => 0,
+        3 if name.len() <= 2 => 0,
+        3..=6 => 1,
+        _ => 2,
+    };
+    // An edit changes the length by at most one.
+    name.len().abs_diff(field.len()) <= tolerated_edits
+        && edit_distance(name.as_bytes(), field.as_bytes()) <= tolerated_edits
+}
+
+/// How many bytes must be inserted, deleted, replaced or swapped with a neighbour to turn one text
+/// into the other: 1 for `vaule` and `value`. This is the optimal string alignment distance. Its
+/// cost is the product of the two lengths.
+fn edit_distance(one: &[u8], other: &[u8]) -> usize {
+    // Entry `j` of row `i` is the distance between `one[..i]` and `other[..j]`.
+    let mut two_rows_up: Vec<usize> = Vec::new();
+    let mut row_above: Vec<usize> = (0..=other.len()).collect();
     for i in 1..=one.len() {
         let mut row = vec![i; other.len() + 1];
         for j in 1..=other.len() {
-            let same = usize::from(one[i - 1] != other[j - 1]);
-            row[j] = (last[j] + 1).min(row[j - 1] + 1).min(last[j - 1] + same);
-            if i > 1 && j > 1 && one[i - 1] == other[j - 2] && one[i - 2] == other[j - 1] {
-                row[j] = row[j].min(before[j - 2] + 1);
+            let by_deletion = row_above[j] + 1;
+            let by_insertion = row[j - 1] + 1;
+            let by_replacement = row_above[j - 1] + usize::from(one[i - 1] != other[j - 1]);
+            row[j] = by_deletion.min(by_insertion).min(by_replacement);
+            let is_swap =
+                i > 1 && j > 1 && one[i - 1] == other[j - 2] && one[i - 2] == other[j - 1];
+            if is_swap {
+                row[j] = row[j].min(two_rows_up[j - 2] + 1);
             }
         }
-        before = std::mem::replace(&mut last, row);
+        two_rows_up = std::mem::replace(&mut row_above, row);
     }
-    last[other.len()]
+    row_above[other.len()]
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
 
-    /// What people write for a field is told from other fields.
+    /// Typing errors and synonyms are recognized, and unrelated fields are not mistaken for them.
     #[test]
     fn misspelt_fields_are_told_from_others() {
         let operation = |name| OPERATION.meant(name);

@@ -1,12 +1,19 @@
 //! Parses EDN and JSON, the notations of histories, into one kind of tree.
 //!
-//! EDN is Clojure's notation (Jepsen, Knossos, Elle); JSON differs from it, for our purpose, in a
-//! few marks only, so one reader serves both. Trees borrow from the text. Depth is limited, numbers
-//! that do not fit are kept as text, and every form knows where it began, so that an importer can
-//! say "line 7, column 12: expected a process number". Left out: tagged values (the tag is
-//! dropped), characters and ratios (kept as text), EDN's discard of forms inside forms is honoured.
+//! EDN is Clojure's notation, which Jepsen, Knossos and Elle use. `{:f :write, :value [1 nil]}` is
+//! `{"f": "write", "value": [1, null]}` in JSON. The two differ little, so one recursive-descent
+//! parser reads both, in one pass.
+//!
+//! A value with everything inside it is a [`Form`], as Clojure calls it. Forms borrow from the
+//! text, and know their offset in it, so that an importer can say "line 7, column 12: expected a
+//! process number".
+//!
+//! The parser keeps only what a checker needs. It drops EDN's tags, and keeps characters and all
+//! numbers other than 64-bit integers as text. It also accepts what editors and spreadsheets leave
+//! in a file: no-break spaces, trailing commas, and `3.0` for 3.
 
 use std::borrow::Cow;
+use std::ops::Range;
 
 use crate::history::Datum;
 
@@ -16,78 +23,80 @@ pub const DEPTH_MAX: u32 = 64;
 /// Values inside one top-level JSON or EDN value; this bounds the memory of the parser.
 pub const FORMS_MAX: u32 = 20_000_000;
 
-/// Which notation.
+/// Any number of up to this many digits fits into an `i64`.
+const SAFE_DIGITS: usize = 18;
+
+/// The UTF-16 units that are the first half of a character.
+const HIGH_SURROGATES: Range<u32> = 0xd800..0xdc00;
+
+/// The syntax of a text.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Notation {
-    /// Clojure's.
+    /// Clojure's extensible data notation.
     Edn,
-    /// RFC 8259.
+    /// JSON, as in RFC 8259.
     Json,
 }
 
-/// A piece of data, and where in its text it begins.
+/// A parsed value, with all values inside it.
 #[derive(Clone, Debug, PartialEq)]
 pub struct Form<'a> {
-    /// Byte offset in the text.
+    /// The offset in bytes at which the value begins in the parsed text.
     pub at: u32,
-    /// What it is.
+    /// The type and the content of the value.
     pub kind: Kind<'a>,
 }
 
-/// What a form is.
+/// The type and the content of a [`Form`].
 #[derive(Clone, Debug, PartialEq)]
 pub enum Kind<'a> {
-    /// nil, null.
+    /// EDN's `nil` or JSON's `null`.
     Nil,
-    /// true, false.
+    /// `true` or `false`.
     Bool(bool),
-    /// A whole number that fits.
+    /// A whole number that fits into 64 bits.
     Int(i64),
-    /// Any other number, or a character: as written.
+    /// Any other number, or an EDN character such as `\a`, exactly as it is written.
     Other(&'a str),
-    /// A string.
+    /// A string, with its escapes resolved.
     Text(Cow<'a, str>),
-    /// A keyword (without its colon) or symbol.
+    /// An EDN keyword without its colon, or an EDN symbol.
     Word(&'a str),
-    /// A vector, list or set.
+    /// An array, vector, list or set. A set begins at the brace of its `#{`.
     Seq(Vec<Form<'a>>),
-    /// A map, in the order written.
+    /// The keys and values of a map or an object, in the order of the text.
     Map(Vec<(Form<'a>, Form<'a>)>),
 }
 
-/// What was wrong, and where: a byte offset in the text.
+/// A mistake in a text, found by the parser or by an importer that reads its forms.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Malformed {
-    /// Byte offset.
+    /// The offset of the mistake in the parsed text, in bytes.
     pub at: u32,
-    /// What would have been right.
+    /// What should have been there, as a phrase that follows the word "expected".
     pub expected: Cow<'static, str>,
 }
 
 impl Malformed {
-    /// At this offset, this was expected.
+    /// An error that says what was expected at the byte offset `at`.
     pub fn new(at: u32, expected: impl Into<Cow<'static, str>>) -> Malformed {
         Malformed { at, expected: expected.into() }
     }
 }
 
 impl<'a> Form<'a> {
-    /// The value under a key of a map.
+    /// The value of a map's first key with this name. `None` if this is not a map.
     pub fn get(&self, name: &str) -> Option<&Form<'a>> {
-        match &self.kind {
-            Kind::Map(pairs) => {
-                pairs.iter().find(|(key, _)| key.name() == Some(name)).map(|(_, value)| value)
-            }
-            _ => None,
-        }
+        let (_, value) = self.map()?.iter().find(|(key, _)| key.name() == Some(name))?;
+        Some(value)
     }
 
-    /// The value under a key of a map, unless it is nil.
+    /// Like [`Form::get`], but a value of nil counts as missing.
     pub fn get_some(&self, name: &str) -> Option<&Form<'a>> {
         self.get(name).filter(|form| form.kind != Kind::Nil)
     }
 
-    /// A word or string as text.
+    /// The text of a keyword, a symbol or a string, so that `:read` and `"read"` are the same.
     pub fn name(&self) -> Option<&str> {
         match &self.kind {
             Kind::Word(word) => Some(word),
@@ -96,7 +105,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// A number.
+    /// The value of a whole number that fits into 64 bits.
     pub fn int(&self) -> Option<i64> {
         match self.kind {
             Kind::Int(int) => Some(int),
@@ -104,12 +113,17 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// A whole number, also where a spreadsheet or script has put it in quotes.
-    pub(super) fn whole(&self) -> Option<i64> {
+    /// Like [`Form::int`], but also accepts the quotes that a spreadsheet or a script may add.
+    pub(super) fn whole_number(&self) -> Option<i64> {
         self.int().or_else(|| self.name()?.trim().parse().ok())
     }
 
-    /// True or false.
+    /// Like [`Form::whole_number`], but `None` for a negative number.
+    pub(super) fn unsigned_number(&self) -> Option<u64> {
+        u64::try_from(self.whole_number()?).ok()
+    }
+
+    /// The value of `true` or `false`.
     pub fn bool(&self) -> Option<bool> {
         match self.kind {
             Kind::Bool(bool) => Some(bool),
@@ -125,7 +139,7 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// The pairs of a map.
+    /// The keys and values of a map, in the order of the text.
     pub fn map(&self) -> Option<&[(Form<'a>, Form<'a>)]> {
         match &self.kind {
             Kind::Map(pairs) => Some(pairs),
@@ -133,65 +147,89 @@ impl<'a> Form<'a> {
         }
     }
 
-    /// That something else was expected here.
+    /// An error at this form, which says what was expected instead.
     pub fn expected(&self, what: impl Into<Cow<'static, str>>) -> Malformed {
         Malformed::new(self.at, what)
     }
 }
 
-/// Reads the one form that `text` holds.
+/// Parses a text that holds exactly one form.
 pub fn parse(text: &str, notation: Notation) -> Result<Form<'_>, Malformed> {
-    let mut reader = Reader::new(text, notation);
-    let form = reader.form(0)?;
-    reader.space(0)?;
-    if reader.at < reader.bytes.len() {
-        return Err(reader.expected("nothing more after the form"));
+    let mut parser = Parser::new(text, notation);
+    let form = parser.form(0)?;
+    parser.skip_space(0)?;
+    if parser.peek().is_some() {
+        return Err(parser.expected("nothing more after the form"));
     }
     Ok(form)
 }
 
 /// Parses the form at the beginning of `text`, and ignores the rest.
 pub(super) fn parse_first(text: &str, notation: Notation) -> Result<Form<'_>, Malformed> {
-    Reader::new(text, notation).form(0)
+    Parser::new(text, notation).form(0)
 }
 
-struct Reader<'a> {
+/// A method with the name of a construct starts at that construct's first byte, and stops after its
+/// last. `depth` is the number of forms around it.
+struct Parser<'a> {
     text: &'a str,
-    bytes: &'a [u8],
+    /// The offset of the next unread byte.
     at: usize,
-    forms: u32,
     notation: Notation,
-    /// The members of all sequences that are open, so that each is allocated once, when its length
-    /// is known.
+    form_count: u32,
+    /// A stack with the members of all open sequences, so that each sequence is allocated once,
+    /// when its length is known.
     members: Vec<Form<'a>>,
 }
 
-impl<'a> Reader<'a> {
-    fn new(text: &'a str, notation: Notation) -> Reader<'a> {
-        Reader { text, bytes: text.as_bytes(), at: 0, forms: 0, notation, members: Vec::new() }
+impl<'a> Parser<'a> {
+    fn new(text: &'a str, notation: Notation) -> Parser<'a> {
+        Parser { text, at: 0, notation, form_count: 0, members: Vec::new() }
     }
 
     fn expected(&self, what: impl Into<Cow<'static, str>>) -> Malformed {
         Malformed::new(self.at as u32, what)
     }
 
-    fn peek(&self) -> Option<u8> {
-        self.bytes.get(self.at).copied()
+    fn is_json(&self) -> bool {
+        self.notation == Notation::Json
     }
 
-    /// Skips space and, in EDN, commas, comments and discarded forms.
-    fn space(&mut self, depth: u32) -> Result<(), Malformed> {
+    fn peek(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.at).copied()
+    }
+
+    fn peek_second(&self) -> Option<u8> {
+        self.text.as_bytes().get(self.at + 1).copied()
+    }
+
+    /// Skips `byte` if it comes next, and returns whether it did.
+    fn eat(&mut self, byte: u8) -> bool {
+        let is_next = self.peek() == Some(byte);
+        if is_next {
+            self.at += 1;
+        }
+        is_next
+    }
+
+    /// Skips `byte`, which must come next. `what` describes it for the error.
+    fn require(&mut self, byte: u8, what: &'static str) -> Result<(), Malformed> {
+        if self.eat(byte) { Ok(()) } else { Err(self.expected(what)) }
+    }
+
+    /// Skips space and, in EDN, commas, comments and the forms that `#_` discards.
+    fn skip_space(&mut self, depth: u32) -> Result<(), Malformed> {
         while let Some(byte) = self.peek() {
             match (byte, self.notation) {
-                (b' ' | b'\t' | b'\n' | b'\r', _) | (b',' | 0x0c, Notation::Edn) => self.at += 1,
-                // A no-break space, which editors and web pages put for one.
-                (0xc2, _) if self.bytes.get(self.at + 1) == Some(&0xa0) => self.at += 2,
+                (b' ' | b'\t' | b'\n' | b'\r', _) | (b',' | b'\x0c', Notation::Edn) => self.at += 1,
+                // A no-break space.
+                (0xc2, _) if self.peek_second() == Some(0xa0) => self.at += 2,
                 (b';', Notation::Edn) => {
                     while self.peek().is_some_and(|byte| byte != b'\n') {
                         self.at += 1;
                     }
                 }
-                (b'#', Notation::Edn) if self.bytes.get(self.at + 1) == Some(&b'_') => {
+                (b'#', Notation::Edn) if self.peek_second() == Some(b'_') => {
                     self.at += 2;
                     self.form(depth + 1)?;
                 }
@@ -201,259 +239,249 @@ impl<'a> Reader<'a> {
         Ok(())
     }
 
+    /// Any form, after optional space.
     fn form(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
+        // All recursion passes through here, so no input can overflow the stack.
         if depth > DEPTH_MAX {
             return Err(self.expected(format!("at most {DEPTH_MAX} levels of nesting")));
         }
-        self.forms += 1;
-        if self.forms > FORMS_MAX {
+        self.form_count += 1;
+        if self.form_count > FORMS_MAX {
             return Err(self.expected(format!("at most {FORMS_MAX} values in one form")));
         }
-        self.space(depth)?;
+        self.skip_space(depth)?;
         let at = self.at as u32;
         let kind = match self.peek() {
             None => return Err(self.expected("a value, not the end of the input")),
             Some(b'{') => self.map(depth)?,
-            Some(b'[') => self.seq(b']', depth)?,
+            Some(b'[') => self.sequence(b']', depth)?,
             Some(b'"') => Kind::Text(self.string()?),
-            Some(b'0'..=b'9') if let Some(whole) = self.short_whole() => Kind::Int(whole),
-            Some(b'(') if self.notation == Notation::Edn => self.seq(b')', depth)?,
-            Some(b'#') if self.notation == Notation::Edn => return self.tagged(depth),
-            Some(b'\\') if self.notation == Notation::Edn => {
-                self.at += 1;
-                // The character after the backslash is always part of it.
-                self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
-                self.atom();
-                Kind::Other(&self.text[at as usize..self.at])
-            }
-            Some(_) => self.word()?,
+            Some(b'0'..=b'9') if let Some(number) = self.short_integer() => Kind::Int(number),
+            Some(b'(') if !self.is_json() => self.sequence(b')', depth)?,
+            Some(b'#') if !self.is_json() => return self.set_or_tagged(depth),
+            Some(b'\\') if !self.is_json() => self.character(),
+            Some(_) => self.atom()?,
         };
         Ok(Form { at, kind })
     }
 
-    fn tagged(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
+    /// EDN's `#{1 2}`, or the form after a tag such as `#inst`.
+    fn set_or_tagged(&mut self, depth: u32) -> Result<Form<'a>, Malformed> {
         self.at += 1;
         if self.peek() == Some(b'{') {
             let at = self.at as u32;
-            return Ok(Form { at, kind: self.seq(b'}', depth)? });
+            return Ok(Form { at, kind: self.sequence(b'}', depth)? });
         }
-        self.atom();
+        self.skip_to_delimiter();
         self.form(depth + 1)
     }
 
-    fn seq(&mut self, close: u8, depth: u32) -> Result<Kind<'a>, Malformed> {
+    /// EDN's `\a` or `\newline`.
+    fn character(&mut self) -> Kind<'a> {
+        let start = self.at;
+        self.at += 1;
+        // The character after the backslash belongs to it even if it is a delimiter.
+        self.at += self.text[self.at..].chars().next().map_or(0, char::len_utf8);
+        self.skip_to_delimiter();
+        Kind::Other(&self.text[start..self.at])
+    }
+
+    /// An array, vector, list or set that ends with the bracket `close`.
+    fn sequence(&mut self, close: u8, depth: u32) -> Result<Kind<'a>, Malformed> {
         self.at += 1;
         let first = self.members.len();
         loop {
-            self.space(depth)?;
-            match self.peek() {
-                Some(byte) if byte == close => {
-                    self.at += 1;
-                    return Ok(Kind::Seq(self.members.drain(first..).collect()));
-                }
-                None => return Err(self.expected(format!("'{}'", close as char))),
-                Some(_) => {}
+            self.skip_space(depth)?;
+            if self.eat(close) {
+                break;
             }
-            if self.notation == Notation::Json && self.members.len() > first {
-                self.mark(b',', "',' or ']'")?;
-                // A comma after the last one is left over from an editor.
-                self.space(depth)?;
-                if self.peek() == Some(close) {
-                    continue;
+            if self.peek().is_none() {
+                return Err(self.expected(format!("'{}'", close as char)));
+            }
+            if self.is_json() && self.members.len() > first {
+                self.require(b',', "',' or ']'")?;
+                self.skip_space(depth)?;
+                // Accept a trailing comma.
+                if self.eat(close) {
+                    break;
                 }
             }
             let member = self.form(depth + 1)?;
             self.members.push(member);
         }
+        Ok(Kind::Seq(self.members.drain(first..).collect()))
     }
 
     fn map(&mut self, depth: u32) -> Result<Kind<'a>, Malformed> {
         self.at += 1;
-        let mut pairs = Vec::with_capacity(if depth == 0 { 8 } else { 0 });
+        // A top-level map is usually an operation, and this spares most of those a reallocation.
+        let mut entries = Vec::with_capacity(if depth == 0 { 8 } else { 0 });
         loop {
-            self.space(depth)?;
-            match self.peek() {
-                Some(b'}') => {
-                    self.at += 1;
-                    return Ok(Kind::Map(pairs));
-                }
-                None => return Err(self.expected("'}'")),
-                Some(_) => {}
+            self.skip_space(depth)?;
+            if self.eat(b'}') {
+                break;
             }
-            if self.notation == Notation::Json && !pairs.is_empty() {
-                self.mark(b',', "',' or '}'")?;
-                self.space(depth)?;
-                if self.peek() == Some(b'}') {
-                    continue;
+            if self.peek().is_none() {
+                return Err(self.expected("'}'"));
+            }
+            if self.is_json() && !entries.is_empty() {
+                self.require(b',', "',' or '}'")?;
+                self.skip_space(depth)?;
+                // Accept a trailing comma.
+                if self.eat(b'}') {
+                    break;
                 }
             }
-            if self.notation == Notation::Json && self.peek() != Some(b'"') {
+            if self.is_json() && self.peek() != Some(b'"') {
                 return Err(self.expected("a name in quotes"));
             }
             let key = self.form(depth + 1)?;
-            self.space(depth)?;
-            if self.notation == Notation::Json {
-                self.mark(b':', "':'")?;
+            self.skip_space(depth)?;
+            if self.is_json() {
+                self.require(b':', "':'")?;
             }
-            self.space(depth)?;
+            self.skip_space(depth)?;
             if self.peek() == Some(b'}') {
                 return Err(self.expected("a value for the key before"));
             }
-            pairs.push((key, self.form(depth + 1)?));
+            let value = self.form(depth + 1)?;
+            entries.push((key, value));
         }
+        Ok(Kind::Map(entries))
     }
 
-    fn mark(&mut self, byte: u8, what: &'static str) -> Result<(), Malformed> {
-        if self.peek() != Some(byte) {
-            return Err(self.expected(what));
-        }
-        self.at += 1;
-        Ok(())
-    }
-
+    /// A string in quotes. It is copied only if it has an escape.
     fn string(&mut self) -> Result<Cow<'a, str>, Malformed> {
         self.at += 1;
+        let start = self.unescaped_run();
+        if self.eat(b'"') {
+            return Ok(Cow::Borrowed(start));
+        }
+        let mut string = start.to_string();
+        while self.eat(b'\\') {
+            string.push(self.escape()?);
+            string.push_str(self.unescaped_run());
+        }
+        self.require(b'"', "a closing '\"'")?;
+        Ok(Cow::Owned(string))
+    }
+
+    /// The part of a string up to the next quote or backslash.
+    fn unescaped_run(&mut self) -> &'a str {
         let start = self.at;
-        while let Some(byte) = self.peek() {
-            match byte {
-                b'"' => {
-                    self.at += 1;
-                    return Ok(Cow::Borrowed(&self.text[start..self.at - 1]));
-                }
-                b'\\' => return self.escaped(start),
-                _ => self.at += 1,
-            }
+        while self.peek().is_some_and(|byte| byte != b'"' && byte != b'\\') {
+            self.at += 1;
         }
-        Err(self.expected("a closing '\"'"))
+        &self.text[start..self.at]
     }
 
-    fn escaped(&mut self, start: usize) -> Result<Cow<'a, str>, Malformed> {
-        let mut out = self.text[start..self.at].to_string();
-        loop {
-            let from = self.at;
-            while self.peek().is_some_and(|byte| byte != b'"' && byte != b'\\') {
-                self.at += 1;
-            }
-            out.push_str(&self.text[from..self.at]);
-            match self.peek() {
-                None => return Err(self.expected("a closing '\"'")),
-                Some(b'"') => {
-                    self.at += 1;
-                    return Ok(Cow::Owned(out));
-                }
-                Some(_) => {
-                    self.at += 1;
-                    let what = self.peek().ok_or_else(|| self.expected("an escape"))?;
-                    self.at += 1;
-                    match what {
-                        b'n' => out.push('\n'),
-                        b't' => out.push('\t'),
-                        b'r' => out.push('\r'),
-                        b'b' => out.push('\u{8}'),
-                        b'f' => out.push('\u{c}'),
-                        b'"' | b'\\' | b'/' => out.push(what as char),
-                        b'u' => {
-                            let unit = self.hex()?;
-                            out.push(self.wide(unit)?);
-                        }
-                        _ => {
-                            self.at -= 1;
-                            return Err(self.expected("an escape: one of n t r b f u \" \\ /"));
-                        }
-                    }
-                }
-            }
-        }
+    /// The part of an escape after its backslash.
+    fn escape(&mut self) -> Result<char, Malformed> {
+        let character = match self.peek() {
+            Some(b'n') => '\n',
+            Some(b't') => '\t',
+            Some(b'r') => '\r',
+            Some(b'b') => '\u{8}',
+            Some(b'f') => '\u{c}',
+            Some(byte @ (b'"' | b'\\' | b'/')) => byte as char,
+            Some(b'u') => return self.unicode_escape(),
+            Some(_) => return Err(self.expected("an escape: one of n t r b f u \" \\ /")),
+            None => return Err(self.expected("an escape")),
+        };
+        self.at += 1;
+        Ok(character)
     }
 
-    fn hex(&mut self) -> Result<u32, Malformed> {
-        let digits = self
-            .bytes
-            .get(self.at..self.at + 4)
-            .and_then(|digits| std::str::from_utf8(digits).ok());
-        let unit = digits.and_then(|digits| u32::from_str_radix(digits, 16).ok());
-        let unit = unit.ok_or_else(|| self.expected("four hexadecimal digits"))?;
+    /// `u` and a UTF-16 unit. A character beyond U+FFFF is two such escapes, of ten bits each. A
+    /// lone half becomes the replacement character.
+    fn unicode_escape(&mut self) -> Result<char, Malformed> {
+        self.at += 1;
+        let mut code = self.hex_unit()?;
+        let has_second_escape = self.peek() == Some(b'\\') && self.peek_second() == Some(b'u');
+        if HIGH_SURROGATES.contains(&code) && has_second_escape {
+            self.at += 2;
+            let high_bits = code & 0x3ff;
+            let low_bits = self.hex_unit()? & 0x3ff;
+            code = 0x10000 + (high_bits << 10) + low_bits;
+        }
+        Ok(char::from_u32(code).unwrap_or(char::REPLACEMENT_CHARACTER))
+    }
+
+    fn hex_unit(&mut self) -> Result<u32, Malformed> {
+        let digits = self.text.get(self.at..self.at + 4).unwrap_or_default();
+        let Ok(unit) = u32::from_str_radix(digits, 16) else {
+            return Err(self.expected("four hexadecimal digits"));
+        };
         self.at += 4;
         Ok(unit)
     }
 
-    /// A character from one UTF-16 unit, or two; a lone surrogate becomes the replacement
-    /// character.
-    fn wide(&mut self, unit: u32) -> Result<char, Malformed> {
-        if (0xd800..0xdc00).contains(&unit) && self.bytes.get(self.at..self.at + 2) == Some(b"\\u")
-        {
-            self.at += 2;
-            let low = self.hex()?;
-            let both = 0x10000 + ((unit - 0xd800) << 10) + (low.wrapping_sub(0xdc00) & 0x3ff);
-            return Ok(char::from_u32(both).unwrap_or(char::REPLACEMENT_CHARACTER));
-        }
-        Ok(char::from_u32(unit).unwrap_or(char::REPLACEMENT_CHARACTER))
-    }
-
-    /// A whole number of a few digits with a plain end, as most of a large history is.
-    fn short_whole(&mut self) -> Option<i64> {
-        let rest = &self.bytes[self.at..];
-        let digits = rest.iter().take(18).take_while(|byte| byte.is_ascii_digit()).count();
-        if !matches!(rest.get(digits), Some(b',' | b' ' | b']' | b'}' | b'\n')) {
+    /// A fast path for the most common form in a history: a few digits before a usual delimiter.
+    /// For anything else it returns `None` without moving, and `atom` parses the number.
+    fn short_integer(&mut self) -> Option<i64> {
+        let rest = &self.text.as_bytes()[self.at..];
+        let length = rest.iter().take(SAFE_DIGITS).take_while(|byte| byte.is_ascii_digit()).count();
+        if !matches!(rest.get(length), Some(b',' | b' ' | b']' | b'}' | b'\n')) {
             return None;
         }
-        self.at += digits;
-        Some(rest[..digits].iter().fold(0, |whole, digit| whole * 10 + i64::from(digit - b'0')))
+        self.at += length;
+        Some(rest[..length].iter().fold(0, |number, digit| number * 10 + i64::from(digit - b'0')))
     }
 
-    /// Moves to the end of a word.
-    fn atom(&mut self) {
+    /// A form without brackets or quotes: a constant, a number, a keyword or a symbol.
+    fn atom(&mut self) -> Result<Kind<'a>, Malformed> {
+        let start = self.at;
+        self.skip_to_delimiter();
+        let atom = &self.text[start..self.at];
+        match (atom, self.notation) {
+            ("true", _) => Ok(Kind::Bool(true)),
+            ("false", _) => Ok(Kind::Bool(false)),
+            ("nil", Notation::Edn) | ("null", _) => Ok(Kind::Nil),
+            _ if is_number(atom) => Ok(number(atom)),
+            ("", _) => Err(self.expected("a value")),
+            (_, Notation::Edn) => Ok(Kind::Word(atom.strip_prefix(':').unwrap_or(atom))),
+            (_, Notation::Json) => {
+                let what = "a value: a string, number, true, false, null, array or object";
+                Err(Malformed::new(start as u32, what))
+            }
+        }
+    }
+
+    fn skip_to_delimiter(&mut self) {
         while let Some(byte) = self.peek() {
-            if byte <= b' '
-                || matches!(byte, b',' | b';' | b'(' | b')' | b'[' | b']' | b'{' | b'}' | b'"')
-                || (byte == 0xc2 && self.bytes.get(self.at + 1) == Some(&0xa0))
-                || (self.notation == Notation::Json && byte == b':')
-            {
+            let is_delimiter = match byte {
+                ..=b' ' | b',' | b';' | b'(' | b')' | b'[' | b']' | b'{' | b'}' | b'"' => true,
+                // A no-break space.
+                0xc2 => self.peek_second() == Some(0xa0),
+                // In EDN a colon is part of a keyword.
+                b':' => self.is_json(),
+                _ => false,
+            };
+            if is_delimiter {
                 break;
             }
             self.at += 1;
         }
     }
-
-    fn word(&mut self) -> Result<Kind<'a>, Malformed> {
-        let start = self.at;
-        self.atom();
-        let word = &self.text[start..self.at];
-        let first = word.as_bytes().first().copied();
-        match (word, self.notation) {
-            ("true", _) => return Ok(Kind::Bool(true)),
-            ("false", _) => return Ok(Kind::Bool(false)),
-            ("nil", Notation::Edn) | ("null", _) => return Ok(Kind::Nil),
-            _ => {}
-        }
-        let number = first.is_some_and(|byte| byte.is_ascii_digit())
-            || (matches!(first, Some(b'-' | b'+'))
-                && word.as_bytes().get(1).is_some_and(u8::is_ascii_digit));
-        if number {
-            let digits = word.strip_prefix('+').unwrap_or(word);
-            // What data frames and spreadsheets write for whole numbers: 3.0.
-            let whole = match digits.split_once('.') {
-                Some((whole, zeros))
-                    if !zeros.is_empty() && zeros.bytes().all(|byte| byte == b'0') =>
-                {
-                    whole
-                }
-                _ => digits,
-            };
-            return Ok(whole.parse().map_or(Kind::Other(word), Kind::Int));
-        }
-        match (first, self.notation) {
-            (None, _) => Err(self.expected("a value")),
-            (_, Notation::Json) => {
-                self.at = start;
-                Err(self.expected("a value: a string, number, true, false, null, array or object"))
-            }
-            (Some(_), Notation::Edn) => Ok(Kind::Word(word.strip_prefix(':').unwrap_or(word))),
-        }
-    }
 }
 
-/// A scalar form as a datum; anything deeper as its text.
+fn is_number(atom: &str) -> bool {
+    matches!(atom.as_bytes(), [b'0'..=b'9', ..] | [b'-' | b'+', b'0'..=b'9', ..])
+}
+
+fn number(atom: &str) -> Kind<'_> {
+    let mut digits = atom.strip_prefix('+').unwrap_or(atom);
+    // Data frames and spreadsheets write 3 as 3.0. A read of one must match a write of the other.
+    if let Some((whole, fraction)) = digits.split_once('.')
+        && !fraction.is_empty()
+        && fraction.bytes().all(|byte| byte == b'0')
+    {
+        digits = whole;
+    }
+    digits.parse().map_or(Kind::Other(atom), Kind::Int)
+}
+
+/// Converts a form to a key, a value or a process's name. A collection becomes a text.
 pub(super) fn datum(form: &Form<'_>) -> Datum {
     match &form.kind {
         Kind::Nil => Datum::Nil,
@@ -461,23 +489,23 @@ pub(super) fn datum(form: &Form<'_>) -> Datum {
         Kind::Int(int) => Datum::Int(*int),
         Kind::Other(text) | Kind::Word(text) => Datum::text(*text),
         Kind::Text(text) => Datum::text(&**text),
-        Kind::Seq(_) | Kind::Map(_) => Datum::text(spelt(form)),
+        Kind::Seq(_) | Kind::Map(_) => Datum::text(normalized_text(form)),
     }
 }
 
-/// A form in one canonical spelling.
-fn spelt(form: &Form<'_>) -> String {
+/// A form as a text that does not depend on the spaces and commas in the input.
+fn normalized_text(form: &Form<'_>) -> String {
     match &form.kind {
-        Kind::Seq(forms) => {
-            let inner: Vec<String> = forms.iter().map(spelt).collect();
-            format!("[{}]", inner.join(" "))
+        Kind::Seq(members) => {
+            let texts: Vec<String> = members.iter().map(normalized_text).collect();
+            format!("[{}]", texts.join(" "))
         }
-        Kind::Map(pairs) => {
-            let inner: Vec<String> = pairs
+        Kind::Map(entries) => {
+            let texts: Vec<String> = entries
                 .iter()
-                .map(|(key, value)| format!("{} {}", spelt(key), spelt(value)))
+                .map(|(key, value)| format!("{} {}", normalized_text(key), normalized_text(value)))
                 .collect();
-            format!("{{{}}}", inner.join(" "))
+            format!("{{{}}}", texts.join(" "))
         }
         Kind::Text(text) => format!("{text:?}"),
         _ => datum(form).to_string(),

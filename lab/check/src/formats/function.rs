@@ -1,36 +1,54 @@
-//! The names of operations: Jepsen's, and the spellings of other tools.
+//! The *function* of an operation, which is Jepsen's term for what it does: the `read` of
+//! `:f :read`.
+//!
+//! Tools have different names for one function, such as `read`, `get` and `r`. This file has the
+//! built-in names, and the [`Mapping`] with which a user adds more. An unknown name is an error,
+//! because skipping its operations could change the verdict.
 
+use super::form::{Form, Malformed};
 use crate::history::ModelKind;
 
-/// What an operation does, by its name.
+/// What an operation does. There may be at most 32 functions, since the survey of a history keeps
+/// them as the bits of a `u32`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(u8)]
 pub(super) enum Function {
     Read,
     Write,
+    /// Compare-and-set.
     Cas,
     Delete,
     Append,
+    /// Adds to a set, a counter or a priority queue, depending on the model.
     Add,
     Remove,
+    /// Requests a unique ID.
     Generate,
     Increment,
     Decrement,
     Enqueue,
+    /// Takes one element from a queue, or polls a Kafka-style log.
     Dequeue,
+    /// Takes elements from a queue until it is empty.
     Drain,
     Push,
     Pop,
     Insert,
+    /// Takes the least element from a priority queue.
     TakeMin,
     Acquire,
     Release,
     Transfer,
     Txn,
+    /// A request to etcd's store. It appears only in messages: no input can name it.
     Etcd,
+    /// Asks a service to return the value that it is sent.
     Echo,
+    /// Appends a message to a Kafka-style log.
     Send,
+    /// Chooses the logs that a process polls.
     Assign,
+    /// Like `Assign`, but the server distributes the logs among its subscribers.
     Subscribe,
     /// An operation that has no effect on the verdict and is skipped.
     Ignore,
@@ -38,7 +56,7 @@ pub(super) enum Function {
 
 use Function::*;
 
-/// Every name; the first of each function is the one that messages use.
+/// The built-in names. Messages use the first name of each function.
 const NAMES: [(Function, &str); 62] = [
     (Read, "read"),
     (Read, "r"),
@@ -96,7 +114,7 @@ const NAMES: [(Function, &str); 62] = [
     (Ignore, "ignore"),
     (Ignore, "crash"),
     (Ignore, "debug-topic-partitions"),
-    // Spellings that only differ in the mark between words.
+    // The names above, with underscores for their dashes.
     (Read, "final_read"),
     (Cas, "compare_and_set"),
     (Cas, "compare_and_swap"),
@@ -106,31 +124,42 @@ const NAMES: [(Function, &str); 62] = [
 ];
 
 impl Function {
-    /// The function of that name, in capitals or not.
+    /// The list of functions that messages offer to the user.
+    const KNOWN: &'static str = "read, write, cas, delete, append, add, remove, generate, \
+        increment, decrement, enqueue, dequeue, drain, push, pop, insert, delete-min, acquire, \
+        release, transfer, txn, send, poll, assign, subscribe, echo or ignore";
+
+    /// The function with this built-in name, in upper or lower case.
     fn by_name(name: &str) -> Option<Function> {
-        let same = |known: &&(Function, &str)| known.1.eq_ignore_ascii_case(name);
-        NAMES.iter().find(same).map(|(function, _)| *function).filter(|function| *function != Etcd)
+        match NAMES.iter().find(|(_, known)| known.eq_ignore_ascii_case(name))? {
+            (Etcd, _) => None,
+            (function, _) => Some(*function),
+        }
     }
 
-    /// Its name in messages.
+    /// The name that messages use.
     pub(super) fn name(self) -> &'static str {
         NAMES.iter().find(|(function, _)| *function == self).map_or("", |(_, name)| name)
     }
 
-    /// All names that are known, for messages.
-    const KNOWN: &'static str = "read, write, cas, delete, append, add, remove, generate, increment, decrement, enqueue, dequeue, \
-         drain, push, pop, insert, delete-min, acquire, release, transfer, txn, send, poll, assign, subscribe, echo or ignore";
-
-    /// Whether its call contains at most a key, and no value.
-    pub(super) fn asks(self) -> bool {
+    /// Whether a call has at most a key. Any value of such an operation is what it returned.
+    pub(super) fn has_no_argument(self) -> bool {
         matches!(self, Read | Generate | Dequeue | Drain | Pop | TakeMin | Acquire | Release)
     }
 
-    /// The operations on a log; `poll` is a name of `Dequeue`.
+    /// Whether an operation is meaningless without a value. An increment is not: it adds 1.
+    pub(super) fn requires_value(self) -> bool {
+        matches!(
+            self,
+            Write | Cas | Append | Add | Remove | Enqueue | Push | Insert | Transfer | Txn | Send
+        )
+    }
+
+    /// The functions of a Kafka-style log; `poll` is a name of `Dequeue`.
     pub(super) const OF_LOG: &'static [Function] = &[Send, Dequeue, Assign, Subscribe, Txn];
 
-    /// What a model's operations are. Reads are possible everywhere.
-    pub(super) fn of(model: ModelKind) -> &'static [Function] {
+    /// The functions that a model has, in the order in which messages list them.
+    pub(super) fn of_model(model: ModelKind) -> &'static [Function] {
         match model {
             ModelKind::Register => &[Read, Write, Cas, Delete],
             ModelKind::Versioned => &[Read, Write, Cas, Delete],
@@ -154,6 +183,7 @@ impl Function {
 /// The user's names for operations, each with the known operation that it stands for.
 #[derive(Clone, Debug, Default)]
 pub struct Mapping {
+    /// Newest first, so that a later mapping of a name overrides an earlier one.
     names: Vec<(String, Function)>,
 }
 
@@ -166,38 +196,51 @@ impl Mapping {
     /// Reads the operation `name` as `operation`, or skips it if that is `ignore`. Case and a
     /// leading colon do not matter. A mapped name takes precedence over a built-in one.
     pub fn insert(&mut self, name: &str, operation: &str) -> Result<(), MappingError> {
-        let bare = |name: &str| name.trim().trim_start_matches(':').to_string();
-        let function =
-            Function::by_name(&bare(operation)).ok_or_else(|| MappingError(operation.into()))?;
-        self.names.insert(0, (bare(name), function));
+        let Some(function) = Function::by_name(bare(operation)) else {
+            return Err(MappingError(operation.into()));
+        };
+        self.names.insert(0, (bare(name).to_string(), function));
         Ok(())
     }
 
-    fn mapped(&self, name: &str) -> Option<Function> {
-        self.names
-            .iter()
-            .find(|(own, _)| own.eq_ignore_ascii_case(name))
-            .map(|(_, function)| *function)
+    /// The function that the user has declared for a name.
+    fn declared(&self, name: &str) -> Option<Function> {
+        let (_, function) = self.names.iter().find(|(own, _)| own.eq_ignore_ascii_case(name))?;
+        Some(*function)
     }
 
-    /// The function of an operation, if the name is the user's or a known one.
+    /// The function for a name of the user's, or else for a built-in name.
     pub(super) fn lookup(&self, name: &str) -> Option<Function> {
-        self.mapped(name).or_else(|| Function::by_name(name))
+        self.declared(name).or_else(|| Function::by_name(name))
     }
 
-    /// The function of an operation; the error says what was expected.
+    /// Like [`Mapping::lookup`], with an error that says what was expected.
     pub(super) fn function(&self, name: &str) -> Result<Function, String> {
         self.lookup(name).ok_or_else(|| {
             format!(
-                "a known function instead of {name:?}; if it is your name for one (such as :read, :write or :cas), \
-                 pass --map {name}=FUNCTION. Known functions: {}",
+                "a known function instead of {name:?}; if it is your name for one (such as :read, \
+                 :write or :cas), pass --map {name}=FUNCTION. Known functions: {}",
                 Function::KNOWN
             )
         })
     }
 
-    /// The known name for an access of a transaction.
-    pub(super) fn access<'a>(&self, name: &'a str) -> &'a str {
-        self.mapped(name).map_or(name, |function| function.name())
+    /// The function that the field `f` of an operation names.
+    pub(super) fn function_in(&self, f: &Form<'_>) -> Result<Function, Malformed> {
+        let Some(name) = f.name() else {
+            return Err(f.expected("the name of a function (read, write, cas, ..)"));
+        };
+        self.function(name).map_err(|expected| f.expected(expected))
     }
+
+    /// Translates the user's name for a read, write or append inside a transaction. Any other name
+    /// is returned as it is.
+    pub(super) fn access_name<'a>(&self, name: &'a str) -> &'a str {
+        self.declared(name).map_or(name, |function| function.name())
+    }
+}
+
+/// A name without the colon of an EDN keyword.
+fn bare(name: &str) -> &str {
+    name.trim().trim_start_matches(':')
 }

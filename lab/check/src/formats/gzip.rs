@@ -1,20 +1,21 @@
-//! Decompresses gzip input as it is read.
+//! Decompresses gzip input as it is read, so that a large history need not be unpacked first.
 
 use std::io::{BufRead, BufReader, Error, ErrorKind, Read};
 
 use flate2::bufread::MultiGzDecoder;
 
 /// Whether an input starts with gzip's magic number (RFC 1952).
-pub(super) fn is(head: &[u8]) -> bool {
+pub(super) fn recognizes(head: &[u8]) -> bool {
     head.starts_with(&[0x1f, 0x8b])
 }
 
-/// The decompressed bytes of all members of a gzip file.
+/// The decompressed bytes of a gzip file. Files that were concatenated have several *members*. All
+/// are read, because a history without its later operations could pass by mistake.
 pub(super) fn decompressed(input: impl BufRead) -> impl BufRead {
     BufReader::with_capacity(1 << 16, Decoder(MultiGzDecoder::new(input)))
 }
 
-/// Replaces the decoder's errors with one that names the cause.
+/// Replaces the decoder's errors about its data with one that tells the user what to do.
 struct Decoder<R>(MultiGzDecoder<R>);
 
 impl<R: BufRead> Read for Decoder<R> {

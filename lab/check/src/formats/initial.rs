@@ -1,126 +1,166 @@
 //! Chooses the initial value of registers. The rule depends on the operations only, never on the
 //! file format.
 //!
-//! A register starts with nil, unless the user or the file declares another value. There is one
-//! exception, for the conventions of Knossos (a single register) and of dbcop, PolySI and the
-//! literature (no real time): such a history starts with 0 if it never reads nil, and reads a 0
-//! that may precede every write of 0.
+//! A register starts with nil, unless the user or the file declares another value. But two kinds of
+//! histories start with 0 by convention, and do not say so: those of a single register, as in
+//! Knossos, and those without real time, as in dbcop, PolySI and the literature. If they started
+//! with nil, a correct first read of 0 would be reported as a value that nobody wrote.
+//!
+//! So such a history starts with 0 if it never reads nil, and has an *early read* of 0: one that
+//! may have returned the initial value. `read 0, write 1, read 1` starts with 0, for example, while
+//! `write 0, read 0` starts with nil. A warning names the assumption. The rule is our own, and
+//! takes three passes over the operations.
 
 use crate::builder::Builder;
 use crate::history::*;
 use crate::reading::is_single_object;
 
-/// Sets the initial value, once all operations and the model are known.
-///
-/// `flag` is the user's value, `header` the file's own.
-pub(super) fn choose(builder: &mut Builder, flag: Option<&Datum>, header: Option<&Datum>) {
+/// Sets the initial value to 0 where that is the convention. Call it once all operations and the
+/// model are known. A value that the user or the file declared must already be in the history.
+pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Option<&Datum>) {
     let history = builder.history_mut();
     if !matches!(history.model, ModelKind::Register | ModelKind::TxnRegister) {
         return;
     }
-    if flag.is_some_and(|initial| *initial != Datum::Nil) && forget_nil_reads(history) {
-        builder.warn(WarningKind::Assumption, 0, || {
-            "the register does not start with nil, so reads of nil are ignored, as in Knossos"
-                .into()
-        });
+    if by_user.is_some_and(|initial| *initial != Datum::Nil) {
+        ignore_nil_reads(builder);
         return;
     }
-    if flag.or(header).is_some() {
+    if by_user.is_some() || by_file.is_some() {
         return;
     }
     let Some(zero) = history.values.find(&Datum::Int(0)).map(Value) else { return };
-    let Some((line, evidence)) = early_read(history, zero) else { return };
-    let conventional = is_single_object(history) || history.clock == Clock::PerProcess;
-    let message = if conventional && !reads_nil(history) {
+    let Some((line, early_read)) = first_early_read(history, zero) else { return };
+    let follows_convention = is_single_object(history) || history.clock == Clock::PerProcess;
+    if follows_convention && !has_nil_read(history) {
         history.initial = zero;
-        "0 is read here, so the initial value is assumed to be 0; --initial nil overrides that"
-    } else if evidence == Early::BeforeWritesOfZero {
-        "0 is read here before it is written, but the initial value is assumed to be nil; --initial 0 overrides that"
-    } else {
-        return;
-    };
-    builder.warn(WarningKind::Assumption, line, || message.into());
+        let message =
+            "0 is read here, so the initial value is assumed to be 0; --initial nil overrides that";
+        builder.warn(WarningKind::Assumption, line, || message.into());
+    } else if early_read == EarlyRead::BeforeWritesOfZero {
+        // The checker will find a violation, whose cause may be just the missing option.
+        let message = "0 is read here before it is written, but the initial value is assumed to be \
+            nil; --initial 0 overrides that";
+        builder.warn(WarningKind::Assumption, line, || message.into());
+    }
 }
 
 /// Why a read of 0 may have returned the initial value.
 #[derive(Clone, Copy, PartialEq, Eq)]
-enum Early {
-    /// It completed before any write of 0 was invoked.
+enum EarlyRead {
+    /// It completed before any write of 0 was invoked, so no write explains it.
     BeforeWritesOfZero,
-    /// It was invoked before any write had completed.
+    /// It was invoked before any write had completed. A concurrent write of 0 explains it too.
     BeforeCompletedWrites,
 }
 
-/// The line of the first read of 0 that may have returned the initial value.
-fn early_read(history: &History, zero: Value) -> Option<(u32, Early)> {
-    // For each key: the first invocation of a write of 0, and the first completion of any write.
-    let mut firsts = vec![(NEVER, NEVER); history.keys.len()];
-    for (i, operation) in history.operations.iter().enumerate() {
-        for (key, value) in writes(history, i) {
-            let (of_zero, completed) = &mut firsts[key.0 as usize];
-            if value == zero {
-                *of_zero = operation.invoked.min(*of_zero);
-            }
-            *completed = operation.completed.min(*completed);
+/// The earliest writes of one key. A time is [`NEVER`] if there is no such write.
+#[derive(Clone, Copy)]
+struct FirstWrites {
+    /// The first invocation of a write of 0.
+    zero_invoked: Time,
+    /// The first completion of a write of any value.
+    any_completed: Time,
+}
+
+impl FirstWrites {
+    /// Whether `read`, which returned 0 for this key, is early.
+    fn classify(self, read: &Operation, clock: Clock) -> Option<EarlyRead> {
+        if self.zero_invoked == NEVER {
+            return Some(EarlyRead::BeforeWritesOfZero);
+        }
+        // Without a shared clock, the times of different processes cannot be compared.
+        if clock != Clock::Shared {
+            return None;
+        }
+        if read.completed < self.zero_invoked {
+            Some(EarlyRead::BeforeWritesOfZero)
+        } else if read.invoked <= self.any_completed {
+            Some(EarlyRead::BeforeCompletedWrites)
+        } else {
+            None
         }
     }
-    let shared = history.clock == Clock::Shared;
-    history.operations.iter().enumerate().find_map(|(i, operation)| {
-        let early = reads(history, i).filter(|(_, value)| *value == zero).find_map(|(key, _)| {
-            let (of_zero, completed) = firsts[key.0 as usize];
-            if of_zero == NEVER || shared && operation.completed < of_zero {
-                Some(Early::BeforeWritesOfZero)
-            } else {
-                (shared && operation.invoked <= completed).then_some(Early::BeforeCompletedWrites)
+}
+
+/// The line of the first early read of 0, and why it is early.
+fn first_early_read(history: &History, zero: Value) -> Option<(u32, EarlyRead)> {
+    let unwritten = FirstWrites { zero_invoked: NEVER, any_completed: NEVER };
+    let mut first_writes = vec![unwritten; history.keys.len()];
+    for (position, operation) in history.operations.iter().enumerate() {
+        for (key, value) in values_written(history, position) {
+            let first = &mut first_writes[key.0 as usize];
+            if value == zero {
+                first.zero_invoked = first.zero_invoked.min(operation.invoked);
             }
-        });
-        Some((operation.line, early?))
-    })
+            first.any_completed = first.any_completed.min(operation.completed);
+        }
+    }
+    for (position, operation) in history.operations.iter().enumerate() {
+        for (key, value) in values_read(history, position) {
+            if value == zero
+                && let Some(early) = first_writes[key.0 as usize].classify(operation, history.clock)
+            {
+                return Some((operation.line, early));
+            }
+        }
+    }
+    None
 }
 
-fn reads_nil(history: &History) -> bool {
+fn has_nil_read(history: &History) -> bool {
     let answered = (0..history.operations.len()).filter(|&i| history.operations[i].is_ok());
-    answered.flat_map(|i| reads(history, i)).any(|(_, value)| value == Value::NIL)
+    answered.flat_map(|i| values_read(history, i)).any(|(_, value)| value == Value::NIL)
 }
 
-/// The values that an operation read, or needed in order to succeed.
-fn reads(history: &History, i: usize) -> impl Iterator<Item = (Key, Value)> {
-    let operation = &history.operations[i];
-    let single = match operation.call {
+/// The values that an operation read. A compare-and-set that may have succeeded counts as a read
+/// of its expected value.
+fn values_read(history: &History, position: usize) -> impl Iterator<Item = (Key, Value)> {
+    let operation = &history.operations[position];
+    let of_call = match operation.call {
         Call::Cas { expected, .. } if operation.value_written().is_some() => Some(expected),
         _ => operation.value_read(),
     };
-    let accesses = history.accesses(i as u32).iter().filter_map(|access| match access.kind {
+    let accesses = history.accesses(position as u32);
+    let of_accesses = accesses.iter().filter_map(|access| match access.kind {
         AccessKind::Read(Some(value)) if operation.is_ok() => Some((access.key, value)),
         _ => None,
     });
-    single.map(|value| (operation.key, value)).into_iter().chain(accesses)
+    of_call.map(|value| (operation.key, value)).into_iter().chain(of_accesses)
 }
 
 /// The values that an operation wrote or may have written.
-fn writes(history: &History, i: usize) -> impl Iterator<Item = (Key, Value)> {
-    let operation = &history.operations[i];
-    let accesses = history.accesses(i as u32).iter().filter_map(|access| match access.kind {
+fn values_written(history: &History, position: usize) -> impl Iterator<Item = (Key, Value)> {
+    let operation = &history.operations[position];
+    let of_call = operation.value_written();
+    let accesses = history.accesses(position as u32);
+    let of_accesses = accesses.iter().filter_map(|access| match access.kind {
         AccessKind::Write(value) if operation.outcome != Outcome::Failed => {
             Some((access.key, value))
         }
         _ => None,
     });
-    operation.value_written().map(|value| (operation.key, value)).into_iter().chain(accesses)
+    of_call.map(|value| (operation.key, value)).into_iter().chain(of_accesses)
 }
 
-/// In Knossos a read of nil agrees with every state. Returns whether there was such a read.
-fn forget_nil_reads(history: &mut History) -> bool {
+/// Removes the result of every read of nil, for registers that do not start with nil. In Knossos
+/// such a read agrees with every state, so histories that were recorded for it may have them.
+fn ignore_nil_reads(builder: &mut Builder) {
+    let history = builder.history_mut();
     // After a delete, nil is a state like any other.
     if history.operations.iter().any(|operation| operation.call == Call::Delete) {
-        return false;
+        return;
     }
-    let mut found = false;
-    for operation in
-        history.operations.iter_mut().filter(|read| read.value_read() == Some(Value::NIL))
-    {
-        operation.outcome = Outcome::Ok(Reply::Done);
-        found = true;
+    let mut has_ignored = false;
+    for operation in &mut history.operations {
+        if operation.value_read() == Some(Value::NIL) {
+            operation.outcome = Outcome::Ok(Reply::Done);
+            has_ignored = true;
+        }
     }
-    found
+    if has_ignored {
+        let message =
+            "the register does not start with nil, so reads of nil are ignored, as in Knossos";
+        builder.warn(WarningKind::Assumption, 0, || message.into());
+    }
 }

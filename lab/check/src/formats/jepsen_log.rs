@@ -1,24 +1,30 @@
-//! Parses Jepsen's text log and `history.txt`: one event a line; other lines are skipped.
+//! Parses Jepsen's text log and its `history.txt`, which have one event in a line.
 //!
-//! `INFO  jepsen.util - 3  :invoke  :cas  [3 0]` is how the log of 2014 has it. Later years put the
-//! time, the thread and other marks before it, `history.txt` has the event alone, and what was
-//! wrong stands after the value. Common to all is a process, what kind of event, the function and
-//! the value, with space between. A spreadsheet that saved the table puts commas or semicolons
-//! there, and quotes around values.
+//! An *event* is the invocation or the completion of an operation. It has four *cells*: process,
+//! type, function and value. What stands around them varies:
 //!
-//! The logs of etcd that Porcupine is measured with come in this form. A read that timed out
-//! failed; a write that timed out is unknown.
+//! | source | line |
+//! |---|---|
+//! | a log of 2014, as in Porcupine's tests | `INFO  jepsen.util - 3  :invoke  :cas  [3 0]` |
+//! | a later log | the same, after a time, a thread and more |
+//! | `history.txt`, with an error after the value | `3  :info  :cas  [3 0]  timed out` |
+//! | a table that a spreadsheet saved | `3,:invoke,:cas,"[3 0]"` |
+//!
+//! So a line is searched for a type with a process before it and a function after it. All other
+//! lines are log messages, and are skipped. But a line that looks like a damaged event is refused,
+//! because losing an event could change the verdict. [`super::script`] builds the history.
 
 use std::io::{BufRead, Read};
+use std::ops::Range;
 
-use super::accesses;
 use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
-use super::form::{Notation, parse_first};
+use super::form::{Malformed, Notation, parse_first};
 use super::function::{Function, Mapping};
-use super::options::{Format, OPERATIONS_MAX, ReadPlan};
+use super::options::{Format, ReadPlan};
 use super::raw::RawValue;
-use super::script::{Event, Kind, Script};
+use super::replay::{Event, EventType};
+use super::script::Script;
 use crate::builder::Builder;
 use crate::history::*;
 use crate::recording::Recording;
@@ -28,241 +34,266 @@ const NAME: &str = "jepsen-log";
 /// Bytes of a line in Jepsen's log.
 const LINE_BYTES_MAX: u64 = 64 << 20;
 
+/// The logger that writes the events.
+const EVENT_LOGGER: &str = "jepsen.util";
+
+/// The process that injects faults. It is not a client, so its events are skipped.
+const NEMESIS: &str = ":nemesis";
+
+/// The first characters of EDN's collections.
+const COLLECTION_STARTS: [char; 4] = ['[', '{', '#', '('];
+
 /// Reads a whole log as one history.
 pub(super) fn read(
     mut input: impl BufRead,
     name: &str,
-    how: &ReadPlan<'_>,
+    plan: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
     debug_assert_eq!(NAME, Format::JepsenLog.name());
     let mut script = Script::new(Builder::new(name, NAME, ModelKind::Register));
-    let mut line = Vec::new();
-    let mut number = 0u32;
+    let mut bytes = Vec::new();
+    let mut line = 0u32;
     loop {
-        line.clear();
-        number = number.saturating_add(1);
-        let start = Place { line: number, column: 1 };
-        let read = Read::by_ref(&mut input).take(LINE_BYTES_MAX).read_until(b'\n', &mut line);
-        if read.map_err(|error| ImportError::read(NAME, start, &error))? == 0 {
-            break;
+        bytes.clear();
+        line = line.saturating_add(1);
+        match Read::by_ref(&mut input).take(LINE_BYTES_MAX).read_until(b'\n', &mut bytes) {
+            Ok(0) => break,
+            Ok(_) => {}
+            Err(error) => return Err(ImportError::unreadable(NAME, Place::start_of(line), &error)),
         }
-        if line.len() as u64 == LINE_BYTES_MAX {
-            return Err(ImportError::new(NAME, start, "lines of at most 64 MiB"));
+        if bytes.len() as u64 == LINE_BYTES_MAX {
+            return Err(error_at(line, 0, "lines of at most 64 MiB"));
         }
-        let text = match std::str::from_utf8(&line) {
+        let text = match std::str::from_utf8(&bytes) {
             Ok(text) => text,
             // What a program printed between the events may be in any encoding.
-            Err(_) if !is_event(&String::from_utf8_lossy(&line)) => continue,
-            Err(error) => {
-                let place = Place { line: number, column: error.valid_up_to() as u32 + 1 };
-                return Err(ImportError::new(NAME, place, NOT_UTF8));
-            }
+            Err(_) if !is_event(&String::from_utf8_lossy(&bytes)) => continue,
+            Err(error) => return Err(error_at(line, error.valid_up_to(), NOT_UTF8)),
         };
-        if let Some(cells) = Cells::of(text) {
-            event(&mut script, how.mapping, text, &cells, number)?;
-        } else if let Some(at) = text.find("jepsen.util").filter(|_| text.starts_with("INFO")) {
-            // The place of an event with something else in it.
-            unlike(text, at + "jepsen.util".len(), number)?;
+        match Cells::find(text) {
+            Some(cells) => add_event(&mut script, plan.mapping, text, &cells, line)?,
+            None => refuse_damaged_event(text, line)?,
         }
-        if script.len() > 2 * OPERATIONS_MAX {
-            return Err(ImportError::new(
-                NAME,
-                start,
-                format!("at most {OPERATIONS_MAX} operations"),
-            ));
+        if script.is_too_long() {
+            return Err(ImportError::too_many_operations(NAME, Place::start_of(line)));
         }
     }
-    if script.len() == 0 {
-        return Err(ImportError::new(
-            NAME,
-            Place { line: number, column: 1 },
-            "events such as '0  :invoke  :read  nil', but there are none",
-        ));
+    if script.is_empty() {
+        let expected = "events such as '0  :invoke  :read  nil', but there are none";
+        return Err(error_at(line, 0, expected));
     }
-    script.finish(how)
+    script.finish(plan)
 }
 
-/// Whether a line is an event.
+fn error_at(line: u32, offset: usize, expected: &str) -> ImportError {
+    ImportError::new(NAME, Place::in_line(line, offset), expected)
+}
+
 pub(super) fn is_event(line: &str) -> bool {
-    Cells::of(line).is_some()
+    Cells::find(line).is_some()
 }
 
-/// The parts of an event, as ranges of its line.
+/// The cells of an event, with their byte offsets in its line.
 struct Cells {
-    process: std::ops::Range<usize>,
-    kind: std::ops::Range<usize>,
-    function: std::ops::Range<usize>,
-    value: usize,
-    /// The cells are those of a spreadsheet.
-    table: bool,
-}
-
-fn is_between(byte: u8) -> bool {
-    matches!(byte, b' ' | b'\t' | b',' | b';' | b'"' | b'|')
+    process: Range<usize>,
+    event_type: EventType,
+    /// The function, including its colon.
+    function: Range<usize>,
+    /// Where the value begins. Only parsing it shows where it ends.
+    value_start: usize,
+    /// Whether a spreadsheet wrote the line, with commas, semicolons or quotes between the cells.
+    is_from_spreadsheet: bool,
 }
 
 impl Cells {
-    /// The parts of the event that a line holds, if it does.
-    fn of(line: &str) -> Option<Cells> {
-        let bytes = line.as_bytes();
-        let mut from = 0;
-        while let Some(found) = bytes[from..].iter().position(|byte| *byte == b':') {
-            let at = from + found;
-            from = at + 1;
-            let word = |at: usize| {
-                let end = bytes[at..]
-                    .iter()
-                    .position(|byte| is_between(*byte) || byte.is_ascii_whitespace());
-                at..end.map_or(bytes.len(), |end| at + end)
-            };
-            let kind = word(at);
-            if Kind::by_name(&line[at + 1..kind.end]).is_none() {
-                continue;
-            }
-            let next =
-                |at: usize| at + bytes[at..].iter().take_while(|byte| is_between(**byte)).count();
-            let function = word(next(kind.end));
-            if bytes.get(function.start) != Some(&b':') {
-                continue;
-            }
-            let before = bytes[..at].iter().rposition(|byte| !is_between(*byte));
-            let end = before.map_or(0, |last| last + 1);
-            let start =
-                bytes[..end].iter().rposition(|byte| is_between(*byte)).map_or(0, |last| last + 1);
-            let process = &line[start..end];
-            let client = process.bytes().next().is_some_and(|byte| byte.is_ascii_digit());
-            // A row of a table whose first cell is no process is an event all the same, and is
-            // complained of.
-            let row = bytes[..start].iter().all(|byte| is_between(*byte))
-                && bytes[end..at].iter().any(|byte| matches!(byte, b'\t' | b',' | b';'))
-                && !process.starts_with([':', '{', '[', '(']);
-            if !(client || process == ":nemesis" || row) {
-                continue;
-            }
-            // After the quote that ends the function's cell.
-            let quoted = bytes[..function.start].last() == Some(&b'"')
-                && bytes.get(function.end) == Some(&b'"');
-            let after = function.end + usize::from(quoted);
-            let gap = &bytes[after..next(after)];
-            let table = quoted || gap.iter().any(|byte| matches!(byte, b',' | b';'));
-            // The first quote is the value's own.
-            let value = after + gap.iter().take_while(|byte| **byte != b'"').count();
-            return Some(Cells { process: start..end, kind, function, value, table });
-        }
-        None
+    /// Finds the event in a line. Any colon may start its type, as the prefix has colons too.
+    fn find(line: &str) -> Option<Cells> {
+        let mut colons = (0..line.len()).filter(|&at| line.as_bytes()[at] == b':');
+        colons.find_map(|colon| Cells::with_type_at(line, colon))
     }
 
-    /// The value's text, without the quotes of a spreadsheet.
-    fn value(&self, line: &str) -> String {
-        let rest = line[self.value..].trim_end();
-        if let Some(quoted) = rest.strip_prefix('"')
-            && (self.table || quoted.starts_with(['[', '{', '#', '(']))
-        {
-            return quoted
-                .replace("\"\"", "\u{0}")
-                .split('"')
-                .next()
-                .unwrap_or_default()
-                .replace('\u{0}', "\"");
+    fn with_type_at(line: &str, type_start: usize) -> Option<Cells> {
+        let bytes = line.as_bytes();
+        let type_end = end_of_cell(bytes, type_start);
+        let event_type = EventType::by_name(&line[type_start + 1..type_end])?;
+        let function_start = skip_separators(bytes, type_end);
+        if bytes.get(function_start) != Some(&b':') {
+            return None;
         }
-        if self.table && !rest.starts_with(['[', '{', '#', '(']) {
+        let function = function_start..end_of_cell(bytes, function_start);
+        let process = process_before(line, type_start)?;
+
+        // The quote that closes the function's cell is skipped. Any later quote opens the value.
+        let is_function_quoted =
+            bytes[..function.start].ends_with(b"\"") && bytes.get(function.end) == Some(&b'"');
+        let gap_start = function.end + usize::from(is_function_quoted);
+        let gap = &bytes[gap_start..skip_separators(bytes, gap_start)];
+        let value_start = gap_start + gap.iter().take_while(|byte| **byte != b'"').count();
+        let is_from_spreadsheet =
+            is_function_quoted || gap.iter().any(|byte| matches!(byte, b',' | b';'));
+        Some(Cells { process, event_type, function, value_start, is_from_spreadsheet })
+    }
+
+    /// A text that starts with the value in EDN, without the quotes of a spreadsheet.
+    fn value_text(&self, line: &str) -> String {
+        let rest = line[self.value_start..].trim_end();
+        // Otherwise a quote starts an EDN string, and is part of the value.
+        if let Some(quoted) = rest.strip_prefix('"')
+            && (self.is_from_spreadsheet || quoted.starts_with(COLLECTION_STARTS))
+        {
+            return unquote_cell(quoted);
+        }
+        // A scalar ends at the next cell. A collection may have commas of its own.
+        if self.is_from_spreadsheet && !rest.starts_with(COLLECTION_STARTS) {
             return rest.split([',', ';']).next().unwrap_or_default().to_string();
         }
         rest.to_string()
     }
 }
 
-fn event(
+fn is_separator(byte: u8) -> bool {
+    matches!(byte, b' ' | b'\t' | b',' | b';' | b'"' | b'|')
+}
+
+/// The offset of the first byte from `start` on that is not a separator.
+fn skip_separators(line: &[u8], start: usize) -> usize {
+    start + line[start..].iter().take_while(|byte| is_separator(**byte)).count()
+}
+
+fn end_of_cell(line: &[u8], start: usize) -> usize {
+    let is_in_cell = |byte: u8| !is_separator(byte) && !byte.is_ascii_whitespace();
+    start + line[start..].iter().take_while(|byte| is_in_cell(**byte)).count()
+}
+
+/// The cell before an event's type, if it can be a process. Without this condition, a log message
+/// that quotes `{:type :ok, :f :read}` would be taken for an event.
+fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
+    let bytes = &line.as_bytes()[..type_start];
+    let end = bytes.iter().rposition(|byte| !is_separator(*byte)).map_or(0, |last| last + 1);
+    let start =
+        bytes[..end].iter().rposition(|byte| is_separator(*byte)).map_or(0, |last| last + 1);
+    let process = &line[start..end];
+    if process.starts_with(|first: char| first.is_ascii_digit()) || process == NEMESIS {
+        return Some(start..end);
+    }
+    // The first cell of a table's row counts even if it is no number. The row is then refused,
+    // instead of being skipped as a log message.
+    let is_first_cell_of_row = bytes[..start].iter().all(|byte| is_separator(*byte))
+        && bytes[end..].iter().any(|byte| matches!(byte, b'\t' | b',' | b';'))
+        && !process.starts_with([':', '{', '[', '(']);
+    if is_first_cell_of_row { Some(start..end) } else { None }
+}
+
+/// The content of a spreadsheet's cell, given the text after its opening quote. A quote inside the
+/// cell is doubled, so those are hidden as NUL while the closing quote is searched for.
+fn unquote_cell(quoted: &str) -> String {
+    let masked = quoted.replace("\"\"", "\0");
+    let content = masked.split('"').next().unwrap_or_default();
+    content.replace('\0', "\"")
+}
+
+fn add_event(
     script: &mut Script,
     mapping: &Mapping,
     text: &str,
     cells: &Cells,
     line: u32,
 ) -> Result<(), ImportError> {
-    let fail = |at: usize, expected: &str| {
-        ImportError::new(NAME, Place { line, column: at as u32 + 1 }, expected.to_string())
-    };
     let process = &text[cells.process.clone()];
-    if process == ":nemesis" {
+    if process == NEMESIS {
         return Ok(());
     }
-    let process = whole(process).ok_or_else(|| fail(cells.process.start, "a process number"))?;
-    let process = script.builder.process(Datum::Int(process));
-    let Some(kind) = Kind::by_name(&text[cells.kind.start + 1..cells.kind.end]) else {
-        return Ok(());
+    let Some(number) = process_number(process) else {
+        return Err(error_at(line, cells.process.start, "a process number"));
     };
+    let process = script.builder.process(Datum::Int(number));
     let name = &text[cells.function.start + 1..cells.function.end];
-    let function =
-        mapping.function(name).map_err(|expected| fail(cells.function.start, &expected))?;
+    let function = mapping
+        .function(name)
+        .map_err(|expected| error_at(line, cells.function.start, &expected))?;
     if function == Function::Ignore {
         return Ok(());
     }
-    let raw = match kind {
-        // What was wrong stands where the value was.
-        Kind::Fail | Kind::Info => RawValue::Nothing,
-        Kind::Invoke | Kind::Ok => {
-            let value = cells.value(text);
-            if value.is_empty() {
-                RawValue::Nothing
-            } else {
-                let wrong = |malformed: super::form::Malformed| {
-                    fail(cells.value + malformed.at as usize, &malformed.expected)
-                };
-                let form = parse_first(&value, Notation::Edn).map_err(wrong)?;
-                let (builder, survey) = (&mut script.builder, &mut script.survey);
-                accesses::value_of(builder, survey, mapping, function, &form, &value)
-                    .map_err(wrong)?
-            }
+    let value = match cells.event_type {
+        // An error message may stand in place of the value.
+        EventType::Fail | EventType::Info => RawValue::Nothing,
+        EventType::Invoke | EventType::Ok => {
+            let parsed = parse_value(script, mapping, function, &cells.value_text(text));
+            parsed.map_err(|error| {
+                error_at(line, cells.value_start + error.at as usize, &error.expected)
+            })?
         }
     };
-    let process = Some(process);
     let event = Event {
-        process,
-        kind,
+        process: Some(process),
+        event_type: cells.event_type,
         function,
         key: None,
-        raw,
+        value,
         time: None,
         id: None,
         line,
-        is_final: false,
+        is_final_read: false,
         refusal: None,
     };
-    script.push(event).map_err(|expected| fail(0, expected))
+    script.push(event).map_err(|expected| error_at(line, 0, expected))
 }
 
-/// A process's number, also as a spreadsheet writes it: 3.0, 3E+00.
-fn whole(process: &str) -> Option<i64> {
-    process.parse().ok().or_else(|| {
-        let number: f64 = process
-            .parse()
-            .ok()
-            .filter(|_| process.starts_with(|first: char| first.is_ascii_digit()))?;
-        (number.fract() == 0.0 && number < 1e15).then_some(number as i64)
-    })
+fn parse_value(
+    script: &mut Script,
+    mapping: &Mapping,
+    function: Function,
+    text: &str,
+) -> Result<RawValue, Malformed> {
+    if text.is_empty() {
+        return Ok(RawValue::Nothing);
+    }
+    let form = parse_first(text, Notation::Edn)?;
+    script.parse_value(mapping, function, &form, text)
 }
 
-/// Says what is wrong with a line that should be an event, unless it is another message of the same
-/// logger.
-fn unlike(text: &str, after: usize, line: u32) -> Result<(), ImportError> {
-    let fail = |at: usize, expected: &str| {
-        Err(ImportError::new(NAME, Place { line, column: at as u32 + 1 }, expected.to_string()))
-    };
-    let word = |at: usize| {
-        let rest = &text[at..];
-        let begin = at + (rest.len() - rest.trim_start().len());
-        let word = text[begin..].split(char::is_whitespace).next().unwrap_or_default();
-        (begin, word)
-    };
-    let (dash_at, dash) = word(after);
+/// Parses a process's number, also as a spreadsheet writes it: `3.0` or `3E+00`.
+fn process_number(cell: &str) -> Option<i64> {
+    if let Ok(number) = cell.parse() {
+        return Some(number);
+    }
+    // A float's parser would also accept `inf` and `NaN`.
+    if !cell.starts_with(|first: char| first.is_ascii_digit()) {
+        return None;
+    }
+    let number: f64 = cell.parse().ok()?;
+    // With more than 15 digits, a float could round two processes to one.
+    let is_exact_integer = number.fract() == 0.0 && number < 1e15;
+    if is_exact_integer { Some(number as i64) } else { None }
+}
+
+/// Refuses a message of the events' logger that has either a valid process or a valid type, but not
+/// both. Its other messages have neither.
+fn refuse_damaged_event(text: &str, line: u32) -> Result<(), ImportError> {
+    if !text.starts_with("INFO") {
+        return Ok(());
+    }
+    let Some(logger_start) = text.find(EVENT_LOGGER) else { return Ok(()) };
+    let (dash_start, dash) = next_word(text, logger_start + EVENT_LOGGER.len());
     if dash != "-" {
         return Ok(());
     }
-    let (process_at, process) = word(dash_at + 1);
-    let (kind_at, kind) = word(process_at + process.len());
-    match (Kind::by_name(kind.trim_start_matches(':')), process.parse::<i64>()) {
-        (Some(_), Err(_)) => fail(process_at, "a process number"),
-        (None, Ok(_)) if kind.starts_with(':') => fail(kind_at, ":invoke, :ok, :fail or :info"),
-        _ => Ok(()),
+    let (process_start, process) = next_word(text, dash_start + dash.len());
+    let (type_start, type_name) = next_word(text, process_start + process.len());
+    let has_process = process.parse::<i64>().is_ok();
+    let has_type = EventType::by_name(type_name.trim_start_matches(':')).is_some();
+    if has_type && !has_process {
+        return Err(error_at(line, process_start, "a process number"));
     }
+    if has_process && !has_type && type_name.starts_with(':') {
+        return Err(error_at(line, type_start, ":invoke, :ok, :fail or :info"));
+    }
+    Ok(())
+}
+
+/// The first word from the offset `from` on, and the offset of that word.
+fn next_word(text: &str, from: usize) -> (usize, &str) {
+    let rest = text[from..].trim_start();
+    let word = rest.split(char::is_whitespace).next().unwrap_or_default();
+    (text.len() - rest.len(), word)
 }

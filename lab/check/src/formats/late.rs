@@ -1,22 +1,33 @@
-//! Writes whose value is only in the reply, without a reply.
+//! Infers the values of writes that record their value only in the reply, and got no reply.
 //!
-//! Some clients choose the value when they send it, so the call has none and the reply contains it.
-//! Without a reply, only a read can show the value: one that was read and that no other operation
-//! wrote came from such a write. Any of them will do, as long as those that were called first are
-//! used first. Values that were never read get a unique one.
+//! Some clients choose a value only when they send the request. The call is then recorded as
+//! `write nil`, and the reply has the *late* value. If such a write times out, it is *valueless*.
+//! It may have taken effect, and a read of its value would look like a read of something that
+//! nobody wrote. Adds to sets and enqueues count as writes here.
+//!
+//! An *orphan* is a value that was read, and that no operation is known to have written. It must
+//! come from a valueless write of its key. These writes differ only in when they were invoked, so
+//! the orphan that was read first goes to the write that was invoked first, and so on. In
+//! `write nil (timed out), read 7`, for example, the write gets the value 7.
+//!
+//! The method is our own. It sorts the reads of orphans, and each assignment shifts the list of
+//! its key's valueless writes.
 
+use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
 
 use crate::history::*;
 
-/// Gives each write, add or enqueue of unknown value and outcome the value that it must have had.
-pub(super) fn name_values(history: &mut History) {
-    let mut written: HashSet<(Key, Value), foldhash::fast::FixedState> = HashSet::default();
-    let mut waiting: HashMap<Key, Vec<u32>, foldhash::fast::FixedState> = HashMap::default();
-    for (i, operation) in history.operations.iter().enumerate() {
-        match brought(&operation.call) {
+/// Gives each valueless write the value that it must have had. The operations must be sorted by
+/// their invocation.
+pub(super) fn infer_values(history: &mut History) {
+    let mut written: HashSet<(Key, Value), FixedState> = HashSet::default();
+    // The positions of each key's valueless writes, in the order of their invocation.
+    let mut valueless: HashMap<Key, Vec<u32>, FixedState> = HashMap::default();
+    for (position, operation) in history.operations.iter().enumerate() {
+        match stored_value(&operation.call) {
             Some(Value::NIL) if operation.is_unknown() => {
-                waiting.entry(operation.key).or_default().push(i as u32);
+                valueless.entry(operation.key).or_default().push(position as u32);
             }
             Some(value) if operation.outcome != Outcome::Failed => {
                 written.insert((operation.key, value));
@@ -24,47 +35,60 @@ pub(super) fn name_values(history: &mut History) {
             _ => {}
         }
     }
-    if waiting.is_empty() {
+    if valueless.is_empty() {
         return;
     }
-    // The values that no other operation wrote, by when the first answer with them was complete.
-    let mut orphans: Vec<(Time, Key, Value)> = Vec::new();
+
+    for (read_completed, key, orphan) in reads_of_orphans(history, &written) {
+        // One write explains all reads of an orphan.
+        let is_first_read = written.insert((key, orphan));
+        if !is_first_read {
+            continue;
+        }
+        let Some(writes) = valueless.get_mut(&key) else { continue };
+        let Some(&earliest) = writes.first() else { continue };
+        let write = &mut history.operations[earliest as usize];
+        // A write that began after the read cannot explain it. The checker will report that read.
+        if write.invoked <= read_completed {
+            set_stored_value(&mut write.call, orphan);
+            writes.remove(0);
+        }
+    }
+
+    // Nobody read the values of the other writes. Left as nil, they could excuse a stale read of
+    // nil, so each gets a value of its own.
+    for position in valueless.into_values().flatten() {
+        let write = &mut history.operations[position as usize];
+        let unique = history.values.intern(Datum::text(format!("what line {} wrote", write.line)));
+        set_stored_value(&mut write.call, Value(unique));
+    }
+}
+
+/// The completion time, key and value of every read of an orphan, earliest first.
+fn reads_of_orphans(
+    history: &History,
+    written: &HashSet<(Key, Value), FixedState>,
+) -> Vec<(Time, Key, Value)> {
+    let mut reads = Vec::new();
     for operation in &history.operations {
-        let shown = match (&operation.call, operation.reply()) {
+        let returned = match (&operation.call, operation.reply()) {
             (Call::Read | Call::Dequeue, Some(Reply::Value(value))) => std::slice::from_ref(value),
             (Call::Read, Some(Reply::Values(members))) => members,
             _ => &[],
         };
-        let orphaned = |value: &&Value| {
-            **value != history.initial && !written.contains(&(operation.key, **value))
-        };
-        orphans.extend(
-            shown.iter().filter(orphaned).map(|value| (operation.completed, operation.key, *value)),
-        );
-    }
-    orphans.sort_unstable();
-    for (completed, key, value) in orphans {
-        if !written.insert((key, value)) {
-            continue;
-        }
-        let Some(writes) = waiting.get_mut(&key) else { continue };
-        if writes
-            .first()
-            .is_some_and(|&write| history.operations[write as usize].invoked <= completed)
-        {
-            let write = writes.remove(0);
-            bring(&mut history.operations[write as usize].call, value);
+        for &value in returned {
+            let is_orphan = value != history.initial && !written.contains(&(operation.key, value));
+            if is_orphan {
+                reads.push((operation.completed, operation.key, value));
+            }
         }
     }
-    for write in waiting.into_values().flatten() {
-        let line = history.operations[write as usize].line;
-        let value = history.values.intern(Datum::text(format!("what line {line} wrote")));
-        bring(&mut history.operations[write as usize].call, Value(value));
-    }
+    reads.sort_unstable();
+    reads
 }
 
-/// The value that a call writes, adds or puts in.
-fn brought(call: &Call) -> Option<Value> {
+/// The value that a call puts into its register, set or queue.
+fn stored_value(call: &Call) -> Option<Value> {
     match call {
         Call::Write(value)
         | Call::Add(value)
@@ -74,7 +98,8 @@ fn brought(call: &Call) -> Option<Value> {
     }
 }
 
-fn bring(call: &mut Call, new: Value) {
+/// Sets the value of a write, add or enqueue. A compare-and-set always names its values itself.
+fn set_stored_value(call: &mut Call, new: Value) {
     if let Call::Write(value) | Call::Add(value) | Call::Enqueue(value) = call {
         *value = new;
     }

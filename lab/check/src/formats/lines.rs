@@ -1,28 +1,33 @@
-//! Our own format: JSON lines, one operation each, which stream. `docs/reference/history-format.md`
-//! describes it for people.
+//! Reads our own format: JSON lines with one operation each. `docs/reference/history-format.md`
+//! describes it for users.
 //!
-//! `{"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}`: process, function, key,
-//! value and times, and in `type` the outcome: `ok` (the default), `fail`, or `info` (unknown, as
-//! is an operation without `end`). A first line with `"synod":"history"` may name the history, its
-//! model and initial value. Operations on etcd's store carry `request` and `reply` instead of `f`
-//! and `value`, and `watch` lines carry recorded streams ([`super::etcd_lines`]).
+//! ```text
+//! {"synod":"history","name":"figure 1","model":"register","initial":0}
+//! {"process":0,"f":"write","key":"x","value":4,"start":0,"end":10}
+//! ```
 //!
-//! A key has a field of its own here, so a pair is a value like any other. The model is detected
-//! once all operations are known.
+//! The first line is an optional *header*. An operation's `type` is its outcome: `ok`, `fail`, or
+//! `info` if it is unknown. Operations on etcd's store have `request` and `reply` instead of `f`
+//! and `value`, and a `watch` line is a recorded stream; [`super::etcd_lines`] parses both.
+//!
+//! What a value means depends on the model, and the model may have to be inferred from all lines.
+//! So reading has two passes. The first parses each line into a [`PendingOperation`], and notes its
+//! value in the [`Survey`]. The second converts the operations with one [`Interpretation`].
 
 use std::io::BufRead;
 
+use super::chunked::Chunked;
 use super::error::{Expected, ImportError, Place};
-use super::fields::{self, Fields};
-use super::form::{Form, Malformed, Notation, datum};
+use super::fields::{self, FieldChecker};
+use super::form::{Form, Kind, Malformed, Notation, datum};
 use super::function::{Function, Mapping};
-use super::options::{Format, OPERATIONS_MAX, ReadPlan};
+use super::interpretation::{Interpretation, default_key};
+use super::options::{Format, Keys, OPERATIONS_MAX, ReadPlan};
 use super::pipeline::for_each_form;
 use super::raw::RawValue;
-use super::reading::{Reading, only_key};
 use super::survey::{Stage, Survey};
-use super::times::{self, Times};
-use super::{accesses, drains, etcd_lines};
+use super::times::{self, TimeScale};
+use super::{drains, etcd_lines, values};
 use crate::builder::Builder;
 use crate::history::*;
 use crate::recording::Recording;
@@ -31,372 +36,394 @@ use crate::recording::Recording;
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
-    how: &ReadPlan<'_>,
+    plan: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
     let format = Format::Synod.name();
-    let mut lines = Lines::new(Builder::new(name, format, ModelKind::Register), how.mapping);
+    let mut buffer = LineBuffer::new(Builder::new(name, format, ModelKind::Register), plan.mapping);
     let mut count = 0usize;
     for_each_form(input, Notation::Json, format, |piece, form| {
-        let fail = |malformed| piece.error(format, malformed);
+        let locate = |malformed| piece.error(format, malformed);
         if form.get("synod").is_some() {
-            return lines.header(form).map_err(fail);
+            return buffer.apply_header(form).map_err(locate);
         }
         count += 1;
         if count > OPERATIONS_MAX {
-            let expected = format!("at most {OPERATIONS_MAX} operations");
-            return Err(ImportError::new(format, piece.place, expected));
+            return Err(ImportError::too_many_operations(format, piece.place));
         }
         if form.get("watch").is_some() {
-            return lines.watch(form, piece.place.line).map_err(fail);
+            return buffer.add_watch(form, piece.place.line).map_err(locate);
         }
-        lines.operation(form, piece.text, piece.place.line).map_err(fail)
+        buffer.add_operation(form, piece.text, piece.place.line).map_err(locate)
     })?;
     if count == 0 {
         return Err(ImportError::new(format, Place::START, "operations, but there are none"));
     }
-    lines.finish(how)
+    buffer.finish(plan)
 }
 
-/// A model's name.
-pub(super) fn model(form: &Form<'_>) -> Result<ModelKind, Malformed> {
-    form.name().and_then(ModelKind::by_name).ok_or_else(|| {
-        let names: Vec<&str> = ModelKind::ALL.iter().map(|(_, name)| *name).collect();
-        form.expected(format!("a model: {}", names.join(", ")))
-    })
+/// Parses the name of a model.
+pub(super) fn parse_model(form: &Form<'_>) -> Result<ModelKind, Malformed> {
+    if let Some(model) = form.name().and_then(ModelKind::by_name) {
+        return Ok(model);
+    }
+    let names: Vec<&str> = ModelKind::ALL.iter().map(|(_, name)| *name).collect();
+    Err(form.expected(format!("a model: {}", names.join(", "))))
 }
 
-/// An operation before the model is known.
-struct OperationLine {
+/// The `type` of an operation.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Status {
+    /// It took effect.
+    Ok,
+    /// It did not take effect, and never will.
+    Fail,
+    /// It may take effect at any time after its start, or never.
+    Info,
+}
+
+/// The `result` of an operation: a reply other than its value.
+#[derive(Clone, Copy)]
+enum ResultField {
+    Absent,
+    /// Whether the operation had an effect, such as a compare-and-set.
+    Flag(bool),
+    /// A counter's new value, or a fencing token.
+    Number(i64),
+}
+
+/// The fields that every operation has, whether it has a function or a request to etcd's store.
+#[derive(Clone, Copy)]
+struct CommonFields {
     process: Process,
-    function: Function,
-    key: Option<Key>,
-    raw: RawValue,
-    result: Answer,
-    end: End,
+    status: Status,
     invoked: Time,
     completed: Time,
     id: Option<u64>,
     line: u32,
 }
 
-/// Parts of a reply other than the value: whether a comparison succeeded, a fencing token, a count.
-#[derive(Clone, Copy)]
-enum Answer {
-    None,
-    Flag(bool),
-    Number(i64),
+impl CommonFields {
+    /// The operation with these fields. Without an `id`, the builder numbers it by its position.
+    fn operation(self, builder: &mut Builder, key: Key, call: Call, outcome: Outcome) -> Operation {
+        let CommonFields { process, invoked, completed, line, .. } = self;
+        let id = builder.id(self.id);
+        Operation { process, key, call, outcome, invoked, completed, id, line }
+    }
 }
 
-/// The outcome of an operation.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum End {
-    Ok,
-    Fail,
-    Info,
+/// An operation that waits for the second pass.
+struct PendingOperation {
+    common: CommonFields,
+    function: Function,
+    key: Option<Key>,
+    value: RawValue,
+    result: ResultField,
 }
 
-/// How many operations a piece holds.
-const PIECE_LINES: usize = 1 << 14;
-
-/// Collects the lines of a history.
-pub(super) struct Lines<'a> {
-    pub(super) builder: Builder,
-    survey: Survey,
-    fields: Fields,
-    pieces: Vec<Vec<OperationLine>>,
-    pub(super) model: Option<ModelKind>,
-    pub(super) initial: Option<Datum>,
-    etcd: bool,
+/// Collects the lines of one history.
+pub(super) struct LineBuffer<'a> {
+    builder: Builder,
     mapping: &'a Mapping,
-    times: Times,
+    field_checker: FieldChecker,
+    time_scale: TimeScale,
+    survey: Survey,
+    pending: Chunked<PendingOperation>,
+    /// Whether a line had a `request` or a `watch`. Those lines go to the builder at once, because
+    /// their meaning does not depend on other lines.
+    is_etcd: bool,
+    /// The model that the input names. The user's option takes precedence.
+    pub(super) declared_model: Option<ModelKind>,
+    /// The initial value that the input names. The user's option takes precedence.
+    pub(super) declared_initial: Option<Datum>,
 }
 
-impl<'a> Lines<'a> {
-    /// No lines yet.
-    pub(super) fn new(builder: Builder, mapping: &'a Mapping) -> Lines<'a> {
-        Lines {
+impl<'a> LineBuffer<'a> {
+    pub(super) fn new(builder: Builder, mapping: &'a Mapping) -> LineBuffer<'a> {
+        LineBuffer {
             builder,
-            survey: Survey::with_named_keys(),
-            fields: Fields::new(&fields::OPERATION),
-            pieces: Vec::new(),
-            model: None,
-            initial: None,
-            etcd: false,
             mapping,
-            times: Times::default(),
+            field_checker: FieldChecker::new(&fields::OPERATION),
+            time_scale: TimeScale::default(),
+            survey: Survey::with_key_field(),
+            pending: Chunked::new(),
+            is_etcd: false,
+            declared_model: None,
+            declared_initial: None,
         }
     }
 
-    fn header(&mut self, form: &Form<'_>) -> Result<(), Malformed> {
-        fields::check(&fields::HEADER, form)?;
-        if let Some(version) = form.get("version")
-            && version.whole() != Some(1)
+    fn apply_header(&mut self, header: &Form<'_>) -> Result<(), Malformed> {
+        fields::check(&fields::HEADER, header)?;
+        if let Some(version) = header.get("version")
+            && version.whole_number() != Some(1)
         {
             return Err(version.expected("version 1"));
         }
-        if let Some(name) = form.get_some("name") {
+        if let Some(name) = header.get_some("name") {
             self.builder.history_mut().name = datum(name).to_string();
         }
-        if let Some(form) = form.get_some("model") {
-            self.model = Some(model(form)?);
+        if let Some(model) = header.get_some("model") {
+            self.declared_model = Some(parse_model(model)?);
         }
-        if let Some(form) = form.get("initial") {
-            self.initial = Some(datum(form));
+        if let Some(initial) = header.get("initial") {
+            self.declared_initial = Some(datum(initial));
         }
-        match form.get_some("clock").map(|clock| (clock, clock.name())) {
-            None | Some((_, Some("shared"))) => {}
-            Some((_, Some("per-process"))) => self.builder.history_mut().clock = Clock::PerProcess,
-            Some((clock, _)) => return Err(clock.expected("\"shared\" or \"per-process\"")),
+        if let Some(clock) = header.get_some("clock") {
+            match clock.name() {
+                Some("shared") => {}
+                Some("per-process") => self.builder.history_mut().clock = Clock::PerProcess,
+                _ => return Err(clock.expected("\"shared\" or \"per-process\"")),
+            }
         }
         Ok(())
     }
 
-    /// Multiplies all earlier times if this is the first one with a fraction.
-    fn rescale(&mut self, time: Option<&Form<'_>>) {
-        let Some(factor) = time.and_then(|time| self.times.rescale(time)) else { return };
-        let history = self.builder.history_mut();
-        let lines = self
-            .pieces
-            .iter_mut()
-            .flatten()
-            .flat_map(|line| [&mut line.invoked, &mut line.completed]);
-        let requests =
-            history.operations.iter_mut().flat_map(|op| [&mut op.invoked, &mut op.completed]);
-        let responses = history.watches.iter_mut().flat_map(|watch| &mut watch.responses);
-        let stored = lines.chain(requests).chain(responses.map(|response| &mut response.time));
-        stored.for_each(|time| times::scale(time, factor));
-    }
-
-    fn watch(&mut self, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
-        self.etcd = true;
-        for response in form.get("responses").and_then(Form::seq).unwrap_or_default() {
-            self.rescale(response.get("time"));
+    fn add_watch(&mut self, watch: &Form<'_>, line: u32) -> Result<(), Malformed> {
+        self.is_etcd = true;
+        for response in watch.get("responses").and_then(Form::seq).unwrap_or_default() {
+            self.adapt_time_scale(response.get("time"));
         }
-        etcd_lines::watch(&mut self.builder, self.times, form, line)
+        etcd_lines::add_watch(&mut self.builder, self.time_scale, watch, line)
     }
 
-    /// One operation, a form of `text`.
-    pub(super) fn operation(
+    /// Parses one operation. `text` is the text that `object` was parsed from.
+    pub(super) fn add_operation(
         &mut self,
-        map: &Form<'_>,
+        object: &Form<'_>,
         text: &str,
         line: u32,
     ) -> Result<(), Malformed> {
-        if map.map().is_none() {
-            return Err(map.expected("an operation as an object"));
+        if object.map().is_none() {
+            return Err(object.expected("an operation as an object"));
         }
-        self.fields.check(map)?;
-        let process = map
-            .get_some("process")
-            .ok_or_else(|| map.expected("an operation with a \"process\""))?;
+        self.field_checker.check(object)?;
+        let common = self.parse_common_fields(object, line)?;
+        match object.get_some("request") {
+            Some(request) => self.add_etcd_operation(common, request, object.get_some("reply")),
+            None => self.add_pending_operation(common, object, text),
+        }
+    }
+
+    fn parse_common_fields(
+        &mut self,
+        object: &Form<'_>,
+        line: u32,
+    ) -> Result<CommonFields, Malformed> {
+        let Some(process) = object.get_some("process") else {
+            return Err(object.expected("an operation with a \"process\""));
+        };
         let process = self.builder.process(datum(process));
-        let (start, end) = (map.get_some("start"), map.get_some("end"));
-        self.rescale(start);
-        self.rescale(end);
-        let start = start.ok_or_else(|| map.expected("an operation with a \"start\""))?;
-        let invoked = self.times.ticks(start, "start")?;
-        let ended = end.map(|end| self.times.ticks(end, "end")).transpose()?;
-        let kind = map.get_some("type");
-        let end = match (kind.and_then(Form::name), kind, ended) {
-            (Some("fail"), _, _) => End::Fail,
-            (Some("info"), _, _) | (None, None, None) => End::Info,
-            (Some("ok"), _, None) => {
-                return Err(map.expected("an \"end\" for an operation of type ok"));
+
+        // Let both times set the scale before either is converted, so that they have one unit.
+        let start = object.get_some("start");
+        let end = object.get_some("end");
+        self.adapt_time_scale(start);
+        self.adapt_time_scale(end);
+        let start = start.ok_or_else(|| object.expected("an operation with a \"start\""))?;
+        let invoked = self.time_scale.ticks(start, "start")?;
+        let completed = match end {
+            Some(end) => self.time_scale.ticks(end, "end")?,
+            // The operation failed or has an unknown outcome, so this time is not used.
+            None => invoked,
+        };
+        // `NEVER` is reserved for unknown outcomes.
+        let completed = completed.min(NEVER - 1);
+
+        let status = parse_status(object, end)?;
+        let id = object.get_some("id").and_then(Form::unsigned_number);
+        Ok(CommonFields { process, status, invoked, completed, id, line })
+    }
+
+    /// If `time` is the first one with a fraction, converts all earlier times to the finer unit.
+    fn adapt_time_scale(&mut self, time: Option<&Form<'_>>) {
+        let Some(time) = time else { return };
+        let Some(factor) = self.time_scale.adapt_to(time) else { return };
+        for operation in self.pending.iter_mut() {
+            times::scale(&mut operation.common.invoked, factor);
+            times::scale(&mut operation.common.completed, factor);
+        }
+        let history = self.builder.history_mut();
+        for operation in &mut history.operations {
+            times::scale(&mut operation.invoked, factor);
+            times::scale(&mut operation.completed, factor);
+        }
+        for response in history.watches.iter_mut().flat_map(|watch| &mut watch.responses) {
+            times::scale(&mut response.time, factor);
+        }
+    }
+
+    fn add_etcd_operation(
+        &mut self,
+        common: CommonFields,
+        request: &Form<'_>,
+        reply: Option<&Form<'_>>,
+    ) -> Result<(), Malformed> {
+        self.is_etcd = true;
+        let builder = &mut self.builder;
+        let request = etcd_lines::request(builder, request)?;
+        let outcome = match (common.status, reply) {
+            (Status::Fail, _) => Outcome::Failed,
+            (Status::Info, _) | (Status::Ok, None) => Outcome::Unknown,
+            (Status::Ok, Some(reply)) => {
+                let reply = etcd_lines::reply(builder, reply, &request)?;
+                Outcome::Ok(Reply::Etcd(Box::new(reply)))
             }
-            (Some("ok"), _, Some(_)) | (None, None, Some(_)) => End::Ok,
-            (_, kind, _) => {
-                return Err(kind
-                    .unwrap_or(map)
-                    .expected("\"ok\", \"fail\" or \"info\" as the type"));
-            }
         };
-        // A failed operation did not happen, so the time of its failure does not matter.
-        let completed = ended.unwrap_or(invoked).min(NEVER - 1);
-        let id = map.get_some("id").and_then(Form::whole).and_then(|id| u64::try_from(id).ok());
-        if let Some(request) = map.get_some("request") {
-            self.etcd = true;
-            let request = etcd_lines::request(&mut self.builder, request)?;
-            let outcome = match (end, map.get_some("reply")) {
-                (End::Fail, _) => Outcome::Failed,
-                (End::Info, _) | (End::Ok, None) => Outcome::Unknown,
-                (End::Ok, Some(reply)) => {
-                    let reply = etcd_lines::reply(&mut self.builder, reply, &request)?;
-                    Outcome::Ok(Reply::Etcd(Box::new(reply)))
-                }
-            };
-            let key = only_key(&mut self.builder);
-            let call = Call::Etcd(Box::new(request));
-            let id = self.builder.id(id);
-            self.builder.push(Operation {
-                process,
-                key,
-                call,
-                outcome,
-                invoked,
-                completed,
-                id,
-                line,
-            });
-            return Ok(());
-        }
-        let f = map
-            .get_some("f")
-            .ok_or_else(|| map.expected("an operation with an \"f\" or a \"request\""))?;
-        let name =
-            f.name().ok_or_else(|| f.expected("the name of a function (read, write, cas, ..)"))?;
-        let function = match self.mapping.function(name).map_err(|expected| f.expected(expected))? {
-            Function::Ignore => return Ok(()),
-            Function::Echo => {
-                return Err(
-                    f.expected("invoke and ok events for echo, which has a value in each of them")
-                );
-            }
-            function => function,
-        };
-        let raw = match map.get("value") {
-            None => RawValue::Nothing,
-            Some(value) => accesses::value_of(
-                &mut self.builder,
-                &mut self.survey,
-                self.mapping,
-                function,
-                value,
-                text,
-            )?,
-        };
-        let needs = matches!(
-            function,
-            Function::Write
-                | Function::Cas
-                | Function::Append
-                | Function::Add
-                | Function::Remove
-                | Function::Enqueue
-                | Function::Push
-                | Function::Insert
-                | Function::Transfer
-                | Function::Txn
-                | Function::Send
-        );
-        if raw == RawValue::Nothing && needs {
-            return Err(map.expected(format!("a value for {}", function.name())));
-        }
-        let result =
-            match map.get_some("result").map(|result| (result, result.bool(), result.int())) {
-                None => Answer::None,
-                Some((_, Some(flag), _)) => Answer::Flag(flag),
-                Some((_, _, Some(number))) => Answer::Number(number),
-                Some((result, ..)) => {
-                    return Err(result.expected("true, false or a whole number as \"result\""));
-                }
-            };
-        let key = match map.get_some("key") {
-            Some(key) => Some(self.builder.key(datum(key))),
-            None => None,
-        };
-        if end == End::Ok {
-            self.survey.see(self.builder.history_mut(), Stage::Alone, function, &raw);
-        } else {
-            self.survey.see(
-                self.builder.history_mut(),
-                Stage::Called,
-                function,
-                &RawValue::Nothing,
-            );
-        }
-        if self.pieces.last().is_none_or(|piece| piece.len() == PIECE_LINES) {
-            self.pieces.push(Vec::with_capacity(if self.pieces.is_empty() {
-                16
-            } else {
-                PIECE_LINES
-            }));
-        }
-        if let Some(piece) = self.pieces.last_mut() {
-            piece.push(OperationLine {
-                process,
-                function,
-                key,
-                raw,
-                result,
-                end,
-                invoked,
-                completed,
-                id,
-                line,
-            });
-        }
+        let key = default_key(builder);
+        let operation = common.operation(builder, key, Call::Etcd(Box::new(request)), outcome);
+        builder.push(operation);
         Ok(())
     }
 
-    /// The history.
-    pub(super) fn finish(mut self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
-        if let Some(initial) = how.options.initial.as_ref().or(self.initial.as_ref()) {
+    fn add_pending_operation(
+        &mut self,
+        common: CommonFields,
+        object: &Form<'_>,
+        text: &str,
+    ) -> Result<(), Malformed> {
+        let function = parse_function(object, self.mapping)?;
+        if function == Function::Ignore {
+            return Ok(());
+        }
+        let value = match object.get("value") {
+            Some(value) => {
+                let survey = &mut self.survey;
+                values::parse(&mut self.builder, survey, self.mapping, function, value, text)?
+            }
+            None if function.requires_value() => {
+                return Err(object.expected(format!("a value for {}", function.name())));
+            }
+            None => RawValue::Nothing,
+        };
+        let result = parse_result(object)?;
+        let key = object.get_some("key").map(|key| self.builder.key(datum(key)));
+
+        // Only the value of a successful operation is evidence for the model.
+        let history = self.builder.history_mut();
+        if common.status == Status::Ok {
+            self.survey.note(history, Stage::CompletionOnly, function, &value);
+        } else {
+            self.survey.note(history, Stage::Invocation, function, &RawValue::Nothing);
+        }
+        self.pending.push(PendingOperation { common, function, key, value, result });
+        Ok(())
+    }
+
+    /// Runs the second pass, and builds the history.
+    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        if let Some(initial) = plan.options.initial.as_ref().or(self.declared_initial.as_ref()) {
             let initial = self.builder.value(initial.clone());
             self.builder.history_mut().initial = initial;
         }
-        let chosen = how.options.model.or(self.model);
-        if self.etcd {
-            self.builder.history_mut().model = ModelKind::Etcd;
-            if let Some(line) = self.pieces.first().and_then(|piece| piece.first()) {
-                let place = Place { line: line.line, column: 1 };
-                return Err(ImportError::new(
-                    how.format,
-                    place,
-                    "a \"request\", as the other operations have",
-                ));
+        if self.is_etcd {
+            return self.finish_etcd(plan);
+        }
+        let model = plan.options.model.or(self.declared_model);
+        // The key has a field of its own here, so a pair is a value like any other.
+        let mut interpretation = Interpretation::new(&self.survey, model, Keys::One);
+        let mut unanswered_drains = Vec::new();
+        for operation in self.pending.into_items() {
+            let line = operation.common.line;
+            if operation.function == Function::Drain && operation.common.status == Status::Info {
+                unanswered_drains.push(line);
             }
-            return Ok(self.builder.finish().into());
+            convert(&mut self.builder, &mut interpretation, operation).map_err(|expected| {
+                ImportError::new(plan.format, Place::start_of(line), expected)
+            })?;
         }
-        let mut reading = Reading::of(&self.survey, chosen, false);
-        let mut open = Vec::new();
-        for line in self.pieces.into_iter().flatten() {
-            open.extend(
-                (line.function == Function::Drain && line.end == End::Info).then_some(line.line),
-            );
-            let place = Place { line: line.line, column: 1 };
-            play(&mut self.builder, &mut reading, line)
-                .map_err(|expected| ImportError::new(how.format, place, expected))?;
-        }
-        let mut recording = reading.finish(self.builder, how, self.initial.as_ref());
-        drains::spread(&mut recording.history, &open);
+        let declared_initial = self.declared_initial.as_ref();
+        let mut recording = interpretation.finish(self.builder, plan, declared_initial);
+        drains::expand_unanswered(&mut recording.history, &unanswered_drains);
         Ok(recording)
+    }
+
+    fn finish_etcd(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        // No model has both kinds of operations, and leaving one out could change the verdict.
+        if let Some(operation) = self.pending.first() {
+            let place = Place::start_of(operation.common.line);
+            let expected = "a \"request\", as the other operations have";
+            return Err(ImportError::new(plan.format, place, expected));
+        }
+        self.builder.history_mut().model = ModelKind::Etcd;
+        Ok(self.builder.finish().into())
     }
 }
 
-/// One operation in the reading that fits all.
-fn play(builder: &mut Builder, reading: &mut Reading, line: OperationLine) -> Result<(), Expected> {
-    let OperationLine { process, function, key, raw, result, end, invoked, completed, id, line } =
-        line;
-    let (asked, raw) = match (function.asks(), end) {
-        (_, End::Ok) if matches!(function, Function::Txn | Function::Send) => (raw.clone(), raw),
-        (true, End::Ok) => (RawValue::Nothing, raw),
-        (true, _) => (RawValue::Nothing, RawValue::Nothing),
-        _ => (raw, RawValue::Nothing),
+/// Parses the `type`. Without one, an operation is `ok` if it has an `end`, and otherwise `info`.
+fn parse_status(object: &Form<'_>, end: Option<&Form<'_>>) -> Result<Status, Malformed> {
+    let Some(status) = object.get_some("type") else {
+        return Ok(if end.is_some() { Status::Ok } else { Status::Info });
     };
-    let (key, mut call) = reading.call(builder, function, key, asked)?;
-    if function == Function::Drain && end == End::Ok {
-        let taken = reading.drained(builder, raw)?;
-        let id = builder.id(id);
-        for &value in taken.iter().chain([&Value::NIL]) {
-            let (call, outcome) = (call.clone(), Outcome::Ok(Reply::Value(value)));
-            builder.push(Operation { process, key, call, outcome, invoked, completed, id, line });
+    match status.name() {
+        Some("ok") if end.is_some() => Ok(Status::Ok),
+        Some("ok") => Err(object.expected("an \"end\" for an operation of type ok")),
+        Some("fail") => Ok(Status::Fail),
+        Some("info") => Ok(Status::Info),
+        _ => Err(status.expected("\"ok\", \"fail\" or \"info\" as the type")),
+    }
+}
+
+fn parse_function(object: &Form<'_>, mapping: &Mapping) -> Result<Function, Malformed> {
+    let Some(f) = object.get_some("f") else {
+        return Err(object.expected("an operation with an \"f\" or a \"request\""));
+    };
+    let function = mapping.function_in(f)?;
+    // An echo is checked by comparing two values, and a line has only one.
+    if function == Function::Echo {
+        return Err(f.expected("invoke and ok events for echo, which has a value in each of them"));
+    }
+    Ok(function)
+}
+
+fn parse_result(object: &Form<'_>) -> Result<ResultField, Malformed> {
+    let Some(result) = object.get_some("result") else { return Ok(ResultField::Absent) };
+    match result.kind {
+        Kind::Bool(flag) => Ok(ResultField::Flag(flag)),
+        Kind::Int(number) => Ok(ResultField::Number(number)),
+        _ => Err(result.expected("true, false or a whole number as \"result\"")),
+    }
+}
+
+/// Converts a pending operation to a call and an outcome, and adds it to the history.
+fn convert(
+    builder: &mut Builder,
+    interpretation: &mut Interpretation,
+    pending: PendingOperation,
+) -> Result<(), Expected> {
+    let PendingOperation { common, function, key, value, result } = pending;
+    let is_ok = common.status == Status::Ok;
+    // A line has one value. That of a write is its argument, that of a read is what it returned,
+    // and that of a transaction or a send is both.
+    let (argument, returned) = match function {
+        Function::Txn | Function::Send if is_ok => (value.clone(), value),
+        _ if function.has_no_argument() => (RawValue::Nothing, value),
+        _ => (value, RawValue::Nothing),
+    };
+    let (key, mut call) = interpretation.call(builder, function, key, argument)?;
+
+    if function == Function::Drain && is_ok {
+        // A drain is one dequeue for each element, and a last one that finds the queue empty.
+        let elements = interpretation.drained_elements(builder, returned)?;
+        let drain = common.operation(builder, key, call, Outcome::Unknown);
+        for &element in elements.iter().chain([&Value::NIL]) {
+            let outcome = Outcome::Ok(Reply::Value(element));
+            builder.push(Operation { outcome, ..drain.clone() });
         }
         return Ok(());
     }
-    let outcome = match end {
-        End::Fail => Outcome::Failed,
-        End::Info => Outcome::Unknown,
-        End::Ok => Outcome::Ok(match result {
-            Answer::None => {
-                let (better, reply) = reading.reply(builder, function, &call, raw)?;
-                call = better.unwrap_or(call);
-                reply
-            }
-            Answer::Flag(flag) => Reply::Flag(flag),
-            Answer::Number(number) => Reply::Number(number),
-        }),
+    let outcome = match (common.status, result) {
+        (Status::Fail, _) => Outcome::Failed,
+        (Status::Info, _) => Outcome::Unknown,
+        (Status::Ok, ResultField::Flag(flag)) => Outcome::Ok(Reply::Flag(flag)),
+        (Status::Ok, ResultField::Number(number)) => Outcome::Ok(Reply::Number(number)),
+        (Status::Ok, ResultField::Absent) => {
+            let (corrected_call, reply) =
+                interpretation.reply(builder, function, &call, returned)?;
+            call = corrected_call.unwrap_or(call);
+            Outcome::Ok(reply)
+        }
     };
-    let id = builder.id(id);
-    builder.push(Operation { process, key, call, outcome, invoked, completed, id, line });
+    let operation = common.operation(builder, key, call, outcome);
+    builder.push(operation);
     Ok(())
 }

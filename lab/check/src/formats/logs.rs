@@ -1,9 +1,19 @@
 //! Parses the operations of Kafka-style logs, as Jepsen and Maelstrom record them.
 //!
-//! A send is invoked with `[[:send key message]]` and completes with
-//! `[[:send key [offset message]]]`. A poll is invoked with `[[:poll]]` and completes with
-//! `[[:poll {key [[offset message] ..]}]]`. A transaction has several such steps. `assign` and
-//! `subscribe` list the keys that the process polls from then on.
+//! Each key is a log of *records*: messages with their offsets. The value of an operation is a list
+//! of *steps*, which has several members only in a transaction.
+//!
+//! | step | invocation | completion |
+//! |---|---|---|
+//! | send | `[:send key message]` | `[:send key [offset message]]` |
+//! | poll | `[:poll]` | `[:poll {key [[offset message] ..]}]` |
+//!
+//! A history has no calls for logs, so these operations are stored as transactions on lists: a send
+//! as an append, and a poll as a read. [`crate::guarantees::log`] checks them.
+//!
+//! An *assignment* (`assign` or `subscribe`) lists the keys that its process polls from then on. It
+//! passes through the builder as a transaction too, which pairs it with its outcome, and
+//! [`take_assignments`] then removes it from the history.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -16,34 +26,39 @@ use crate::history::*;
 const EXPECTED: &str =
     "steps of a log: [[send key [offset message]]] or [[poll {key [[offset message] ..]}]]";
 
-/// Whether a value is a list of sends and polls.
+const EXPECTED_SENT: &str = "[offset message] as the value of a completed send";
+
+/// The access that stands for one key of an assignment. No send or poll has it in its call.
+const ASSIGNED: AccessKind = AccessKind::Read(None);
+
+/// Whether a value is a list that starts with a send or a poll.
 pub(super) fn is_steps(value: &Form<'_>) -> bool {
-    let name = value.seq().and_then(|steps| steps.first()?.seq()?.first()?.name());
-    matches!(name, Some("send" | "poll"))
+    let Some([first_step, ..]) = value.seq() else { return false };
+    let Some([name, ..]) = first_step.seq() else { return false };
+    matches!(name.name(), Some("send" | "poll"))
 }
 
-/// Parses the steps in a form of `text`.
-pub(super) fn steps(
+/// Parses a list of steps. `text` is the text that `value` was parsed from.
+pub(super) fn parse_steps(
     builder: &mut Builder,
     value: &Form<'_>,
     text: &str,
 ) -> Result<Box<[Step]>, Malformed> {
+    let forms = value.seq().ok_or_else(|| value.expected(EXPECTED))?;
     let mut steps = Vec::new();
-    for step in value.seq().ok_or_else(|| value.expected(EXPECTED))? {
-        let (name, rest) =
-            step.seq().and_then(<[_]>::split_first).ok_or_else(|| step.expected(EXPECTED))?;
-        match (name.name(), rest) {
+    for step in forms {
+        let Some([name, arguments @ ..]) = step.seq() else { return Err(step.expected(EXPECTED)) };
+        match (name.name(), arguments) {
             (Some("send"), [key, value]) => {
-                steps.push(Step::Send(
-                    builder.key(key_name(datum(key))),
-                    RawValue::of(builder, value, text),
-                ));
+                let key = builder.key(key_name(datum(key)));
+                steps.push(Step::Send(key, RawValue::from_form(builder, value, text)));
             }
             (Some("poll"), [] | [Form { kind: Kind::Nil, .. }]) => steps.push(Step::BarePoll),
-            (Some("poll"), [polled]) => {
-                for (key, records) in polled.map().ok_or_else(|| polled.expected(EXPECTED))? {
+            (Some("poll"), [result]) => {
+                let records_by_key = result.map().ok_or_else(|| result.expected(EXPECTED))?;
+                for (key, records) in records_by_key {
                     let key = builder.key(key_name(datum(key)));
-                    steps.push(Step::Poll(key, polled_records(builder, records, text)?));
+                    steps.push(Step::Poll(key, parse_records(builder, records, text)?));
                 }
             }
             _ => return Err(step.expected(EXPECTED)),
@@ -52,7 +67,8 @@ pub(super) fn steps(
     Ok(steps.into())
 }
 
-fn polled_records(
+/// Parses `[[offset message] ..]`, or nil for no records.
+fn parse_records(
     builder: &mut Builder,
     form: &Form<'_>,
     text: &str,
@@ -60,45 +76,54 @@ fn polled_records(
     if form.kind == Kind::Nil {
         return Ok(Box::default());
     }
-    let record = |record: &Form<'_>| match record.seq() {
-        Some([offset, message]) if let Some(offset) = offset.int() => {
-            Ok((offset, RawValue::of(builder, message, text).into_value(builder)))
-        }
-        _ => Err(record.expected("a record [offset message] with an integer offset")),
-    };
-    form.seq().ok_or_else(|| form.expected(EXPECTED))?.iter().map(record).collect()
+    let forms = form.seq().ok_or_else(|| form.expected(EXPECTED))?;
+    let mut records = Vec::with_capacity(forms.len());
+    for record in forms {
+        let Some([Form { kind: Kind::Int(offset), .. }, message]) = record.seq() else {
+            return Err(record.expected("a record [offset message] with an integer offset"));
+        };
+        let message = RawValue::from_form(builder, message, text).into_value(builder);
+        records.push((*offset, message));
+    }
+    Ok(records.into())
 }
 
-/// The invocation of an operation. An assignment is a list of reads without a result until
-/// [`take_assignments`].
+/// Converts an invocation. The call has the sends only, because a poll does not name its keys.
 pub(super) fn call(
     builder: &mut Builder,
     function: Function,
     raw: RawValue,
 ) -> Result<Call, Expected> {
     if matches!(function, Function::Assign | Function::Subscribe) {
-        let keys = raw.into_members(builder).ok_or("a list of keys")?;
-        let access = |key: &Value| {
-            let name = key_name(builder.history_mut().value(*key).clone());
-            Access { key: builder.key(name), kind: AccessKind::Read(None) }
-        };
-        return Ok(Call::Txn(keys.iter().map(access).collect()));
+        return assignment_call(builder, raw);
     }
     let steps = match raw {
         RawValue::Steps(steps) => steps.into_vec(),
+        // A `poll` may be invoked without a value.
         raw if raw.is_nil() && function == Function::Dequeue => Vec::new(),
         _ => return Err(EXPECTED.into()),
     };
-    let send = |step| match step {
-        Step::Send(key, message) => {
-            Some(Access { key, kind: AccessKind::Append(message.into_value(builder)) })
+    let mut sends = Vec::new();
+    for step in steps {
+        if let Step::Send(key, message) = step {
+            sends.push(Access { key, kind: AccessKind::Append(message.into_value(builder)) });
         }
-        Step::Poll(..) | Step::BarePoll => None,
-    };
-    Ok(Call::Txn(steps.into_iter().filter_map(send).collect()))
+    }
+    Ok(Call::Txn(sends.into()))
 }
 
-/// The completion of an operation, and its invocation with the messages that the completion names.
+fn assignment_call(builder: &mut Builder, raw: RawValue) -> Result<Call, Expected> {
+    let names = raw.into_members(builder).ok_or("a list of keys")?;
+    let mut accesses = Vec::with_capacity(names.len());
+    for name in names {
+        let name = key_name(builder.history_mut().value(name).clone());
+        accesses.push(Access { key: builder.key(name), kind: ASSIGNED });
+    }
+    Ok(Call::Txn(accesses.into()))
+}
+
+/// Converts a completion. Returns a corrected call with the messages that the completion names, and
+/// a reply whose values are records.
 pub(super) fn reply(
     builder: &mut Builder,
     log: &mut Log,
@@ -106,51 +131,56 @@ pub(super) fn reply(
 ) -> Result<(Option<Call>, Reply), Expected> {
     let steps = match raw {
         RawValue::Steps(steps) if *steps != [Step::BarePoll] => steps,
+        // An assignment, or a poll whose result was not recorded.
         _ => return Ok((None, Reply::Done)),
     };
-    let (mut sends, mut accesses) = (Vec::new(), Vec::new());
+    let mut sends = Vec::new();
+    let mut results = Vec::new();
     for step in steps {
-        accesses.push(match step {
-            Step::Send(key, raw) => {
-                let missing = "[offset message] as the value of a completed send";
-                let (offset, message) = raw.split().map_err(|_| missing)?;
+        match step {
+            Step::Send(key, sent) => {
+                let (offset, message) = sent.split_pair().map_err(|_| EXPECTED_SENT)?;
                 let message = message.into_value(builder);
                 sends.push(Access { key, kind: AccessKind::Append(message) });
-                match *builder.history_mut().value(offset) {
-                    Datum::Int(offset) => Access {
-                        key,
-                        kind: AccessKind::Append(log.record(builder, offset, message)),
-                    },
+                let offset = match *builder.history_mut().value(offset) {
+                    Datum::Int(offset) => offset,
+                    // The message was sent, but the client did not learn its offset.
                     Datum::Nil => continue,
-                    _ => return Err(missing.into()),
-                }
+                    _ => return Err(EXPECTED_SENT.into()),
+                };
+                let record = log.record(builder, offset, message);
+                results.push(Access { key, kind: AccessKind::Append(record) });
             }
-            Step::BarePoll => continue,
-            Step::Poll(key, records) => {
+            Step::Poll(key, polled) => {
                 let records =
-                    records.iter().map(|&(offset, message)| log.record(builder, offset, message));
-                Access { key, kind: AccessKind::ReadList(Some(records.collect())) }
+                    polled.iter().map(|&(offset, message)| log.record(builder, offset, message));
+                results.push(Access { key, kind: AccessKind::ReadList(Some(records.collect())) });
             }
-        });
+            Step::BarePoll => {}
+        }
     }
-    Ok((Some(Call::Txn(sends.into())), Reply::Txn(accesses.into())))
+    Ok((Some(Call::Txn(sends.into())), Reply::Txn(results.into())))
 }
 
 /// Moves the assignments from the history to the log, which leaves the sends and polls.
 pub(super) fn take_assignments(history: &mut History, log: &mut Log) {
-    history.operations.retain(|operation| {
-        let Call::Txn(accesses) = &operation.call else { return true };
-        if accesses.first().is_none_or(|access| access.kind != AccessKind::Read(None)) {
-            return true;
-        }
+    for operation in &history.operations {
+        let Some(accesses) = assigned_keys(operation) else { continue };
         if operation.outcome != Outcome::Failed {
-            let keys = accesses.iter().map(|access| access.key).collect();
             log.assignments.push(Assignment {
                 process: operation.process,
                 invoked: operation.invoked,
-                keys,
+                keys: accesses.iter().map(|access| access.key).collect(),
             });
         }
-        false
-    });
+    }
+    history.operations.retain(|operation| assigned_keys(operation).is_none());
+}
+
+/// One access for each assigned key, or `None` if the operation is not an assignment.
+fn assigned_keys(operation: &Operation) -> Option<&[Access]> {
+    match &operation.call {
+        Call::Txn(accesses) if accesses.first()?.kind == ASSIGNED => Some(accesses),
+        _ => None,
+    }
 }

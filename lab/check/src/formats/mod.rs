@@ -12,13 +12,26 @@
 //! | `plume` | the text format of PolySI, Plume and IsoVista, a notation of [`Format::Dbcop`] | `r(1,5,0,2)` |
 //! | `textbook` | a line for each process, a notation of [`Format::Cases`] | `P1: write(x,4) -> read(y,0)` |
 //!
-//! Any of them may be compressed with gzip.
-//! Inputs are streamed: memory is bounded by the operations themselves, a form's length and
-//! [`OPERATIONS_MAX`]. Every error in an input becomes an [`ImportError`] with line, column and
-//! what was expected, never a panic.
+//! Any of them may be compressed with gzip. Every error in an input becomes an [`ImportError`] with
+//! line, column and what was expected, never a panic.
+//!
+//! An input passes through these stages:
+//!
+//! 1. `gzip` and `encoding` turn it into UTF-8 text, and `detect` finds its format from its *head*,
+//!    which is its first bytes.
+//! 2. The format's own module parses the text. For JSON and EDN, [`split`] cuts it into top-level
+//!    values, and [`form`] parses each into a tree.
+//! 3. Most formats do not say what their values mean: `[7 1]` may be a key with a value, or a set.
+//!    So the values are kept `raw` while a `survey` looks at all of them. One `interpretation` then
+//!    converts them to calls and replies.
+//! 4. The [`Builder`](crate::builder::Builder) makes the history, and warns of its anomalies.
+//!
+//! The text is streamed, so memory is needed only for the operations, of which there are at most
+//! [`OPERATIONS_MAX`], and for the top-level values that are being parsed.
 
 mod accesses;
 mod cases;
+mod chunked;
 mod dbcop;
 mod dbcop_text;
 mod detect;
@@ -32,6 +45,7 @@ pub mod form;
 mod function;
 mod gzip;
 mod initial;
+mod interpretation;
 mod jepsen_log;
 mod late;
 mod lines;
@@ -40,9 +54,11 @@ mod options;
 mod pipeline;
 mod plume;
 mod raw;
-mod reading;
+mod replay;
+mod replies;
 mod robustness;
 mod script;
+mod sessions;
 pub mod split;
 mod stamped;
 mod survey;
@@ -52,8 +68,9 @@ mod textbook_marks;
 mod textbook_operation;
 mod textbook_parser;
 mod times;
+mod values;
 
-use std::io::{BufRead, Read};
+use std::io::{BufRead, BufReader, Cursor, Read};
 
 use crate::history::History;
 use crate::recording::Recording;
@@ -68,10 +85,10 @@ pub use function::{Mapping, MappingError};
 pub use options::{Format, Keys, OPERATIONS_MAX, Options};
 pub use robustness::Robustness;
 
-/// Reads all histories of an input and hands them to `sink` one by one.
+/// Passes the histories of an input to `sink` one by one.
 ///
-/// `name` is what to call the first one that brings no name of its own. Logs and echo workloads are
-/// refused, because they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads them.
+/// `name` is used for a history that has no name of its own. Logs and echo workloads are refused,
+/// because they have no [`ModelKind`](crate::history::ModelKind); [`Reader`] reads them.
 pub fn read(
     input: impl BufRead,
     name: &str,
@@ -81,7 +98,8 @@ pub fn read(
     read_with(input, name, options, None, sink)
 }
 
-/// The same if the meaning of a pair `[a b]` is known; most histories show it.
+/// Like [`read`], but `keys` may give the meaning of a pair `[a b]`. With `None` the meaning is
+/// inferred, which works for most histories.
 pub fn read_with(
     input: impl BufRead,
     name: &str,
@@ -90,15 +108,19 @@ pub fn read_with(
     sink: &mut dyn FnMut(History),
 ) -> Result<(), ImportError> {
     let reader = Reader { options: options.clone(), keys, ..Reader::default() };
-    let mut refused = None;
-    reader.read(input, name, &mut |recording| match recording.has_model() {
-        true => sink(recording.history),
-        false => refused = Some(recording.history.format),
+    let mut refused_format = None;
+    reader.read(input, name, &mut |recording| {
+        if recording.has_model() {
+            sink(recording.history);
+        } else {
+            refused_format = Some(recording.history.format);
+        }
     })?;
-    refused.map_or(Ok(()), |format| {
+    if let Some(format) = refused_format {
         let expected = "operations of a model; formats::Reader reads logs and echo workloads";
-        Err(ImportError::new(format, Place::START, expected))
-    })
+        return Err(ImportError::new(format, Place::START, expected));
+    }
+    Ok(())
 }
 
 /// Reads the histories of all workloads, for an [`Assessment`](crate::assessment::Assessment).
@@ -140,18 +162,21 @@ impl Reader {
         name: &str,
         sink: &mut dyn FnMut(Recording),
     ) -> Result<(), ImportError> {
+        // Each layer shows only in the head of the layer around it. A stream cannot be rewound, so
+        // the head that was read is chained before the rest again.
         let mut rest: Box<dyn BufRead + '_> = Box::new(input);
-        let mut head = head_of(&mut rest)?;
-        if gzip::is(&head) {
-            rest = Box::new(gzip::decompressed(std::io::Cursor::new(head).chain(rest)));
-            head = head_of(&mut rest)?;
+        let mut head = read_head(&mut rest)?;
+        if gzip::recognizes(&head) {
+            rest = Box::new(gzip::decompressed(Cursor::new(head).chain(rest)));
+            head = read_head(&mut rest)?;
         }
         let encoding = Encoding::of(&head);
-        if encoding != (Encoding::Utf8 { mark: 0 }) {
-            let mut whole = std::io::Cursor::new(head).chain(rest);
-            whole.consume(encoding.mark());
+        let is_plain_utf8 = encoding == Encoding::Utf8 { mark: 0 };
+        if !is_plain_utf8 {
+            let mut whole = Cursor::new(head).chain(rest);
+            whole.consume(encoding.mark_bytes());
             rest = Box::new(Decoded::new(whole, encoding));
-            head = head_of(&mut rest)?;
+            head = read_head(&mut rest)?;
         }
         self.read_text(head, rest, name, sink)
     }
@@ -169,29 +194,29 @@ impl Reader {
             Some(format) => format,
             None => detect(&head)?,
         };
-        let how =
+        let plan =
             ReadPlan { format: format.name(), options, keys: self.keys, mapping: &self.mapping };
-        let is_hist = format == Format::Dbcop && dbcop_text::is(&head);
+        // Some values of `Format` cover several notations, which the head tells apart.
+        let is_dbcop_text = format == Format::Dbcop && dbcop_text::recognizes(&head);
+        let is_plume = format == Format::Dbcop && plume::recognizes(&head);
         let is_textbook = format == Format::Cases && !textbook::is_json(&head);
-        let is_plume = format == Format::Dbcop && plume::is(&head);
         // The parsers ask for their buffer very often, which must not cost a dynamic call each
         // time.
-        let input =
-            std::io::BufReader::with_capacity(HEAD_BYTES, std::io::Cursor::new(head).chain(rest));
+        let input = BufReader::with_capacity(HEAD_BYTES, Cursor::new(head).chain(rest));
         match format {
-            Format::Edn => events::read(input, Notation::Edn, name, &how).map(sink),
-            Format::Events => events::read(input, Notation::Json, name, &how).map(sink),
-            Format::JepsenLog => jepsen_log::read(input, name, &how).map(sink),
-            Format::Synod => lines::read(input, name, &how).map(sink),
-            Format::Cases if is_textbook => textbook::read(input, name, &how).map(sink),
-            Format::Cases => cases::read(input, name, &how, sink),
+            Format::Edn => events::read(input, Notation::Edn, name, &plan).map(sink),
+            Format::Events => events::read(input, Notation::Json, name, &plan).map(sink),
+            Format::JepsenLog => jepsen_log::read(input, name, &plan).map(sink),
+            Format::Synod => lines::read(input, name, &plan).map(sink),
+            Format::Cases if is_textbook => textbook::read(input, name, &plan).map(sink),
+            Format::Cases => cases::read(input, name, &plan, sink),
             Format::Robustness => {
                 let mut run = Robustness::new(name);
                 run.read(input)?;
                 sink(run.finish().into());
                 Ok(())
             }
-            Format::Dbcop if is_hist => dbcop_text::read(input, name, options).map(sink),
+            Format::Dbcop if is_dbcop_text => dbcop_text::read(input, name, options).map(sink),
             Format::Dbcop if is_plume => plume::read(input, name, options).map(sink),
             Format::Dbcop => dbcop::read(input, name, options, sink),
         }
@@ -199,10 +224,10 @@ impl Reader {
 }
 
 /// Reads the beginning of an input, which shows its encoding and its format.
-fn head_of(input: impl Read) -> Result<Vec<u8>, ImportError> {
+fn read_head(input: impl Read) -> Result<Vec<u8>, ImportError> {
     let mut head = Vec::new();
     let read = input.take(HEAD_BYTES as u64).read_to_end(&mut head);
-    read.map_err(|error| ImportError::read("unknown", Place::START, &error))?;
+    read.map_err(|error| ImportError::unreadable("unknown", Place::START, &error))?;
     Ok(head)
 }
 

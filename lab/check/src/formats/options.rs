@@ -1,4 +1,6 @@
-//! What is known of an input besides its text: its format, its model and the like.
+//! The options for reading an input: its format, its model and what else it may not say itself.
+//!
+//! Every option can be left out, and is then inferred from the input.
 
 use super::function::Mapping;
 use crate::history::{Datum, ModelKind};
@@ -6,20 +8,20 @@ use crate::history::{Datum, ModelKind};
 /// How many operations one input may hold.
 pub const OPERATIONS_MAX: usize = 50_000_000;
 
-/// A format.
+/// A format of histories. The [table of formats](super) has an example of each.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Format {
-    /// Event maps in EDN.
+    /// Invocations and completions as EDN maps, as Jepsen, Knossos and Elle write them.
     Edn,
-    /// Event objects in JSON.
+    /// The same invocations and completions as JSON objects.
     Events,
-    /// Jepsen's text log.
+    /// Jepsen's text log or `history.txt`, with one invocation or completion in each line.
     JepsenLog,
-    /// Our JSON lines.
+    /// Synod's own JSON lines, with one whole operation in each line.
     Synod,
     /// Small whole histories: as JSON objects, or as textbooks write them.
     Cases,
-    /// etcd robustness' reports.
+    /// The files `operations.json` and `watch.json` of etcd's robustness tests.
     Robustness,
     /// Sessions of transactions without times: dbcop's JSON and text, and the text of PolySI and
     /// Plume.
@@ -28,22 +30,23 @@ pub enum Format {
 
 crate::names::named! {
     /// Every format with the name that `--format` uses.
-    Format: Edn = "edn", Events = "events", JepsenLog = "jepsen-log", Synod = "synod", Cases = "cases",
-        Robustness = "robustness", Dbcop = "dbcop",
+    Format: Edn = "edn", Events = "events", JepsenLog = "jepsen-log", Synod = "synod",
+        Cases = "cases", Robustness = "robustness", Dbcop = "dbcop",
 }
 
 /// What the user knows about an input that it does not contain itself.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// The format, instead of telling it by content.
+    /// The format. With `None` it is detected from the content.
     pub format: Option<Format>,
-    /// The model, instead of telling it by the operations.
+    /// The model. With `None` it is the one that the input names, or that fits its operations.
     pub model: Option<ModelKind>,
-    /// The initial value, instead of assuming one.
+    /// The initial value of every key. With `None` it is the one that the input names, or is
+    /// assumed: usually nil.
     pub initial: Option<Datum>,
 }
 
-/// The meaning of a pair `[a b]`, if the history does not show it.
+/// The meaning of a pair `[a b]` as the value of an operation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Keys {
     /// The value b of the key a: one object for each key.
@@ -52,10 +55,12 @@ pub enum Keys {
     One,
 }
 
-/// How an input is to be read.
+/// Everything that a format's parser needs besides the text.
 pub(super) struct ReadPlan<'a> {
+    /// The name of the format, for errors.
     pub(super) format: &'static str,
     pub(super) options: &'a Options,
+    /// The user's choice of what a pair means. With `None` it is inferred.
     pub(super) keys: Option<Keys>,
     pub(super) mapping: &'a Mapping,
 }

@@ -1,9 +1,13 @@
-//! Parses the forms of a long input on several threads, and hands them on in the order of the
+//! Parses a long JSON or EDN input on several threads, and delivers its values in the order of the
 //! input.
 //!
-//! The calling thread splits the input into batches of forms. Workers parse them; whichever has the
-//! next batch in order hands its forms on, while the others parse. An input that fits into one
-//! batch needs no other thread.
+//! The calling thread splits the text into *pieces*, one for each top-level value, and groups them
+//! into numbered *batches*. Workers parse the pieces into *forms*, which are trees. The consumer
+//! must see these in order, because the order of events is a history's real time. So the workers
+//! take *turns*: the one with the next batch calls the consumer, while the others parse.
+//!
+//! A form borrows from the text of its batch. That is why a worker calls the consumer itself,
+//! instead of sending its forms to another thread.
 
 use std::io::BufRead;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -14,42 +18,88 @@ use super::error::{ImportError, Place};
 use super::form::{Form, Notation, parse};
 use super::split::{Piece, Splitter};
 
-/// A batch is full when its text is this long.
+/// A batch is full when its text is this long. Larger batches need fewer handovers between threads,
+/// and more memory for their forms.
 const BATCH_BYTES: usize = 256 << 10;
 
 /// More workers than this would only wait for their turn.
 const WORKERS_MAX: usize = 4;
 
-/// The texts of consecutive forms.
-#[derive(Default)]
+/// Calls `consume` with each form of the input in order, until the first error.
+pub(super) fn for_each_form<F>(
+    input: impl BufRead,
+    notation: Notation,
+    format: &'static str,
+    mut consume: F,
+) -> Result<(), ImportError>
+where
+    F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError> + Send,
+{
+    let syntax = Syntax { notation, format };
+    let mut splitter = Splitter::new(input, notation, format);
+    let mut batch = Batch::read(0, &mut splitter);
+    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
+    // An input that fits into one batch is not worth starting threads for.
+    if workers > 1 && batch.is_full() {
+        return Turns::new(syntax, consume).run(workers, batch, splitter);
+    }
+    loop {
+        for piece in batch.pieces() {
+            consume(&piece, &syntax.parse(&piece)?)?;
+        }
+        if !batch.is_full() {
+            return batch.split_result;
+        }
+        batch = Batch::read(batch.number + 1, &mut splitter);
+    }
+}
+
+/// What is needed to parse a piece, and to report an error in it.
+#[derive(Clone, Copy)]
+struct Syntax {
+    notation: Notation,
+    format: &'static str,
+}
+
+impl Syntax {
+    fn parse<'a>(self, piece: &Piece<'a>) -> Result<Form<'a>, ImportError> {
+        parse(piece.text, self.notation).map_err(|malformed| piece.error(self.format, malformed))
+    }
+}
+
+/// Consecutive pieces of the input. Every batch but the last is full.
 struct Batch {
-    /// Its position in the input.
+    /// The position among the batches of the input, from 0.
     number: u64,
+    /// The texts of all pieces, one after the other.
     text: String,
-    /// Where each form ends in the text, and where it began in the input.
-    forms: Vec<(usize, Place)>,
+    /// For each piece, where it ends in `text`, and where it began in the input.
+    bounds: Vec<(usize, Place)>,
+    /// An error if the input after these pieces cannot be split. The batch is then not full. The
+    /// pieces are still consumed, because they may have an earlier error.
+    split_result: Result<(), ImportError>,
 }
 
 impl Batch {
-    /// The next forms of the input; the error that ends them, if one does.
-    fn next(
-        number: u64,
-        splitter: &mut Splitter<impl BufRead>,
-    ) -> (Batch, Result<(), ImportError>) {
-        let mut batch = Batch { number, ..Batch::default() };
-        while batch.text.len() < BATCH_BYTES {
+    fn read(number: u64, splitter: &mut Splitter<impl BufRead>) -> Batch {
+        let mut batch =
+            Batch { number, text: String::new(), bounds: Vec::new(), split_result: Ok(()) };
+        while !batch.is_full() {
             match splitter.next_piece() {
                 Ok(None) => break,
-                // In EDN a form after this mark does not count.
+                // In EDN, `#_` comments out the form after it.
                 Ok(Some(piece)) if piece.text.starts_with("#_") => {}
                 Ok(Some(piece)) => {
                     batch.text.push_str(piece.text);
-                    batch.forms.push((batch.text.len(), piece.place));
+                    batch.bounds.push((batch.text.len(), piece.place));
                 }
-                Err(error) => return (batch, Err(error)),
+                Err(error) => {
+                    batch.split_result = Err(error);
+                    break;
+                }
             }
         }
-        (batch, Ok(()))
+        batch
     }
 
     fn is_full(&self) -> bool {
@@ -57,142 +107,151 @@ impl Batch {
     }
 
     fn pieces(&self) -> impl Iterator<Item = Piece<'_>> {
-        let mut begin = 0;
-        self.forms.iter().map(move |&(end, place)| {
-            let text = &self.text[std::mem::replace(&mut begin, end)..end];
+        let mut start = 0;
+        self.bounds.iter().map(move |&(end, place)| {
+            let text = &self.text[start..end];
+            start = end;
             Piece { text, place }
         })
     }
 }
 
-/// Parses a piece's form; an error says where in the input it is.
-fn parsed<'a>(
-    piece: &Piece<'a>,
-    notation: Notation,
-    format: &'static str,
-) -> Result<Form<'a>, ImportError> {
-    parse(piece.text, notation).map_err(|malformed| piece.error(format, malformed))
-}
-
-/// Calls `take` with each form of the input in order, until the first error.
-pub(super) fn for_each_form<F>(
-    input: impl BufRead,
-    notation: Notation,
-    format: &'static str,
-    mut take: F,
-) -> Result<(), ImportError>
-where
-    F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError> + Send,
-{
-    let mut splitter = Splitter::new(input, notation, format);
-    let (mut batch, mut end) = Batch::next(0, &mut splitter);
-    let workers = std::thread::available_parallelism().map_or(1, usize::from).min(WORKERS_MAX);
-    if workers == 1 || !batch.is_full() {
-        loop {
-            for piece in batch.pieces() {
-                take(&piece, &parsed(&piece, notation, format)?)?;
-            }
-            if end.is_err() || !batch.is_full() {
-                return end;
-            }
-            (batch, end) = Batch::next(0, &mut splitter);
-        }
-    }
-    let turns = Turns {
-        turn: Mutex::new(Turn { next: 0, take, error: None }),
-        passed: Condvar::new(),
-        over: AtomicBool::new(false),
-        notation,
-        format,
-    };
-    let end = std::thread::scope(|scope| {
-        let (sender, receiver) = sync_channel::<Batch>(workers);
-        let receiver = Arc::new(Mutex::new(receiver));
-        for _ in 0..workers {
-            let (turns, receiver) = (&turns, receiver.clone());
-            scope.spawn(move || turns.work(&receiver));
-        }
-        // The workers alone hold it, so that sending fails once they are gone.
-        drop(receiver);
-        loop {
-            let (next, last) = (batch.number + 1, end.is_err() || !batch.is_full());
-            if sender.send(batch).is_err() || last || turns.over.load(Ordering::Relaxed) {
-                return end;
-            }
-            (batch, end) = Batch::next(next, &mut splitter);
-        }
-    });
-    let turn = turns.turn.into_inner().unwrap_or_else(PoisonError::into_inner);
-    // The error of a form comes before the one that ended the input.
-    turn.error.map_or(end, Err)
-}
-
-/// Lets the workers hand their forms on one after the other.
+/// The state that the workers share, to call the consumer in the order of their batches.
 struct Turns<F> {
+    syntax: Syntax,
     turn: Mutex<Turn<F>>,
-    passed: Condvar,
-    /// An error was found, or a worker panicked.
-    over: AtomicBool,
-    notation: Notation,
-    format: &'static str,
+    /// Notified when the turn passes to the next batch, or the work is stopped.
+    turn_changed: Condvar,
+    /// Set after an error or a panic. It is outside the mutex so that the splitting thread can read
+    /// it without waiting for the consumer.
+    is_stopped: AtomicBool,
 }
 
 struct Turn<F> {
     /// The number of the batch whose turn it is.
-    next: u64,
-    take: F,
+    batch_number: u64,
+    consume: F,
+    /// The first error of the parser or the consumer.
     error: Option<ImportError>,
 }
 
-impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Turns<F> {
+impl<F> Turns<F>
+where
+    F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError> + Send,
+{
+    fn new(syntax: Syntax, consume: F) -> Turns<F> {
+        Turns {
+            syntax,
+            turn: Mutex::new(Turn { batch_number: 0, consume, error: None }),
+            turn_changed: Condvar::new(),
+            is_stopped: AtomicBool::new(false),
+        }
+    }
+
+    /// Starts the workers, and sends them `batch` and all later batches.
+    fn run(
+        self,
+        workers: usize,
+        mut batch: Batch,
+        mut splitter: Splitter<impl BufRead>,
+    ) -> Result<(), ImportError> {
+        let turns = &self;
+        let split_result = std::thread::scope(|scope| {
+            // The channel is bounded, or a fast splitter would load the whole input into memory.
+            let (sender, receiver) = sync_channel::<Batch>(workers);
+            let receiver = Arc::new(Mutex::new(receiver));
+            for _ in 0..workers {
+                let receiver = receiver.clone();
+                scope.spawn(move || turns.work(&receiver));
+            }
+            // Only the workers may hold the receiver. Once they have stopped, sending then fails
+            // instead of blocking for ever.
+            drop(receiver);
+            loop {
+                let next_number = batch.number + 1;
+                let is_last = !batch.is_full();
+                let split_result = batch.split_result.clone();
+                let is_sent = sender.send(batch).is_ok();
+                if is_last || !is_sent || turns.is_stopped() {
+                    return split_result;
+                }
+                batch = Batch::read(next_number, &mut splitter);
+            }
+        });
+        let turn = self.turn.into_inner().unwrap_or_else(PoisonError::into_inner);
+        // An error in a piece is earlier in the input than the error that ended the splitting.
+        match turn.error {
+            Some(error) => Err(error),
+            None => split_result,
+        }
+    }
+
+    /// The loop of a worker. It returns when the batches run out, or the work is stopped.
     fn work(&self, batches: &Mutex<Receiver<Batch>>) {
-        let _guard = PanicGuard(self);
+        let _guard = StopOnPanic(self);
         loop {
-            let next = lock(batches).recv();
-            let Ok(batch) = next else { return };
-            let forms: Vec<_> =
-                batch.pieces().map(|piece| parsed(&piece, self.notation, self.format)).collect();
-            let mut turn = lock(&self.turn);
-            while turn.next != batch.number && !self.over.load(Ordering::Relaxed) {
-                turn = self.passed.wait(turn).unwrap_or_else(PoisonError::into_inner);
-            }
-            if self.over.load(Ordering::Relaxed) {
-                return;
-            }
+            // A statement of its own, so that the receiver is unlocked before the parsing starts.
+            let received = lock(batches).recv();
+            let Ok(batch) = received else { return };
+            let forms: Vec<_> = batch.pieces().map(|piece| self.syntax.parse(&piece)).collect();
+            let Some(mut turn) = self.wait_for_turn(batch.number) else { return };
             for (piece, form) in batch.pieces().zip(&forms) {
-                let taken =
-                    form.as_ref().map_err(Clone::clone).and_then(|form| (turn.take)(&piece, form));
-                if let Err(error) = taken {
+                let consumed = match form {
+                    Ok(form) => (turn.consume)(&piece, form),
+                    Err(error) => Err(error.clone()),
+                };
+                if let Err(error) = consumed {
                     turn.error = Some(error);
                     self.stop();
                     return;
                 }
             }
-            turn.next += 1;
+            // Pass the turn on before the forms are freed, so that the next worker need not wait.
+            turn.batch_number += 1;
             drop(turn);
-            self.passed.notify_all();
+            self.turn_changed.notify_all();
         }
-    }
-
-    fn stop(&self) {
-        self.over.store(true, Ordering::Relaxed);
-        self.passed.notify_all();
     }
 }
 
-/// Ends the others when this thread panics: they would wait for its turn for ever.
-struct PanicGuard<'a, F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>>(&'a Turns<F>);
+impl<F> Turns<F> {
+    /// Blocks until it is this batch's turn. Returns `None` if the work is stopped first.
+    fn wait_for_turn(&self, batch_number: u64) -> Option<MutexGuard<'_, Turn<F>>> {
+        let mut turn = lock(&self.turn);
+        while !self.is_stopped() {
+            if turn.batch_number == batch_number {
+                return Some(turn);
+            }
+            turn = self.turn_changed.wait(turn).unwrap_or_else(PoisonError::into_inner);
+        }
+        None
+    }
 
-impl<F: FnMut(&Piece<'_>, &Form<'_>) -> Result<(), ImportError>> Drop for PanicGuard<'_, F> {
+    fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Ordering::Relaxed)
+    }
+
+    /// Stops all workers. The caller must hold the lock on `turn`. Otherwise a worker that has just
+    /// checked the flag, and is about to wait, would miss the notification.
+    fn stop(&self) {
+        self.is_stopped.store(true, Ordering::Relaxed);
+        self.turn_changed.notify_all();
+    }
+}
+
+/// Stops the other workers if this one panics. They would wait for its batch for ever.
+struct StopOnPanic<'a, F>(&'a Turns<F>);
+
+impl<F> Drop for StopOnPanic<'_, F> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            // With the lock, so that no thread is between its look and its wait.
             let _turn = lock(&self.0.turn);
             self.0.stop();
         }
     }
 }
 
+/// Locks a mutex even after a worker's panic, which the scope of the threads passes on anyway.
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
     mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
@@ -227,7 +286,7 @@ mod tests {
         }
     }
 
-    /// Of several errors the first in the input is the one that is said.
+    /// Of several errors, the one that is first in the input is reported.
     #[test]
     fn the_first_error_is_said() {
         let broken = numbered(15_000) + "{:n";
@@ -240,7 +299,7 @@ mod tests {
         assert_eq!((count, error.map(|error| error.place.line)), (8_000, Some(16_002)));
     }
 
-    /// A panic in one thread ends all.
+    /// A panic in one worker stops the others, and reaches the caller.
     #[test]
     #[should_panic(expected = "a scoped thread panicked")]
     fn a_panic_is_passed_on() {

@@ -1,63 +1,69 @@
-//! Parses the text format of PolySI, Plume and IsoVista: one access a line,
-//! `r(key,value,session,transaction)` or `w(key,value,session,transaction)`.
+//! Parses the text format of PolySI, Plume and IsoVista, three checkers of isolation levels.
 //!
-//! The lines of different transactions may be interleaved. A session runs its transactions in the
-//! order of their first lines. Transaction -1 marks the accesses of aborted transactions. There are
-//! no times.
+//! Each line is one read or write of a transaction: `r(key,value,session,transaction)` or
+//! `w(key,value,session,transaction)`. The lines of different transactions may be interleaved. A
+//! session runs its transactions in the order of their first lines. There are no times.
+//! [`super::sessions`] builds the history.
 
 use std::io::{BufRead, Read};
 
 use hashbrown::HashMap;
 
-use super::dbcop::Sessions;
 use super::error::{ImportError, Place};
 use super::options::{OPERATIONS_MAX, Options};
-use crate::history::{Access, Datum};
+use super::sessions::{Sessions, Transaction, Verb};
+use crate::history::Datum;
 use crate::recording::Recording;
 
 const NAME: &str = "plume";
 
-const EXPECTED: &str = "an access r(key,value,session,transaction) or w(key,value,session,transaction), with four integers";
+const EXPECTED: &str = "an access r(key,value,session,transaction) or \
+    w(key,value,session,transaction), with four integers";
 
-/// Longer lines are refused; an access needs less than 100 bytes.
+/// At most this many bytes are read as one line, so that an input without line ends cannot fill the
+/// memory. An access needs less than 100 bytes.
 const LONGEST_LINE: u64 = 1 << 16;
 
+/// The first access is looked for in this many bytes, which leaves room for a few comments.
+const BYTES_TO_DETECT: usize = 4096;
+
+/// The transaction number that the accesses of all aborted transactions share.
 const ABORTED: i64 = -1;
 
-/// Whether an input starts with an access.
-pub(super) fn is(head: &[u8]) -> bool {
-    let text = String::from_utf8_lossy(&head[..head.len().min(4096)]);
-    let first = text.lines().map(str::trim).find(|line| !is_comment(line));
-    first.is_some_and(|line| kind(line).is_some())
+/// Whether the first line with content starts with `r(` or `w(`.
+pub(super) fn recognizes(head: &[u8]) -> bool {
+    let text = String::from_utf8_lossy(&head[..head.len().min(BYTES_TO_DETECT)]);
+    let first = text.lines().map(str::trim).find(|line| !is_blank_or_comment(line));
+    first.is_some_and(|line| split_verb(line).is_some())
 }
 
-fn is_comment(line: &str) -> bool {
+fn is_blank_or_comment(line: &str) -> bool {
     line.is_empty() || ["//", "#", "```"].iter().any(|mark| line.starts_with(mark))
 }
 
-/// Whether the access is a write, and the text after its opening parenthesis.
-fn kind(line: &str) -> Option<(bool, &str)> {
+/// The verb of an access, and the text after its opening parenthesis. A spreadsheet puts quotes
+/// around the line, because it has commas.
+fn split_verb(line: &str) -> Option<(Verb, &str)> {
     let (name, rest) = line.trim_start_matches('"').split_once('(')?;
     match name.trim_end() {
-        "r" | "R" => Some((false, rest)),
-        "w" | "W" => Some((true, rest)),
+        "r" | "R" => Some((Verb::Read, rest)),
+        "w" | "W" => Some((Verb::Write, rest)),
         _ => None,
     }
 }
 
-fn parse(line: &str) -> Option<(bool, [i64; 4])> {
-    let (write, rest) = kind(line)?;
+/// The verb of an access, and its key, value, session and transaction.
+fn parse_access(line: &str) -> Option<(Verb, [i64; 4])> {
+    let (verb, rest) = split_verb(line)?;
     let mut fields = rest.trim_end_matches('"').strip_suffix(')')?.split(',');
-    let mut next = || fields.next()?.trim().parse().ok();
-    let numbers = [next()?, next()?, next()?, next()?];
-    fields.next().is_none().then_some((write, numbers))
-}
-
-struct Transaction {
-    session: i64,
-    committed: bool,
-    accesses: Vec<Access>,
-    line: u32,
+    let mut numbers = [0; 4];
+    for number in &mut numbers {
+        *number = fields.next()?.trim().parse().ok()?;
+    }
+    if fields.next().is_some() {
+        return None;
+    }
+    Some((verb, numbers))
 }
 
 /// Reads the whole input as one history.
@@ -67,48 +73,47 @@ pub(super) fn read(
     options: &Options,
 ) -> Result<Recording, ImportError> {
     let mut sessions = Sessions::new(name, NAME);
-    let mut transactions: Vec<Transaction> = Vec::new();
+    // Each transaction with its session. Any later line may still add an access to it.
+    let mut transactions: Vec<(i64, Transaction)> = Vec::new();
+    // The position in `transactions`, by session and transaction number.
     let mut positions: HashMap<(i64, i64), usize, foldhash::fast::FixedState> = HashMap::default();
     let mut bytes = Vec::new();
     for line in 1.. {
-        let place = Place { line, column: 1 };
+        let place = Place::start_of(line);
         bytes.clear();
-        let read = Read::by_ref(&mut input).take(LONGEST_LINE).read_until(b'\n', &mut bytes);
-        if read.map_err(|error| ImportError::read(NAME, place, &error))? == 0 {
-            break;
+        match Read::by_ref(&mut input).take(LONGEST_LINE).read_until(b'\n', &mut bytes) {
+            Ok(0) => break,
+            Ok(_) => {}
+            Err(error) => return Err(ImportError::unreadable(NAME, place, &error)),
         }
         let text = String::from_utf8_lossy(&bytes);
-        if is_comment(text.trim()) {
+        if is_blank_or_comment(text.trim()) {
             continue;
         }
-        let (write, [key, value, session, id]) =
-            parse(text.trim()).ok_or_else(|| ImportError::new(NAME, place, EXPECTED))?;
-        let next = transactions.len();
-        let at = if id == ABORTED { next } else { *positions.entry((session, id)).or_insert(next) };
-        if at == OPERATIONS_MAX {
-            return Err(ImportError::new(
-                NAME,
-                place,
-                format!("at most {OPERATIONS_MAX} operations"),
-            ));
+        let Some((verb, [key, value, session, number])) = parse_access(text.trim()) else {
+            return Err(ImportError::new(NAME, place, EXPECTED));
+        };
+
+        // Nothing shows which aborted accesses belong together, so each is a transaction.
+        let is_committed = number != ABORTED;
+        let new_position = transactions.len();
+        let position = if is_committed {
+            *positions.entry((session, number)).or_insert(new_position)
+        } else {
+            new_position
+        };
+        if position == OPERATIONS_MAX {
+            return Err(ImportError::too_many_operations(NAME, place));
         }
-        if at == next {
-            transactions.push(Transaction {
-                session,
-                committed: id != ABORTED,
-                accesses: Vec::new(),
-                line,
-            });
+        if position == new_position {
+            transactions.push((session, Transaction { accesses: Vec::new(), is_committed, line }));
         }
-        transactions[at].accesses.push(sessions.access(
-            Datum::Int(key),
-            write,
-            Some(Datum::Int(value)),
-        ));
+        let (_, transaction) = &mut transactions[position];
+        transaction.accesses.push(sessions.access(verb, Datum::Int(key), Datum::Int(value)));
     }
-    for Transaction { session, committed, accesses, line } in transactions {
-        let process = sessions.numbered(session);
-        sessions.transaction(process, accesses, committed, line);
+    for (session, transaction) in transactions {
+        let process = sessions.process_of(session);
+        sessions.add(process, transaction);
     }
     Ok(sessions.finish(options))
 }

@@ -1,39 +1,43 @@
-//! A value as written in the input, before the whole history determines its meaning.
+//! A value as it is written in the input, before the whole history determines its meaning.
 //!
-//! `[7 1]` may be the element 1 of the queue 7, a pair that is a value by itself, a set's two
-//! members, or a value with its version. So values are kept in their original structure, at the
-//! cost of a few words each, and [`super::reading`] converts them once it has decided.
+//! `[7 1]` may be the element 1 of the queue 7, a pair that is a value by itself, the two members
+//! of a set, or a value with its version. So a *raw value* keeps the structure of its text, and
+//! [`super::interpretation`] converts it once the meaning is known.
+//!
+//! All raw values of an input are in memory at once, so they must be small. *Scalars* (nil,
+//! booleans, numbers and texts) are interned, and a scalar or a pair of them needs no allocation.
 
+use super::error::Expected;
 use super::form::{Form, Kind, datum};
 use crate::builder::Builder;
-use crate::history::{Access, Datum, Key, Transfer, Value};
+use crate::history::{Access, Datum, History, Key, Transfer, Value};
 
-/// A value as written.
+/// A value with the structure that it has in the input.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum RawValue {
-    /// No value.
+    /// The operation has no value field.
     Nothing,
-    /// One datum, also nil.
+    /// One scalar, which may be nil.
     One(Value),
-    /// A vector or list of two data.
+    /// A vector or list of exactly two scalars.
     Pair(Value, Value),
-    /// A vector or list of other than two data.
+    /// A vector or list of any other number of scalars.
     Values(Box<[Value]>),
-    /// A set of data, in the order written.
+    /// The members of a set, in the order of the input.
     Set(Box<[Value]>),
-    /// A vector or list that holds something deeper.
+    /// A vector or list with at least one member that is not a scalar.
     List(Box<[RawValue]>),
-    /// A map.
+    /// The keys and values of a map, in the order of the input.
     Map(Box<[(RawValue, RawValue)]>),
     /// The accesses of a transaction.
     Accesses(Box<[Access]>),
-    /// What a bank moves.
+    /// The accounts and the amount of a bank transfer.
     Transfer(Box<Transfer>),
-    /// The sends and polls of an operation on a log.
+    /// The sends and polls of an operation on a Kafka-style log.
     Steps(Box<[Step]>),
 }
 
-/// One step of an operation on a log.
+/// One step of an operation on a Kafka-style log.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) enum Step {
     /// The value is the message in an invocation, and `[offset message]` in a completion.
@@ -45,88 +49,109 @@ pub(super) enum Step {
 }
 
 impl RawValue {
-    /// From a form of `text`, which tells a set from a vector.
-    pub(super) fn of(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
+    /// Interns the scalars of a form. `text` is the text that the form was parsed from.
+    pub(super) fn from_form(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
         match &form.kind {
-            Kind::Seq(members) => {
-                let set = text.as_bytes().get(form.at as usize) == Some(&b'{');
-                let flat = members
-                    .iter()
-                    .all(|member| !matches!(member.kind, Kind::Seq(_) | Kind::Map(_)));
-                match (&members[..], set, flat) {
-                    ([one, other], false, true) => {
-                        RawValue::Pair(builder.value(datum(one)), builder.value(datum(other)))
-                    }
-                    (_, false, true) => RawValue::Values(
-                        members.iter().map(|member| builder.value(datum(member))).collect(),
-                    ),
-                    (_, true, true) => RawValue::Set(
-                        members.iter().map(|member| builder.value(datum(member))).collect(),
-                    ),
-                    (_, false, false) => RawValue::List(
-                        members.iter().map(|member| RawValue::of(builder, member, text)).collect(),
-                    ),
-                    (_, true, false) => RawValue::Set(
-                        members
-                            .iter()
-                            .map(|member| RawValue::of(builder, member, text).into_value(builder))
-                            .collect(),
-                    ),
-                }
+            // A form does not say whether it is a set. Only its opening bracket shows that.
+            Kind::Seq(members) if text.as_bytes().get(form.at as usize) == Some(&b'{') => {
+                let intern =
+                    |member| RawValue::from_form(builder, member, text).into_value(builder);
+                RawValue::Set(members.iter().map(intern).collect())
             }
-            Kind::Map(pairs) => RawValue::Map(
-                pairs
-                    .iter()
-                    .map(|(key, value)| {
-                        (RawValue::of(builder, key, text), RawValue::of(builder, value, text))
-                    })
-                    .collect(),
-            ),
+            Kind::Seq(members) => RawValue::from_list(builder, members, text),
+            Kind::Map(forms) => {
+                let mut entries = Vec::with_capacity(forms.len());
+                for (key, value) in forms {
+                    let key = RawValue::from_form(builder, key, text);
+                    let value = RawValue::from_form(builder, value, text);
+                    entries.push((key, value));
+                }
+                RawValue::Map(entries.into())
+            }
             _ => RawValue::One(builder.value(datum(form))),
         }
     }
 
-    /// Whether it says nothing, or nil.
+    fn from_list(builder: &mut Builder, members: &[Form<'_>], text: &str) -> RawValue {
+        let is_nested = members.iter().any(|form| matches!(form.kind, Kind::Seq(_) | Kind::Map(_)));
+        if is_nested {
+            let members = members.iter().map(|member| RawValue::from_form(builder, member, text));
+            return RawValue::List(members.collect());
+        }
+        let mut intern = |scalar: &Form<'_>| builder.value(datum(scalar));
+        match members {
+            [first, second] => RawValue::Pair(intern(first), intern(second)),
+            _ => RawValue::Values(members.iter().map(intern).collect()),
+        }
+    }
+
+    /// Whether the value is nil or missing.
     pub(super) fn is_nil(&self) -> bool {
         matches!(self, RawValue::Nothing | RawValue::One(Value::NIL))
     }
 
-    /// The first and the second of a vector of two.
-    pub(super) fn split(self) -> Result<(Value, RawValue), RawValue> {
+    /// Splits a pair whose first member is a scalar, such as `[key value]`. Any other value is
+    /// returned unchanged as the error.
+    pub(super) fn split_pair(self) -> Result<(Value, RawValue), RawValue> {
         match self {
             RawValue::Pair(first, second) => Ok((first, RawValue::One(second))),
-            RawValue::List(list) => match <Box<[RawValue; 2]>>::try_from(list) {
-                Ok(two) => match *two {
-                    [RawValue::One(first), second] => Ok((first, second)),
-                    two => Err(RawValue::List(Box::new(two))),
-                },
-                Err(list) => Err(RawValue::List(list)),
+            RawValue::List(mut list) => match &mut list[..] {
+                [RawValue::One(first), second] => {
+                    Ok((*first, std::mem::replace(second, RawValue::Nothing)))
+                }
+                _ => Err(RawValue::List(list)),
             },
             other => Err(other),
         }
     }
 
-    /// As one value: lists, sets and maps are values like others, equal when they hold the same.
+    /// Splits `[version value]`. Any other value gets nil as its version.
+    pub(super) fn split_version(self) -> (Value, RawValue) {
+        self.split_pair().unwrap_or_else(|whole| (Value::NIL, whole))
+    }
+
+    /// Interns both members of a pair, such as `[expected new]`. `None` if this is not a pair.
+    pub(super) fn into_two_values(self, builder: &mut Builder) -> Option<(Value, Value)> {
+        let members = match self {
+            RawValue::Pair(first, second) => return Some((first, second)),
+            RawValue::List(members) => members.into_vec(),
+            _ => return None,
+        };
+        let [first, second] = <[RawValue; 2]>::try_from(members).ok()?;
+        Some((first.into_value(builder), second.into_value(builder)))
+    }
+
+    /// The integer that this value is. The error says what was expected instead.
+    pub(super) fn whole_number(&self, builder: &mut Builder) -> Result<i64, Expected> {
+        let RawValue::One(value) = self else { return Err("a whole number".into()) };
+        match builder.history_mut().value(*value) {
+            Datum::Int(number) => Ok(*number),
+            other => Err(format!("a whole number instead of {other}")),
+        }
+    }
+
+    /// Interns this as a single value. A collection is interned as its canonical text, so two
+    /// collections are the same value if they have the same content.
     pub(super) fn into_value(self, builder: &mut Builder) -> Value {
         match self {
             RawValue::Nothing => Value::NIL,
             RawValue::One(value) => value,
-            deep => {
-                let text = deep.spelt(builder);
+            collection => {
+                let text = collection.canonical_text(builder.history_mut());
                 builder.value(Datum::text(text))
             }
         }
     }
 
-    /// As members of a list or set; nil has none.
+    /// The members of a list or a set, or `None` for any other value. Nil counts as an empty list.
     pub(super) fn into_members(self, builder: &mut Builder) -> Option<Box<[Value]>> {
         match self {
             RawValue::Nothing | RawValue::One(Value::NIL) => Some(Box::default()),
-            RawValue::Pair(one, other) => Some(Box::new([one, other])),
+            RawValue::Pair(first, second) => Some(Box::new([first, second])),
             RawValue::Values(members) | RawValue::Set(members) => Some(members),
-            RawValue::List(members) => Some(
-                members.into_vec().into_iter().map(|member| member.into_value(builder)).collect(),
-            ),
+            RawValue::List(members) => {
+                Some(members.into_iter().map(|member| member.into_value(builder)).collect())
+            }
             RawValue::One(_)
             | RawValue::Map(_)
             | RawValue::Accesses(_)
@@ -135,41 +160,38 @@ impl RawValue {
         }
     }
 
-    /// One canonical spelling: sets and maps in ascending order, however they were written.
-    fn spelt(&self, builder: &mut Builder) -> String {
-        let history = builder.history_mut();
-        let datum = |value: &Value| match history.value(*value) {
-            Datum::Text(text) if text.starts_with(['[', '{', '#']) || is_word(text) => {
-                text.to_string()
-            }
-            Datum::Text(text) => format!("{text:?}"),
-            other => other.to_string(),
-        };
+    /// The value as EDN. Sets and maps are sorted, because a store may return their members in any
+    /// order, and such a read must still match its write.
+    fn canonical_text(&self, history: &History) -> String {
+        let scalar = |value: &Value| scalar_text(history.value(*value));
         match self {
             RawValue::Nothing => "nil".into(),
-            RawValue::One(value) => datum(value),
-            RawValue::Pair(one, other) => format!("[{} {}]", datum(one), datum(other)),
+            RawValue::One(value) => scalar(value),
+            RawValue::Pair(first, second) => format!("[{} {}]", scalar(first), scalar(second)),
             RawValue::Values(members) => {
-                format!("[{}]", members.iter().map(datum).collect::<Vec<String>>().join(" "))
+                let texts: Vec<String> = members.iter().map(scalar).collect();
+                format!("[{}]", texts.join(" "))
             }
             RawValue::Set(members) => {
-                let mut members: Vec<String> = members.iter().map(datum).collect();
-                members.sort_unstable();
-                members.dedup();
-                format!("#{{{}}}", members.join(" "))
+                let mut texts: Vec<String> = members.iter().map(scalar).collect();
+                texts.sort_unstable();
+                texts.dedup();
+                format!("#{{{}}}", texts.join(" "))
             }
             RawValue::List(members) => {
-                let members: Vec<String> =
-                    members.iter().map(|member| member.spelt(builder)).collect();
-                format!("[{}]", members.join(" "))
+                let texts: Vec<String> =
+                    members.iter().map(|member| member.canonical_text(history)).collect();
+                format!("[{}]", texts.join(" "))
             }
-            RawValue::Map(pairs) => {
-                let mut pairs: Vec<String> = pairs
-                    .iter()
-                    .map(|(key, value)| format!("{} {}", key.spelt(builder), value.spelt(builder)))
-                    .collect();
-                pairs.sort_unstable();
-                format!("{{{}}}", pairs.join(", "))
+            RawValue::Map(entries) => {
+                let mut texts = Vec::with_capacity(entries.len());
+                for (key, value) in entries {
+                    let key = key.canonical_text(history);
+                    let value = value.canonical_text(history);
+                    texts.push(format!("{key} {value}"));
+                }
+                texts.sort_unstable();
+                format!("{{{}}}", texts.join(", "))
             }
             RawValue::Accesses(_) | RawValue::Transfer(_) | RawValue::Steps(_) => {
                 "an operation".into()
@@ -178,22 +200,29 @@ impl RawValue {
     }
 }
 
-/// Whether a text needs no quotes to be told from numbers and marks.
+/// A scalar as a member of a collection. Texts get quotes, or `["1"]` would equal `[1]`.
+fn scalar_text(scalar: &Datum) -> String {
+    let Datum::Text(text) = scalar else { return scalar.to_string() };
+    // A collection inside a set has already been interned as its canonical text.
+    let is_collection = text.starts_with(['[', '{', '#']);
+    if is_collection || is_word(text) { text.to_string() } else { format!("{text:?}") }
+}
+
+/// Whether a text cannot be mistaken for another value if it has no quotes.
 fn is_word(text: &str) -> bool {
     text.starts_with(|first: char| first.is_alphabetic())
         && text.chars().all(|letter| letter.is_alphanumeric() || matches!(letter, '-' | '_'))
         && !matches!(text, "nil" | "null" | "true" | "false")
 }
 
-/// The name of an account or a log. These are also keys of maps, which JSON can only write as
-/// strings, so `"7"` is 7.
+/// Normalizes the name of an account or a log. These names also occur as keys of maps, which JSON
+/// can write only as strings, so `"7"` must be the same name as 7. `"07"` stays a text.
 pub(super) fn key_name(name: Datum) -> Datum {
-    match &name {
-        Datum::Text(text) => text
-            .parse()
-            .ok()
-            .filter(|number: &i64| number.to_string() == **text)
-            .map_or(name, Datum::Int),
-        _ => name,
+    if let Datum::Text(text) = &name
+        && let Ok(number) = text.parse::<i64>()
+        && number.to_string() == **text
+    {
+        return Datum::Int(number);
     }
+    name
 }

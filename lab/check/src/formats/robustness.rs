@@ -1,301 +1,269 @@
-//! etcd's robustness suite: `operations.json` and `watch.json` of each client, one JSON object
-//! after another.
+//! Reads the reports of etcd's robustness tests.
 //!
-//! An operation is Porcupine's (`ClientId`, `Input`, `Call`, `Output`, `Return`) around the suite's
-//! own request and response types, whose embedded Go structs are flattened in the JSON. `Error` in
-//! the output means an unknown outcome, unless it is a definite one of the store (`ClientError`:
-//! compacted, future revision). Values longer than 20 bytes are recorded as a hash, which is kept
-//! as a value of its own kind. A run has a directory for each client; all files of a run make one
-//! history, so [`Robustness`] takes several inputs. Sources: etcd's tests/robustness,
-//! `model/types.go`, `report/client.go`.
+//! A run has a directory for each client, with the files `operations.json` and `watch.json`. Each
+//! file is a series of JSON objects. All files of a run make one history, so [`Robustness`] takes
+//! several inputs.
+//!
+//! An operation has Porcupine's fields: `ClientId`, the request as `Input`, the response as
+//! `Output`, and their times as `Call` and `Return`. A watch has a `Request` and its `Responses`.
+//! The types inside are those of `model/types.go` and `report/client.go` in etcd's
+//! `tests/robustness`, with embedded Go structs flattened. A program wrote these files, so a
+//! missing field is not an error, and mostly stands for Go's zero value.
 
 use std::io::BufRead;
 
 use super::error::{ImportError, Place};
 use super::form::{Form, Malformed, Notation, parse};
+use super::interpretation::default_key;
 use super::options::{Format, OPERATIONS_MAX};
-use super::split::Splitter;
+use super::split::{Piece, Splitter};
 use crate::builder::Builder;
 use crate::etcd::*;
 use crate::history::{
     Call, Datum, History, Key, ModelKind, NEVER, Operation, Outcome, Reply as AnyReply, Value,
 };
+use crate::model::store::{Changes, changes};
 
 const NAME: &str = "robustness";
 
-/// The files of one run.
+/// Builds one history from all files of a run of etcd's robustness tests.
 pub struct Robustness {
     builder: Builder,
-    count: usize,
-    /// For watch streams, which do not say whose they are: the client of the file before, or a
-    /// number of their own.
+    /// The number of operations and watches in all files so far.
+    object_count: usize,
+    /// The client of the next watches, which do not name one themselves.
     client: i64,
 }
 
 impl Robustness {
-    /// A run of that name.
+    /// Starts an empty history with this name.
     pub fn new(name: &str) -> Robustness {
         debug_assert_eq!(NAME, Format::Robustness.name());
-        Robustness { builder: Builder::new(name, NAME, ModelKind::Etcd), count: 0, client: 0 }
+        let builder = Builder::new(name, NAME, ModelKind::Etcd);
+        Robustness { builder, object_count: 0, client: 0 }
     }
 
-    /// The next watch files are this client's.
+    /// Sets the client to which the watches in the next files belong. It is 0 at first.
     pub fn set_client(&mut self, client: i64) {
         self.client = client;
     }
 
-    /// Reads one file of the run.
+    /// Adds the operations or watches of one file. An empty file is an error.
     pub fn read(&mut self, input: impl BufRead) -> Result<(), ImportError> {
         let mut splitter = Splitter::new(input, Notation::Json, NAME);
-        let mut found = false;
+        let mut is_empty = true;
         while let Some(piece) = splitter.next_piece()? {
-            found = true;
-            self.count += 1;
-            if self.count > OPERATIONS_MAX {
-                return Err(ImportError::new(
-                    NAME,
-                    piece.place,
-                    format!("at most {OPERATIONS_MAX} operations"),
-                ));
+            is_empty = false;
+            self.object_count += 1;
+            if self.object_count > OPERATIONS_MAX {
+                return Err(ImportError::too_many_operations(NAME, piece.place));
             }
-            parse(piece.text, Notation::Json)
-                .and_then(|form| match form.get("Input") {
-                    Some(_) => self.operation(&form, piece.place.line),
-                    None => self.watch(&form, piece.place.line),
-                })
-                .map_err(|malformed| piece.error(NAME, malformed))?;
+            self.add_object(&piece).map_err(|malformed| piece.error(NAME, malformed))?;
         }
-        if !found {
+        if is_empty {
             return Err(ImportError::new(NAME, Place::START, "operations, but there are none"));
         }
         Ok(())
     }
 
-    /// The history of all files.
+    /// Returns the history of all files that were read.
     pub fn finish(self) -> History {
         self.builder.finish()
     }
 
-    fn operation(&mut self, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
-        let client = need_int(form, "ClientId")?;
-        let input = form.get("Input").ok_or_else(|| form.expected("\"Input\""))?;
-        let output = form.get_some("Output").ok_or_else(|| form.expected("\"Output\""))?;
-        let (invoked, completed) = (need_int(form, "Call")?, need_int(form, "Return")?);
+    fn add_object(&mut self, piece: &Piece<'_>) -> Result<(), Malformed> {
+        let object = parse(piece.text, Notation::Json)?;
+        match object.get("Input") {
+            Some(input) => self.add_operation(&object, input, piece.place.line),
+            None => self.add_watch(&object, piece.place.line),
+        }
+    }
+
+    fn add_operation(
+        &mut self,
+        object: &Form<'_>,
+        input: &Form<'_>,
+        line: u32,
+    ) -> Result<(), Malformed> {
+        let client = required_int(object, "ClientId")?;
+        let output = required(object, "Output")?;
+        let invoked = required_int(object, "Call")?;
+        let returned = required_int(object, "Return")?;
         let request = self.request(input)?;
-        let outcome = self.output(&request, output)?;
-        let completed = if outcome == Outcome::Unknown { NEVER } else { completed.min(NEVER - 1) };
+        let outcome = self.outcome(&request, output);
+        // A request that timed out may take effect after its call has returned.
+        let completed = if outcome == Outcome::Unknown { NEVER } else { returned.min(NEVER - 1) };
         let process = self.builder.process(Datum::Int(client));
-        let key = super::reading::only_key(&mut self.builder);
+        let key = default_key(&mut self.builder);
         let id = self.builder.id(None);
         let call = Call::Etcd(Box::new(request));
         self.builder.push(Operation { process, key, call, outcome, invoked, completed, id, line });
         Ok(())
     }
 
-    fn key(&mut self, form: &Form<'_>, name: &str) -> Key {
-        let text = form.get(name).and_then(Form::name).unwrap_or_default();
-        self.builder.key(Datum::text(text))
+    /// Parses an `Input`. Puts and deletes occur only inside transactions.
+    fn request(&mut self, input: &Form<'_>) -> Result<Request, Malformed> {
+        let Some(request_type) = input.get("Type") else {
+            return Err(input.expected("\"Type\": the kind of request"));
+        };
+        Ok(match request_type.name() {
+            Some("range") => Request::Range(self.range(required(input, "Range")?)),
+            Some("txn") => Request::Txn(self.txn(required(input, "Txn")?)?),
+            Some("leaseGrant") => {
+                let id = int(required(input, "LeaseGrant")?, "LeaseID", 0);
+                Request::LeaseGrant { id, ttl: 0 }
+            }
+            Some("leaseRevoke") => {
+                Request::LeaseRevoke { id: int(required(input, "LeaseRevoke")?, "LeaseID", 0) }
+            }
+            Some("compact") => {
+                Request::Compact { revision: int(required(input, "Compact")?, "Revision", 0) }
+            }
+            Some("defragment") => Request::Other,
+            _ => {
+                let known = "range, txn, leaseGrant, leaseRevoke, compact or defragment";
+                return Err(request_type.expected(known));
+            }
+        })
     }
 
-    fn end(&mut self, form: &Form<'_>, name: &str) -> RangeEnd {
-        match form.get(name).and_then(Form::name).unwrap_or_default() {
+    fn range(&mut self, object: &Form<'_>) -> Range {
+        let key = self.key(object, "Start");
+        // As in etcd, an empty end means just the key, and a zero byte means no end.
+        let end = match text(object, "End") {
             "" => RangeEnd::Single,
             "\0" => RangeEnd::Open,
             end => RangeEnd::Until(self.builder.key(Datum::text(end))),
-        }
+        };
+        let revision = int(object, "Revision", 0);
+        // The tests read the current state only with linearizable reads.
+        Range { key, end, revision, limit: int(object, "Limit", 0), serializable: false }
     }
 
-    /// `{"Value": "2"}`, or `{"Hash": 123}` for a long one.
-    fn value(&mut self, form: Option<&Form<'_>>) -> Value {
-        let hash =
-            form.and_then(|form| form.get("Hash")).and_then(Form::int).filter(|hash| *hash != 0);
-        let text = form.and_then(|form| form.get("Value")).and_then(Form::name).unwrap_or_default();
-        self.builder.value(match hash {
-            Some(hash) => Datum::text(format!("#{hash}")),
-            None => Datum::text(text),
-        })
+    fn txn(&mut self, object: &Form<'_>) -> Result<Txn, Malformed> {
+        let compares = list(object, "Conditions").iter().map(|form| self.condition(form)).collect();
+        let then = self.txn_ops(list(object, "OperationsOnSuccess"))?;
+        let otherwise = self.txn_ops(list(object, "OperationsOnFailure"))?;
+        Ok(Txn { compares, then, otherwise })
     }
 
-    fn range(&mut self, form: &Form<'_>) -> Range {
-        let revision = int(form, "Revision", 0);
-        // The suite answers reads of the past from any member; reads of now are linearizable.
-        Range {
-            key: self.key(form, "Start"),
-            end: self.end(form, "End"),
-            revision,
-            limit: int(form, "Limit", 0),
-            serializable: false,
-        }
-    }
-
-    fn request(&mut self, form: &Form<'_>) -> Result<Request, Malformed> {
-        let kind =
-            form.get("Type").ok_or_else(|| form.expected("\"Type\": the kind of request"))?;
-        let part =
-            |name: &str| form.get_some(name).ok_or_else(|| form.expected(format!("\"{name}\"")));
-        Ok(match kind.name() {
-            Some("range") => Request::Range(self.range(part("Range")?)),
-            Some("txn") => {
-                let txn = part("Txn")?;
-                Request::Txn(Txn {
-                    compares: list(txn, "Conditions")
-                        .iter()
-                        .map(|form| self.condition(form))
-                        .collect(),
-                    then: self.operations(list(txn, "OperationsOnSuccess"))?,
-                    otherwise: self.operations(list(txn, "OperationsOnFailure"))?,
-                })
-            }
-            Some("leaseGrant") => {
-                Request::LeaseGrant { id: int(part("LeaseGrant")?, "LeaseID", 0), ttl: 0 }
-            }
-            Some("leaseRevoke") => {
-                Request::LeaseRevoke { id: int(part("LeaseRevoke")?, "LeaseID", 0) }
-            }
-            Some("compact") => Request::Compact { revision: int(part("Compact")?, "Revision", 0) },
-            Some("defragment") => Request::Other,
-            _ => {
-                return Err(
-                    kind.expected("range, txn, leaseGrant, leaseRevoke, compact or defragment")
-                );
-            }
-        })
-    }
-
-    fn condition(&mut self, form: &Form<'_>) -> Compare {
-        let version = int(form, "ExpectedVersion", 0);
-        let target = match version {
-            0 => CompareTarget::Mod(int(form, "ExpectedRevision", 0)),
+    /// A condition compares the key's version if it has one, and otherwise its mod revision.
+    fn condition(&mut self, object: &Form<'_>) -> Compare {
+        let target = match int(object, "ExpectedVersion", 0) {
+            0 => CompareTarget::Mod(int(object, "ExpectedRevision", 0)),
             version => CompareTarget::Version(version),
         };
-        Compare { key: self.key(form, "Key"), target, result: CompareResult::Equal }
+        Compare { key: self.key(object, "Key"), target, result: CompareResult::Equal }
     }
 
-    fn operations(&mut self, forms: &[Form<'_>]) -> Result<Box<[TxnOp]>, Malformed> {
-        forms
-            .iter()
-            .map(|form| {
-                let part = |name: &str| {
-                    form.get_some(name).ok_or_else(|| form.expected(format!("\"{name}\"")))
-                };
-                Ok(match form.get("Type").and_then(Form::name) {
-                    Some("range-operation") => TxnOp::Range(self.range(part("Range")?)),
-                    Some("put-operation") => {
-                        let put = part("Put")?;
-                        let (key, value) = (self.key(put, "Key"), self.value(put.get("Value")));
-                        TxnOp::Put(Put { key, value, lease: int(put, "LeaseID", 0) })
-                    }
-                    Some("delete-operation") => TxnOp::Delete(DeleteRange {
-                        key: self.key(part("Delete")?, "Key"),
-                        end: RangeEnd::Single,
-                    }),
-                    _ => {
-                        return Err(form.expected(
-                            "\"Type\": range-operation, put-operation or delete-operation",
-                        ));
-                    }
-                })
-            })
-            .collect()
+    fn txn_ops(&mut self, objects: &[Form<'_>]) -> Result<Box<[TxnOp]>, Malformed> {
+        objects.iter().map(|object| self.txn_op(object)).collect()
     }
 
-    fn output(&mut self, request: &Request, form: &Form<'_>) -> Result<Outcome, Malformed> {
-        let revision = int(form, "Revision", 0);
-        let raw = |name: &str| form.get(name).and_then(Form::name).unwrap_or_default().to_string();
-        let (error, refused) = (raw("Error"), raw("ClientError"));
-        let certain = format!("{error} {refused}");
-        let body = if certain.contains("has been compacted") {
-            ReplyBody::Compacted
-        } else if certain.contains("future rev") {
-            ReplyBody::FutureRevision
-        } else if certain.contains("lease not found") || certain.contains("lease already exists") {
-            ReplyBody::LeaseRefused
-        } else if !error.is_empty() || (!refused.is_empty() && request_changes(request)) {
-            return Ok(Outcome::Unknown);
-        } else {
-            self.body(request, form)?
-        };
-        Ok(Outcome::Ok(AnyReply::Etcd(Box::new(Reply { revision: revision.max(0), body }))))
-    }
-
-    fn body(&mut self, request: &Request, form: &Form<'_>) -> Result<ReplyBody, Malformed> {
-        Ok(match (request, form.get_some("Range"), form.get_some("Txn")) {
-            (Request::Range(_), Some(range), _) => ReplyBody::Range(self.range_reply(range)),
-            (Request::Txn(txn), _, Some(raw)) => {
-                let failed = raw.get("Failure").and_then(Form::bool).unwrap_or(false);
-                let branch = if failed { &txn.otherwise } else { &txn.then };
-                let results = list(raw, "Results");
-                let replies = branch.iter().zip(results).map(|(op, result)| match op {
-                    TxnOp::Range(_) => TxnReply::Range(self.range_reply(result)),
-                    TxnOp::Put(_) => TxnReply::Put,
-                    TxnOp::Delete(_) => TxnReply::Deleted(int(result, "Deleted", 0)),
-                });
-                ReplyBody::Txn { replies: replies.collect(), succeeded: Some(!failed) }
+    fn txn_op(&mut self, object: &Form<'_>) -> Result<TxnOp, Malformed> {
+        match text(object, "Type") {
+            "range-operation" => Ok(TxnOp::Range(self.range(required(object, "Range")?))),
+            "put-operation" => {
+                let put = required(object, "Put")?;
+                let key = self.key(put, "Key");
+                let value = self.value(put);
+                Ok(TxnOp::Put(Put { key, value, lease: int(put, "LeaseID", 0) }))
             }
+            "delete-operation" => {
+                let key = self.key(required(object, "Delete")?, "Key");
+                Ok(TxnOp::Delete(DeleteRange { key, end: RangeEnd::Single }))
+            }
+            _ => {
+                Err(object.expected("\"Type\": range-operation, put-operation or delete-operation"))
+            }
+        }
+    }
+
+    /// Parses an `Output`. Some errors are definite answers of the store, which can be checked.
+    /// After any other error, such as a timeout, the request may or may not have taken effect.
+    fn outcome(&mut self, request: &Request, output: &Form<'_>) -> Outcome {
+        let error = text(output, "Error");
+        let client_error = text(output, "ClientError");
+        let errors = format!("{error} {client_error}");
+        let body = if errors.contains("has been compacted") {
+            ReplyBody::Compacted
+        } else if errors.contains("future rev") {
+            ReplyBody::FutureRevision
+        } else if errors.contains("lease not found") || errors.contains("lease already exists") {
+            ReplyBody::LeaseRefused
+        } else if !error.is_empty() || (!client_error.is_empty() && may_write(request)) {
+            return Outcome::Unknown;
+        } else {
+            self.reply_body(request, output)
+        };
+        // 0 stands for a revision that was not recorded.
+        let revision = int(output, "Revision", 0).max(0);
+        Outcome::Ok(AnyReply::Etcd(Box::new(Reply { revision, body })))
+    }
+
+    fn reply_body(&mut self, request: &Request, output: &Form<'_>) -> ReplyBody {
+        match (request, output.get_some("Range"), output.get_some("Txn")) {
+            (Request::Range(_), Some(response), _) => ReplyBody::Range(self.range_reply(response)),
+            (Request::Txn(txn), _, Some(response)) => self.txn_reply(txn, response),
             _ => ReplyBody::Nothing,
-        })
+        }
     }
 
-    fn range_reply(&mut self, form: &Form<'_>) -> RangeReply {
-        let pairs = list(form, "KVs")
-            .iter()
-            .map(|form| {
-                let key = self.key(form, "Key");
-                self.pair(key, form)
-            })
-            .collect();
-        RangeReply { pairs, count: int(form, "Count", UNRECORDED) }
+    /// A transaction's results do not name their kinds, so they are paired with the operations of
+    /// the branch that ran.
+    fn txn_reply(&mut self, txn: &Txn, response: &Form<'_>) -> ReplyBody {
+        let succeeded = !flag(response, "Failure");
+        let branch = if succeeded { &txn.then } else { &txn.otherwise };
+        let replies = branch.iter().zip(list(response, "Results")).map(|(op, result)| match op {
+            TxnOp::Range(_) => TxnReply::Range(self.range_reply(result)),
+            TxnOp::Put(_) => TxnReply::Put,
+            TxnOp::Delete(_) => TxnReply::Deleted(int(result, "Deleted", 0)),
+        });
+        ReplyBody::Txn { replies: replies.collect(), succeeded: Some(succeeded) }
     }
 
-    fn pair(&mut self, key: Key, form: &Form<'_>) -> KeyValue {
+    fn range_reply(&mut self, response: &Form<'_>) -> RangeReply {
+        let pairs = list(response, "KVs").iter().map(|object| {
+            let key = self.key(object, "Key");
+            self.state_of_key(key, object)
+        });
+        RangeReply { pairs: pairs.collect(), count: int(response, "Count", UNRECORDED) }
+    }
+
+    fn state_of_key(&mut self, key: Key, object: &Form<'_>) -> KeyValue {
         KeyValue {
             key,
-            value: self.value(form.get("Value")),
+            value: self.value(object),
             create: UNRECORDED,
-            modified: int(form, "ModRevision", UNRECORDED),
-            version: int(form, "Version", UNRECORDED),
+            modified: int(object, "ModRevision", UNRECORDED),
+            version: int(object, "Version", UNRECORDED),
             lease: UNRECORDED,
         }
     }
 
-    fn watch(&mut self, form: &Form<'_>, line: u32) -> Result<(), Malformed> {
-        let request = form
-            .get_some("Request")
-            .ok_or_else(|| form.expected("\"Input\" (an operation) or \"Request\" (a watch)"))?;
-        let flag =
-            |form: &Form<'_>, name: &str| form.get(name).and_then(Form::bool).unwrap_or(false);
+    fn add_watch(&mut self, object: &Form<'_>, line: u32) -> Result<(), Malformed> {
+        let Some(request) = object.get_some("Request") else {
+            return Err(object.expected("\"Input\" (an operation) or \"Request\" (a watch)"));
+        };
         let key = self.key(request, "Key");
-        let end = match flag(request, "WithPrefix") {
-            false => RangeEnd::Single,
-            true => self.prefix_end(request.get("Key").and_then(Form::name).unwrap_or_default()),
+        let end = if flag(request, "WithPrefix") {
+            self.prefix_end(text(request, "Key"))
+        } else {
+            RangeEnd::Single
         };
         let mut responses = Vec::new();
-        for response in list(form, "Responses") {
-            let events = list(response, "Events")
-                .iter()
-                .map(|event| self.event(event))
-                .collect::<Result<_, _>>()?;
-            let is_progress = flag(response, "IsProgressNotify");
-            responses.push(WatchResponse {
-                events,
-                revision: int(response, "Revision", 0),
-                kind: if is_progress { ResponseKind::Progress } else { ResponseKind::Events },
-                time: int(response, "Time", 0),
-                error: response.get("Error").and_then(Form::name).unwrap_or_default().into(),
-            });
+        for response in list(object, "Responses") {
+            responses.push(self.watch_response(response)?);
         }
         let wants_progress = flag(request, "WithProgressNotify");
+        let wants_previous = flag(request, "WithPrevKV");
         let stream = WatchStream {
             client: self.client,
             key,
             end,
             revision: int(request, "Revision", 0),
             progress: if wants_progress { Progress::Wanted } else { Progress::NotWanted },
-            previous: if flag(request, "WithPrevKV") {
-                Previous::Wanted
-            } else {
-                Previous::NotWanted
-            },
+            previous: if wants_previous { Previous::Wanted } else { Previous::NotWanted },
             responses,
             line,
         };
@@ -303,45 +271,86 @@ impl Robustness {
         Ok(())
     }
 
-    fn event(&mut self, form: &Form<'_>) -> Result<WatchEvent, Malformed> {
-        let key = self.key(form, "Key");
-        let change = match form.get("Type").and_then(Form::name) {
-            Some("put-operation") => Change::Put(self.value(form.get("Value"))),
-            Some("delete-operation") => Change::Delete,
-            _ => return Err(form.expected("\"Type\": put-operation or delete-operation")),
-        };
-        let previous = form.get_some("PrevValue").map(|form| Some(self.pair(key, form)));
-        let created = form.get("IsCreate").and_then(Form::bool);
-        Ok(WatchEvent { key, change, revision: int(form, "Revision", 0), created, previous })
+    fn watch_response(&mut self, response: &Form<'_>) -> Result<WatchResponse, Malformed> {
+        let events = list(response, "Events").iter().map(|event| self.watch_event(event));
+        let is_progress = flag(response, "IsProgressNotify");
+        Ok(WatchResponse {
+            events: events.collect::<Result<_, _>>()?,
+            revision: int(response, "Revision", 0),
+            kind: if is_progress { ResponseKind::Progress } else { ResponseKind::Events },
+            time: int(response, "Time", 0),
+            error: text(response, "Error").into(),
+        })
     }
 
-    /// The first key after all that begin with `prefix`.
+    fn watch_event(&mut self, event: &Form<'_>) -> Result<WatchEvent, Malformed> {
+        let key = self.key(event, "Key");
+        let change = match text(event, "Type") {
+            "put-operation" => Change::Put(self.value(event)),
+            "delete-operation" => Change::Delete,
+            _ => return Err(event.expected("\"Type\": put-operation or delete-operation")),
+        };
+        // A missing previous value counts as not recorded, not as a claim that there was none.
+        let previous = event.get_some("PrevValue").map(|state| Some(self.state_of_key(key, state)));
+        let created = event.get("IsCreate").and_then(Form::bool);
+        Ok(WatchEvent { key, change, revision: int(event, "Revision", 0), created, previous })
+    }
+
+    /// The first key after all keys that begin with `prefix`: `ac` for `ab`.
     fn prefix_end(&mut self, prefix: &str) -> RangeEnd {
         let mut end = prefix.to_string();
         while let Some(last) = end.pop() {
-            let next = (last as u32 + 1..=char::MAX as u32).find_map(char::from_u32);
-            if let Some(next) = next {
-                end.push(next);
+            // The greatest character has no successor, so the one before it is raised instead.
+            if let Some(successor) = (last..=char::MAX).nth(1) {
+                end.push(successor);
                 return RangeEnd::Until(self.builder.key(Datum::text(end)));
             }
         }
         RangeEnd::Open
     }
+
+    fn key(&mut self, object: &Form<'_>, name: &str) -> Key {
+        self.builder.key(Datum::text(text(object, name)))
+    }
+
+    /// The field `Value` of an object. It is `{"Value": "2"}`, or `{"Hash": 123}` for a value of
+    /// more than 20 bytes. The checker only compares values, so the text `#123` can stand for that.
+    fn value(&mut self, object: &Form<'_>) -> Value {
+        let Some(value) = object.get("Value") else { return self.builder.value(Datum::text("")) };
+        let datum = match value.get("Hash").and_then(Form::int) {
+            None | Some(0) => Datum::text(text(value, "Value")),
+            Some(hash) => Datum::text(format!("#{hash}")),
+        };
+        self.builder.value(datum)
+    }
 }
 
-fn request_changes(request: &Request) -> bool {
-    crate::model::store::changes(request) != crate::model::store::Changes::Never
+fn may_write(request: &Request) -> bool {
+    changes(request) != Changes::Never
 }
 
-fn need_int(form: &Form<'_>, name: &str) -> Result<i64, Malformed> {
-    let inner = form.get(name).ok_or_else(|| form.expected(format!("\"{name}\"")))?;
-    inner.whole().ok_or_else(|| inner.expected(format!("a whole number as \"{name}\"")))
+/// A field that must be present and not null.
+fn required<'f, 'a>(object: &'f Form<'a>, name: &str) -> Result<&'f Form<'a>, Malformed> {
+    object.get_some(name).ok_or_else(|| object.expected(format!("\"{name}\"")))
 }
 
-fn int(form: &Form<'_>, name: &str, default: i64) -> i64 {
-    form.get(name).and_then(Form::whole).unwrap_or(default)
+fn required_int(object: &Form<'_>, name: &str) -> Result<i64, Malformed> {
+    let field = object.get(name).ok_or_else(|| object.expected(format!("\"{name}\"")))?;
+    field.whole_number().ok_or_else(|| field.expected(format!("a whole number as \"{name}\"")))
 }
 
-fn list<'f, 'a>(form: &'f Form<'a>, name: &str) -> &'f [Form<'a>] {
-    form.get(name).and_then(Form::seq).unwrap_or_default()
+fn int(object: &Form<'_>, name: &str, default: i64) -> i64 {
+    object.get(name).and_then(Form::whole_number).unwrap_or(default)
+}
+
+fn flag(object: &Form<'_>, name: &str) -> bool {
+    object.get(name).and_then(Form::bool).unwrap_or(false)
+}
+
+fn text<'f>(object: &'f Form<'_>, name: &str) -> &'f str {
+    object.get(name).and_then(Form::name).unwrap_or_default()
+}
+
+fn list<'f, 'a>(object: &'f Form<'a>, name: &str) -> &'f [Form<'a>] {
+    object.get(name).and_then(Form::seq).unwrap_or_default()
 }

@@ -1,331 +1,204 @@
-//! Buffers the events of a history until the last has been read, and then passes them to the
-//! [`Builder`] in the interpretation that fits all.
+//! Buffers the events of a history, and decides whether their values contain keys.
 //!
-//! An event takes some sixty bytes. They are stored in chunks that are freed as they are processed,
-//! so that events and operations are never in memory together.
+//! A *script* is the list of all invocations and completions of an input. It is needed because the
+//! meaning of a value such as `[7 1]` depends on the whole history (see [`super::survey`]). After
+//! the last event, [`super::replay`] converts the script to operations.
+//!
+//! If the survey cannot tell whether `[7 1]` is the value 1 of the key 7 or a value by itself, both
+//! histories are built and checked. The input is accepted if their verdicts agree. Otherwise the
+//! user must choose, because a guess could give the wrong verdict.
 
-use super::error::{Expected, ImportError, Place};
-use super::function::Function;
-use super::options::{Keys, ReadPlan};
+use super::chunked::Chunked;
+use super::error::{ImportError, Place};
+use super::form::{Form, Malformed};
+use super::function::{Function, Mapping};
+use super::interpretation::Interpretation;
+use super::options::{Keys, OPERATIONS_MAX, ReadPlan};
 use super::raw::RawValue;
-use super::reading::{self, Reading};
-use super::stamped::{self, Stamps};
+use super::replay::{Event, EventType, Replay};
 use super::survey::{Stage, Survey};
-use super::{drains, late, times};
+use super::{times, values};
 use crate::budget::Budget;
-use crate::builder::{Builder, Invocation};
+use crate::builder::Builder;
 use crate::history::*;
 use crate::ladder;
 use crate::recording::Recording;
 
-/// What kind of event.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Kind {
-    Invoke,
-    Ok,
-    Fail,
-    Info,
-}
-
-impl Kind {
-    /// The kind of that name, in capitals or not.
-    pub(super) fn by_name(name: &str) -> Option<Kind> {
-        let known = [
-            ("invoke", Kind::Invoke),
-            ("ok", Kind::Ok),
-            ("fail", Kind::Fail),
-            ("info", Kind::Info),
-        ];
-        known.iter().find(|(known, _)| known.eq_ignore_ascii_case(name)).map(|(_, kind)| *kind)
-    }
-}
-
-/// What a failed compare-and-set has found, if the history records that.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Refusal {
-    /// Not the expected value.
-    Mismatch,
-    /// No value.
-    Absent,
-}
-
-/// One event.
-#[derive(Clone, Debug)]
-pub(super) struct Event {
-    /// Whose; `None` where the history does not say.
-    pub(super) process: Option<Process>,
-    pub(super) kind: Kind,
-    pub(super) function: Function,
-    /// The key, where it has a field of its own.
-    pub(super) key: Option<Key>,
-    pub(super) raw: RawValue,
-    pub(super) time: Option<Time>,
-    pub(super) id: Option<u64>,
-    pub(super) line: u32,
-    /// It is marked as a final read.
-    pub(super) is_final: bool,
-    pub(super) refusal: Option<Refusal>,
-}
-
-/// How many events a piece holds.
-const PIECE_EVENTS: usize = 1 << 14;
-
 /// The number of events up to which two interpretations are compared by their verdicts.
 const COMPARED_EVENTS_MAX: usize = 5_000;
 
-/// All events of a history.
+/// The step budget for checking each of two interpretations. More steps would decide more levels,
+/// but delay the real check.
+const COMPARISON_STEPS: u64 = 1_000_000;
+
+const EXPECTED_KEYS_OPTION: &str = "the meaning of a pair [a b], because the verdict depends on \
+    it: with --keys each it is the value b of key a, with --keys one it is a value";
+
+/// All events of a history so far.
 pub(super) struct Script {
+    /// Interns the events' keys, values and processes. It gets no operations before the replay.
     pub(super) builder: Builder,
-    pub(super) survey: Survey,
-    pieces: Vec<Vec<Event>>,
-    count: usize,
-    calls: usize,
-    /// Where processes are not named: whether an operation is open.
-    nameless_open: bool,
+    survey: Survey,
+    events: Chunked<Event>,
+    event_count: usize,
+    /// Whether any event is an invocation. Some histories, such as the POPL'17 examples, have
+    /// completions only, and so no real time.
+    has_invocations: bool,
+    /// Whether the last event without a process was an invocation.
+    has_open_anonymous_call: bool,
 }
 
 impl Script {
-    /// No events yet.
     pub(super) fn new(builder: Builder) -> Script {
-        let survey = Survey::default();
-        Script { builder, survey, pieces: Vec::new(), count: 0, calls: 0, nameless_open: false }
+        Script {
+            builder,
+            survey: Survey::default(),
+            events: Chunked::new(),
+            event_count: 0,
+            has_invocations: false,
+            has_open_anonymous_call: false,
+        }
     }
 
-    /// How many events there are.
-    pub(super) fn len(&self) -> usize {
-        self.count
+    pub(super) fn is_empty(&self) -> bool {
+        self.event_count == 0
     }
 
-    /// Whether there was a call, and not only answers.
-    pub(super) fn has_calls(&self) -> bool {
-        self.calls > 0
+    /// Whether the script exceeds [`OPERATIONS_MAX`], at two events for each operation.
+    pub(super) fn is_too_long(&self) -> bool {
+        self.event_count > 2 * OPERATIONS_MAX
     }
 
-    /// Multiplies the times of all events so far.
+    pub(super) fn has_invocations(&self) -> bool {
+        self.has_invocations
+    }
+
+    /// Multiplies the times of all events so far, when the input turns out to need a finer unit.
     pub(super) fn scale_times(&mut self, factor: i64) {
-        let stored = self.pieces.iter_mut().flatten().filter_map(|event| event.time.as_mut());
-        stored.for_each(|time| times::scale(time, factor));
+        for time in self.events.iter_mut().filter_map(|event| event.time.as_mut()) {
+            times::scale(time, factor);
+        }
     }
 
-    /// The next event. The error says what was expected of it.
+    /// Parses the value of the next event. `text` is the text that `value` was parsed from.
+    pub(super) fn parse_value(
+        &mut self,
+        mapping: &Mapping,
+        function: Function,
+        value: &Form<'_>,
+        text: &str,
+    ) -> Result<RawValue, Malformed> {
+        values::parse(&mut self.builder, &mut self.survey, mapping, function, value, text)
+    }
+
+    /// Adds the next event. The error says what was expected instead.
     pub(super) fn push(&mut self, mut event: Event) -> Result<(), &'static str> {
-        let call = event.kind == Kind::Invoke;
-        self.calls += usize::from(call);
+        self.has_invocations |= event.event_type == EventType::Invoke;
         if event.process.is_none() {
-            if call && self.nameless_open {
-                return Err("an operation with a process, since another one is not answered yet");
-            }
-            self.nameless_open = call;
-            // Answers alone say nothing of who belongs to whom.
-            let name = if self.calls == 0 { self.count as i64 } else { 0 };
-            event.process = Some(self.builder.process(Datum::Int(name)));
+            event.process = Some(self.anonymous_process(event.event_type)?);
         }
-        let stage = match event.kind {
-            Kind::Invoke => Some(Stage::Called),
-            Kind::Ok if self.calls > 0 => Some(Stage::Answered),
-            _ if self.calls > 0 => None,
-            _ => Some(Stage::Alone),
+        self.survey.has_key_field |= event.key.is_some();
+        let stage = match event.event_type {
+            EventType::Invoke => Some(Stage::Invocation),
+            _ if !self.has_invocations => Some(Stage::CompletionOnly),
+            EventType::Ok => Some(Stage::Completion),
+            // These have no value, and their invocation has been noted.
+            EventType::Fail | EventType::Info => None,
         };
-        self.survey.named_keys |= event.key.is_some();
         if let Some(stage) = stage {
-            self.survey.see(self.builder.history_mut(), stage, event.function, &event.raw);
+            self.survey.note(self.builder.history_mut(), stage, event.function, &event.value);
         }
-        if self.pieces.last().is_none_or(|piece| piece.len() == PIECE_EVENTS) {
-            self.pieces.push(Vec::with_capacity(if self.count == 0 { 16 } else { PIECE_EVENTS }));
-        }
-        if let Some(piece) = self.pieces.last_mut() {
-            piece.push(event);
-        }
-        self.count += 1;
+        self.events.push(event);
+        self.event_count += 1;
         Ok(())
     }
 
-    /// The history in the reading that fits.
-    pub(super) fn finish(self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
-        let keyed = match how.keys {
-            Some(keys) => Some(keys == Keys::Each && !self.survey.named_keys),
-            None => reading::keyed(&self.survey, self.calls == 0),
-        };
-        let Some(keyed) = keyed else { return self.either(how) };
-        self.play(keyed, how)
+    /// Chooses a process for an event that names none.
+    fn anonymous_process(&mut self, event_type: EventType) -> Result<Process, &'static str> {
+        let is_invocation = event_type == EventType::Invoke;
+        // With two open calls, nothing would show which of them a completion belongs to.
+        if is_invocation && self.has_open_anonymous_call {
+            return Err("an operation with a process, since another one is not answered yet");
+        }
+        self.has_open_anonymous_call = is_invocation;
+        // Completions alone do not show who made them. In one process they would get an order that
+        // the input does not claim, so each gets a process of its own.
+        let number = if self.has_invocations { 0 } else { self.event_count as i64 };
+        Ok(self.builder.process(Datum::Int(number)))
     }
 
-    /// The history where pairs may be keys with values as well as values: if that makes no
-    /// difference.
-    fn either(mut self, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
-        let line =
-            self.pieces.first().and_then(|piece| piece.first()).map_or(1, |event| event.line);
-        let format = how.format;
-        let refused = || {
-            ImportError::new(
-                format,
-                Place { line, column: 1 },
-                "the meaning of a pair [a b], because the verdict depends on it: with --keys each it is the value b of key a, \
-                 with --keys one it is a value",
-            )
+    /// Builds the history.
+    pub(super) fn finish(self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        let keys = match plan.keys.or_else(|| self.survey.keys()) {
+            // If the key has a field of its own, it is not also in the value.
+            _ if self.survey.has_key_field => Keys::One,
+            Some(keys) => keys,
+            // The invocation of a read would have settled the question. So nothing was read, and
+            // both interpretations have the same verdict.
+            None if self.has_invocations => Keys::Each,
+            None => return self.replay_both_ways(plan),
         };
-        if self.count > COMPARED_EVENTS_MAX {
-            return Err(refused());
+        self.replay(keys, plan)
+    }
+
+    /// Builds a history whose pairs may or may not contain keys, unless that changes a verdict.
+    fn replay_both_ways(mut self, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        let first_line = self.events.first().map_or(1, |event| event.line);
+        let ambiguous =
+            ImportError::new(plan.format, Place::start_of(first_line), EXPECTED_KEYS_OPTION);
+        if self.event_count > COMPARED_EVENTS_MAX {
+            return Err(ambiguous);
         }
-        let history = |script: Script, keyed| script.play(keyed, how);
-        let (one, other) = (history(self.copy(), false), history(self, true));
-        match (one, other) {
-            (Ok(one), Ok(other)) => {
-                let verdicts = |history: &History| -> Vec<Option<bool>> {
-                    let budget = Budget { steps_max: 1_000_000, ..Budget::default() };
-                    let report = ladder::check(history, &budget);
-                    report.findings.iter().map(|finding| finding.verdict.decided()).collect()
-                };
-                if verdicts(&one.history) == verdicts(&other.history) {
-                    Ok(other)
-                } else {
-                    Err(refused())
-                }
+        let unkeyed = self.duplicate().replay(Keys::One, plan);
+        let keyed = self.replay(Keys::Each, plan);
+        match (unkeyed, keyed) {
+            (Ok(unkeyed), Ok(keyed)) => {
+                let verdicts_agree = verdicts(&unkeyed.history) == verdicts(&keyed.history);
+                if verdicts_agree { Ok(keyed) } else { Err(ambiguous) }
             }
-            (one, Err(_)) => one,
-            (Err(_), other) => other,
+            // An interpretation that does not fit some event is not the intended one.
+            (unkeyed, Err(_)) => unkeyed,
+            (Err(_), keyed) => keyed,
         }
     }
 
-    fn copy(&mut self) -> Script {
-        let from = self.builder.history_mut();
-        let mut builder = Builder::new(from.name.clone(), from.format, from.model);
-        let to = builder.history_mut();
-        (to.keys, to.values) = (from.keys.clone(), from.values.clone());
-        to.processes = from.processes.clone();
-        let (survey, pieces) = (self.survey, self.pieces.clone());
-        Script { builder, survey, pieces, ..*self }
+    /// A copy of the script. Its builder has the same interned names, which the events refer to.
+    fn duplicate(&mut self) -> Script {
+        let original = self.builder.history_mut();
+        let mut builder = Builder::new(original.name.clone(), original.format, original.model);
+        let copy = builder.history_mut();
+        copy.keys = original.keys.clone();
+        copy.values = original.values.clone();
+        copy.processes = original.processes.clone();
+        Script { builder, events: self.events.clone(), ..*self }
     }
 
-    fn play(self, keyed: bool, how: &ReadPlan<'_>) -> Result<Recording, ImportError> {
-        let reading = Reading::of(&self.survey, how.options.model, keyed);
-        let mut player = Player {
-            builder: self.builder,
-            reading,
-            late: false,
-            stamps: Stamps::new(),
-            drains: Vec::new(),
-            final_reads: Vec::new(),
-        };
-        if let Some(initial) = &how.options.initial {
-            let value = player.builder.value(initial.clone());
-            player.builder.history_mut().initial = value;
+    fn replay(mut self, keys: Keys, plan: &ReadPlan<'_>) -> Result<Recording, ImportError> {
+        if let Some(initial) = &plan.options.initial {
+            let initial = self.builder.value(initial.clone());
+            self.builder.history_mut().initial = initial;
         }
-        let alone = self.calls == 0;
-        if alone {
-            player.builder.history_mut().clock = Clock::PerProcess;
+        if !self.has_invocations {
+            self.builder.history_mut().clock = Clock::PerProcess;
         }
-        for (at, event) in self.pieces.into_iter().flatten().enumerate() {
-            let line = event.line;
-            let played = if alone { player.alone(event, at as i64) } else { player.event(event) };
-            played.map_err(|expected| {
-                ImportError::new(how.format, Place { line, column: 1 }, expected)
-            })?;
+        let interpretation = Interpretation::new(&self.survey, plan.options.model, keys);
+        let mut replay = Replay::new(self.builder, interpretation);
+        for (position, event) in self.events.into_items().enumerate() {
+            let place = Place::start_of(event.line);
+            let added = if self.has_invocations {
+                replay.add_event(event)
+            } else {
+                replay.add_lone_completion(event, position)
+            };
+            added.map_err(|expected| ImportError::new(plan.format, place, expected))?;
         }
-        Ok(player.finish(how))
+        Ok(replay.finish(plan))
     }
 }
 
-/// Passes events to the builder.
-struct Player {
-    builder: Builder,
-    reading: Reading,
-    /// Some value came with the answer only.
-    late: bool,
-    stamps: Stamps,
-    /// The lines that call drains.
-    drains: Vec<u32>,
-    /// The invocation times of the reads that are marked as final.
-    final_reads: Vec<Time>,
-}
-
-impl Player {
-    fn event(&mut self, event: Event) -> Result<(), Expected> {
-        let Event { process, kind, function, key, raw, time, id, line, is_final, refusal } = event;
-        let process = process.unwrap_or(Process(0));
-        let time = time.unwrap_or_else(|| self.builder.next_time());
-        if kind == Kind::Invoke {
-            self.drains.extend((function == Function::Drain).then_some(line));
-            let (key, call) = self.reading.call(&mut self.builder, function, key, raw)?;
-            self.builder.invoke(Invocation { process, key, call, time, id, line });
-            self.final_reads.extend(is_final.then(|| self.builder.last_time()));
-            return Ok(());
-        }
-        let Some((_, call)) = self.builder.open_call(process) else {
-            self.builder.complete(process, None, Outcome::Unknown, time, line);
-            return Ok(());
-        };
-        let mut stamped = None;
-        let (call, outcome) = match kind {
-            Kind::Ok if function == Function::Drain => {
-                let taken = self.reading.drained(&mut self.builder, raw)?;
-                self.builder.complete_each(process, &taken, time, line);
-                return Ok(());
-            }
-            Kind::Ok => {
-                let call = call.clone();
-                stamped = self.reading.stamped_value(&mut self.builder, &call, &raw);
-                let (better, reply) =
-                    self.reading.reply(&mut self.builder, function, &call, raw)?;
-                self.late |= better.is_some();
-                (better, Outcome::Ok(reply))
-            }
-            Kind::Fail => match refusal.filter(|_| matches!(call, Call::Cas { .. })) {
-                Some(Refusal::Absent) if self.reading.model == ModelKind::Register => {
-                    (Some(Call::Read), Outcome::Ok(Reply::Value(Value::NIL)))
-                }
-                Some(_) => (None, Outcome::Ok(Reply::Flag(false))),
-                None => (None, Outcome::Failed),
-            },
-            _ => (None, Outcome::Unknown),
-        };
-        self.builder.complete(process, call, outcome, time, line);
-        if let Some(value) = stamped {
-            self.stamps.insert(self.builder.last_time(), value);
-        }
-        Ok(())
-    }
-
-    /// An answer in a history without calls.
-    fn alone(&mut self, event: Event, at: i64) -> Result<(), Expected> {
-        let Event { process, kind, function, key, raw, id, line, .. } = event;
-        let (key, mut call) = self.reading.call(&mut self.builder, function, key, raw.clone())?;
-        let outcome = match kind {
-            Kind::Ok => {
-                let (better, reply) =
-                    self.reading.reply(&mut self.builder, function, &call, raw)?;
-                call = better.unwrap_or(call);
-                Outcome::Ok(reply)
-            }
-            Kind::Fail => Outcome::Failed,
-            _ => Outcome::Unknown,
-        };
-        let process = process.unwrap_or(Process(0));
-        let id = self.builder.id(Some(id.unwrap_or(at as u64)));
-        self.builder.push(Operation {
-            process,
-            key,
-            call,
-            outcome,
-            invoked: at,
-            completed: at,
-            id,
-            line,
-        });
-        Ok(())
-    }
-
-    fn finish(mut self, how: &ReadPlan<'_>) -> Recording {
-        if !self.stamps.is_empty() {
-            self.builder.close_open_calls();
-            stamped::reconcile(self.builder.history_mut(), &self.stamps);
-        }
-        let mut recording = self.reading.finish(self.builder, how, None);
-        if self.late {
-            late::name_values(&mut recording.history);
-        }
-        drains::spread(&mut recording.history, &self.drains);
-        recording.final_reads = self.final_reads;
-        recording
-    }
+/// Whether each consistency level holds, or `None` for a level that stays undecided.
+fn verdicts(history: &History) -> Vec<Option<bool>> {
+    let budget = Budget { steps_max: COMPARISON_STEPS, ..Budget::default() };
+    let report = ladder::check(history, &budget);
+    report.findings.iter().map(|finding| finding.verdict.decided()).collect()
 }

@@ -1,9 +1,10 @@
-//! Splits a stream into top-level forms, so that an input of any length needs memory for one form
-//! only.
+//! Splits a JSON or EDN stream into its top-level values, so that an input of any length needs
+//! memory for one value only.
 //!
-//! A history in EDN or JSON is a sequence of maps, or one vector or list of them. [`Splitter`]
-//! finds where each begins and ends by its brackets and quotes, and returns it with its line and
-//! column. [`super::form`] parses the content.
+//! A history is a series of maps. They may simply follow one another, or all be inside one
+//! *enclosing* vector or list. A [`Splitter`] steps into that, and returns the text of each map as
+//! a [`Piece`]. It finds the end of a piece by counting the brackets outside of strings and
+//! comments, and checks nothing else. [`super::form`] parses the content.
 
 use std::io::BufRead;
 
@@ -14,210 +15,237 @@ use super::form::{Malformed, Notation};
 /// Bytes of one top-level JSON or EDN value.
 pub const FORM_BYTES_MAX: usize = 256 << 20;
 
-/// Cuts a stream into top-level forms.
+/// Cuts a stream into the texts of its top-level values.
 pub struct Splitter<R> {
     input: R,
     notation: Notation,
     format: &'static str,
+    /// The place of the next unread byte.
     place: Place,
-    /// The bracket that closes the sequence that all forms are in, if they are in one.
-    sequence: Option<u8>,
-    started: bool,
+    /// The bracket that closes the enclosing vector or list, while the splitter is inside one.
+    enclosing_bracket: Option<u8>,
+    /// Whether any bracket has been opened. Only the first can start the enclosing sequence.
+    has_started: bool,
+    /// The text of the current piece.
     buffer: Vec<u8>,
 }
 
-/// A form's text and where it begins.
+/// The text of one top-level value.
 pub struct Piece<'a> {
-    /// The text.
+    /// The text up to and including the closing bracket.
     pub text: &'a str,
-    /// Where it begins.
+    /// Where the text begins in the input.
     pub place: Place,
 }
 
 impl Piece<'_> {
-    /// The error for a form of this piece that is not as it should be.
+    /// Converts an error at an offset in this piece to one with a line and column of the input.
     pub(super) fn error(&self, format: &'static str, malformed: Malformed) -> ImportError {
-        ImportError::new(format, self.place.after(self.text, malformed.at), malformed.expected)
+        let offset = self.text.len().min(malformed.at as usize);
+        let place = self.place.after(&self.text.as_bytes()[..offset]);
+        ImportError::new(format, place, malformed.expected)
     }
-}
-
-/// The bytes outside of strings that mean something for where a form ends, and line ends.
-const MARKS: [bool; 256] = {
-    let marks = b"{}[]()\";\\\n";
-    let mut table = [false; 256];
-    let mut at = 0;
-    while at < marks.len() {
-        table[marks[at] as usize] = true;
-        at += 1;
-    }
-    table
-};
-
-enum LexerState {
-    /// Brackets.
-    Data,
-    /// A string.
-    Quotes,
-    /// A string, just after a backslash.
-    Escape,
-    /// An EDN comment.
-    Comment,
-    /// Just after the backslash of an EDN character.
-    Character,
 }
 
 impl<R: BufRead> Splitter<R> {
-    /// Over `input`, in `notation`; `format` is for messages.
+    /// A splitter at the start of `input`. `format` is the name of the format, for errors.
     pub fn new(input: R, notation: Notation, format: &'static str) -> Splitter<R> {
-        let place = Place::START;
         Splitter {
             input,
             notation,
             format,
-            place,
-            sequence: None,
-            started: false,
+            place: Place::START,
+            enclosing_bracket: None,
+            has_started: false,
             buffer: Vec::new(),
         }
     }
 
-    fn error(&self, place: Place, expected: &str) -> ImportError {
-        ImportError::new(self.format, place, expected)
+    /// The next top-level value, or `None` at the end of the input.
+    pub fn next_piece(&mut self) -> Result<Option<Piece<'_>>, ImportError> {
+        let is_edn = self.notation == Notation::Edn;
+        while let Some(byte) = self.peek()? {
+            match byte {
+                b' ' | b'\t' | b'\r' | b'\n' | b'\x0c' | b',' => self.consume(byte),
+                // The bytes of a byte-order mark.
+                0xef | 0xbb | 0xbf if !self.has_started => self.consume(byte),
+                // The bytes of a no-break space, which editors and web pages put for a space.
+                0xc2 | 0xa0 => self.consume(byte),
+                b';' if is_edn => self.skip_line()?,
+                // Comments that people put into JSON, and the fences of Markdown.
+                b'/' | b'`' => self.skip_line()?,
+                b'#' if !is_edn => self.skip_line()?,
+                b'[' if !self.has_started => self.enter_sequence(byte, b']'),
+                b'(' if !self.has_started && is_edn => self.enter_sequence(byte, b')'),
+                _ if Some(byte) == self.enclosing_bracket => {
+                    self.enclosing_bracket = None;
+                    self.consume(byte);
+                }
+                // In EDN a tag may precede the map, as in `#jepsen.history.Op{..}`.
+                b'{' | b'#' | b'[' | b'(' => {
+                    self.has_started = true;
+                    return self.read_piece().map(Some);
+                }
+                _ => return Err(self.error(self.place, "'{': an operation or history as a map")),
+            }
+        }
+        // A truncated file must not pass for a shorter history.
+        if let Some(bracket) = self.enclosing_bracket {
+            let bracket = bracket as char;
+            let expected = format!("'{bracket}' to close the history: the input ends early");
+            return Err(self.error(self.place, &expected));
+        }
+        Ok(None)
     }
 
-    fn next_byte(&mut self) -> Result<Option<u8>, ImportError> {
-        let available = self
-            .input
-            .fill_buf()
-            .map_err(|error| ImportError::read(self.format, self.place, &error))?;
-        Ok(available.first().copied())
+    fn enter_sequence(&mut self, opening: u8, closing: u8) {
+        self.has_started = true;
+        self.enclosing_bracket = Some(closing);
+        self.consume(opening);
     }
 
+    /// Reads up to the bracket that closes the next opening bracket.
+    fn read_piece(&mut self) -> Result<Piece<'_>, ImportError> {
+        let start = self.place;
+        self.buffer.clear();
+        let mut scanner = Scanner::new(self.notation, start);
+        while !scanner.is_done {
+            let available = self
+                .input
+                .fill_buf()
+                .map_err(|error| ImportError::unreadable(self.format, self.place, &error))?;
+            if available.is_empty() {
+                let expected = "the form begun here to be closed: the input ends early";
+                return Err(ImportError { begun: Some(start), ..self.error(self.place, expected) });
+            }
+            let used = scanner.scan(available);
+            self.buffer.extend_from_slice(&available[..used]);
+            self.input.consume(used);
+            self.place = scanner.place;
+            if self.buffer.len() > FORM_BYTES_MAX {
+                let expected = format!("forms of at most {} MiB", FORM_BYTES_MAX >> 20);
+                return Err(self.error(start, &expected));
+            }
+        }
+        match std::str::from_utf8(&self.buffer) {
+            Ok(text) => Ok(Piece { text, place: start }),
+            Err(error) => {
+                let place = start.after(&self.buffer[..error.valid_up_to()]);
+                Err(self.error(place, NOT_UTF8))
+            }
+        }
+    }
+
+    fn peek(&mut self) -> Result<Option<u8>, ImportError> {
+        match self.input.fill_buf() {
+            Ok(available) => Ok(available.first().copied()),
+            Err(error) => Err(ImportError::unreadable(self.format, self.place, &error)),
+        }
+    }
+
+    /// Moves past `byte`, which `peek` has just returned.
     fn consume(&mut self, byte: u8) {
         self.input.consume(1);
-        self.place.pass(byte);
+        self.place.advance(byte);
     }
 
-    fn rest_of_line(&mut self) -> Result<(), ImportError> {
-        while let Some(byte) = self.next_byte()?.filter(|byte| *byte != b'\n') {
+    fn skip_line(&mut self) -> Result<(), ImportError> {
+        while let Some(byte) = self.peek()?
+            && byte != b'\n'
+        {
             self.consume(byte);
         }
         Ok(())
     }
 
-    /// The next form, or `None` at the end.
-    pub fn next_piece(&mut self) -> Result<Option<Piece<'_>>, ImportError> {
-        loop {
-            let Some(byte) = self.next_byte()? else {
-                if let Some(close) = self.sequence {
-                    return Err(self.error(
-                        self.place,
-                        &format!("'{}' to close the history: the input ends early", close as char),
-                    ));
-                }
-                return Ok(None);
-            };
-            match byte {
-                b' ' | b'\t' | b'\r' | b'\n' | b',' | 0x0c => self.consume(byte),
-                0xef | 0xbb | 0xbf if !self.started => self.consume(byte),
-                0xc2 | 0xa0 => self.consume(byte),
-                b';' if self.notation == Notation::Edn => self.rest_of_line()?,
-                // Comments that people put into JSON, and the fences of Markdown.
-                b'/' | b'`' => self.rest_of_line()?,
-                b'#' if self.notation == Notation::Json => self.rest_of_line()?,
-                b'[' | b'('
-                    if !self.started && (byte == b'[' || self.notation == Notation::Edn) =>
-                {
-                    self.started = true;
-                    self.sequence = Some(if byte == b'[' { b']' } else { b')' });
-                    self.consume(byte);
-                }
-                _ if Some(byte) == self.sequence => {
-                    self.sequence = None;
-                    self.consume(byte);
-                }
-                b'{' | b'#' | b'[' | b'(' => {
-                    self.started = true;
-                    return self.piece().map(Some);
-                }
-                _ => return Err(self.error(self.place, "'{': an operation or history as a map")),
-            }
-        }
+    fn error(&self, place: Place, expected: &str) -> ImportError {
+        ImportError::new(self.format, place, expected)
+    }
+}
+
+/// For each byte, whether it can change the depth, the context or the line in [`Context::Data`].
+const IS_SIGNIFICANT: [bool; 256] = {
+    let significant = b"{}[]()\";\\\n";
+    let mut table = [false; 256];
+    let mut i = 0;
+    while i < significant.len() {
+        table[significant[i] as usize] = true;
+        i += 1;
+    }
+    table
+};
+
+/// What the next byte is a part of.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Context {
+    /// None of the others. Only here do brackets count.
+    Data,
+    String,
+    /// The byte after a backslash in a string.
+    Escape,
+    /// An EDN comment, from a semicolon to the end of the line.
+    Comment,
+    /// The byte after the backslash of an EDN character, such as `\]`.
+    Character,
+}
+
+/// Finds the end of one piece, whose bytes may arrive in several buffers.
+struct Scanner {
+    notation: Notation,
+    context: Context,
+    /// The number of open brackets. Their kinds are not compared; the parser does that.
+    depth: usize,
+    /// The place of the next byte.
+    place: Place,
+    /// Whether the piece's closing bracket has been scanned.
+    is_done: bool,
+}
+
+impl Scanner {
+    fn new(notation: Notation, place: Place) -> Scanner {
+        Scanner { notation, context: Context::Data, depth: 0, place, is_done: false }
     }
 
-    /// From an opening bracket to the one that closes it.
-    fn piece(&mut self) -> Result<Piece<'_>, ImportError> {
-        let begin = self.place;
-        self.buffer.clear();
-        let mut inside = LexerState::Data;
-        let mut depth = 0usize;
-        loop {
-            let available = self
-                .input
-                .fill_buf()
-                .map_err(|error| ImportError::read(self.format, self.place, &error))?;
-            if available.is_empty() {
-                return Err(self
-                    .error(self.place, "the form begun here to be closed: the input ends early")
-                    .begun(begin));
+    /// Scans the next bytes of the input, and returns how many of them belong to the piece.
+    #[inline]
+    fn scan(&mut self, bytes: &[u8]) -> usize {
+        let is_plain = |byte: u8| !IS_SIGNIFICANT[byte as usize];
+        let mut used = 0;
+        while let Some(&byte) = bytes.get(used) {
+            // Most bytes are plain, so runs of them are skipped without the state machine.
+            if self.context == Context::Data && is_plain(byte) {
+                let run = bytes[used..].iter().take_while(|byte| is_plain(**byte)).count();
+                used += run;
+                self.place.column = self.place.column.saturating_add(run as u32);
+                continue;
             }
-            let mut used = 0;
-            let mut done = false;
-            let mut place = self.place;
-            while let Some(&byte) = available.get(used) {
-                if matches!(inside, LexerState::Data) && !MARKS[byte as usize] {
-                    let plain =
-                        available[used..].iter().take_while(|byte| !MARKS[**byte as usize]).count();
-                    used += plain;
-                    place.column = place.column.saturating_add(plain as u32);
-                    continue;
-                }
-                used += 1;
-                place.pass(byte);
-                match inside {
-                    LexerState::Data => match byte {
-                        b'{' | b'[' | b'(' => depth += 1,
-                        b'}' | b']' | b')' => {
-                            depth = depth.saturating_sub(1);
-                            if depth == 0 {
-                                done = true;
-                                break;
-                            }
-                        }
-                        b'"' => inside = LexerState::Quotes,
-                        b';' if self.notation == Notation::Edn => inside = LexerState::Comment,
-                        b'\\' if self.notation == Notation::Edn => inside = LexerState::Character,
-                        _ => {}
-                    },
-                    LexerState::Quotes => match byte {
-                        b'"' => inside = LexerState::Data,
-                        b'\\' => inside = LexerState::Escape,
-                        _ => {}
-                    },
-                    LexerState::Escape => inside = LexerState::Quotes,
-                    LexerState::Comment if byte == b'\n' => inside = LexerState::Data,
-                    LexerState::Comment => {}
-                    LexerState::Character => inside = LexerState::Data,
-                }
-            }
-            self.place = place;
-            self.buffer.extend_from_slice(&available[..used]);
-            self.input.consume(used);
-            if self.buffer.len() > FORM_BYTES_MAX {
-                let expected = format!("forms of at most {} MiB", FORM_BYTES_MAX >> 20);
-                return Err(self.error(begin, &expected));
-            }
-            if done {
+            used += 1;
+            self.place.advance(byte);
+            self.step(byte);
+            if self.is_done {
                 break;
             }
         }
-        match std::str::from_utf8(&self.buffer) {
-            Ok(text) => Ok(Piece { text, place: begin }),
-            Err(error) => {
-                let mut at = begin;
-                self.buffer[..error.valid_up_to()].iter().for_each(|byte| at.pass(*byte));
-                Err(ImportError::new(self.format, at, NOT_UTF8))
+        used
+    }
+
+    #[inline]
+    fn step(&mut self, byte: u8) {
+        let is_edn = self.notation == Notation::Edn;
+        match (self.context, byte) {
+            (Context::Data, b'{' | b'[' | b'(') => self.depth += 1,
+            (Context::Data, b'}' | b']' | b')') => {
+                self.depth = self.depth.saturating_sub(1);
+                self.is_done = self.depth == 0;
             }
+            (Context::Data, b'"') | (Context::Escape, _) => self.context = Context::String,
+            (Context::Data, b';') if is_edn => self.context = Context::Comment,
+            (Context::Data, b'\\') if is_edn => self.context = Context::Character,
+            (Context::String, b'\\') => self.context = Context::Escape,
+            (Context::String, b'"') | (Context::Comment, b'\n') | (Context::Character, _) => {
+                self.context = Context::Data;
+            }
+            _ => {}
         }
     }
 }

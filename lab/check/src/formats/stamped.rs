@@ -1,63 +1,109 @@
-//! Registers whose writes get a version from the store: the call writes `"red"`, its `:ok` has
-//! `{:text "red", :revision 7}`, and reads return that *stamped* value.
+//! Matches reads with writes if the store adds a version to the values of a register.
 //!
-//! An `:ok` may also carry something that is never stored, such as `"OK"`. So its value counts only
-//! if the reads show that the store returns such values.
+//! The call writes the *plain* value `"red"`. Its `:ok` has the *stamped* value
+//! `{:text "red", :revision 7}`, and reads return that too. Taken literally, every read would
+//! return a value that nobody wrote. So either the writes get their stamped values, or the reads
+//! get the plain ones.
+//!
+//! A write that timed out has no `:ok`. Its stamped value shows only as an *orphan*: a value that
+//! was read, and that is in no call and no `:ok`. Such a write counts as a possible source of an
+//! orphan whose text contains its plain value.
+//!
+//! The method is our own. It costs O(n log n) for n operations, and a bounded number of comparisons
+//! of texts.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::late;
 use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time, Value};
 
-/// How many comparisons may be spent on finding the timed-out writes of stamped values. Beyond
-/// that, any timed-out write of the key may be the source of such a value.
+/// How many pairs of an orphan and a timed-out write may be compared, since their number grows
+/// quadratically. With more pairs, any timed-out write of the key may be the source of an orphan.
 const COMPARISONS: usize = 1_000_000;
 
 /// The stamped value of each write whose `:ok` differs from its call, by the time of that `:ok`.
+/// The builder gives every event its own time, so a time identifies a write.
 pub(super) type Stamps = BTreeMap<Time, Value>;
+
+/// The plain value for a key and a stamped value.
+type PlainValues = BTreeMap<(Key, Value), Value>;
 
 /// Makes writes and reads agree on their values, if the reads return stamped values.
 pub(super) fn reconcile(history: &mut History, stamps: &Stamps) {
-    // The values that were read, and that no call has.
-    let mut unexplained: BTreeSet<(Key, Value)> =
-        history.operations.iter().filter_map(|read| Some((read.key, read.value_read()?))).collect();
-    unexplained.retain(|(_, value)| *value != Value::NIL && *value != history.initial);
-    let mut plain_values = BTreeMap::new();
+    let unexplained = values_read_but_in_no_call(history);
+    let mut plain_values = plain_values_of_completed_writes(history, stamps);
+    let sources = match_timed_out_writes(history, &unexplained, &mut plain_values);
+
+    // An `:ok` may also carry something that is never stored, such as `"OK"`. Storing that would
+    // turn every correct read into a violation.
+    let reads_return_stamps = unexplained.iter().any(|read| plain_values.contains_key(read));
+    if !reads_return_stamps {
+        return;
+    }
+    // Stamped values tell two writes of the same plain value apart, so they are preferred. But a
+    // compare-and-set may name its expected value without the version, and would never match one.
+    let has_cas = history.operations.iter().any(|op| matches!(op.call, Call::Cas { .. }));
+    if has_cas {
+        remove_stamps(history, &plain_values);
+    } else {
+        stamp_writes(history, stamps, &sources);
+    }
+}
+
+fn values_read_but_in_no_call(history: &History) -> BTreeSet<(Key, Value)> {
+    let mut values = BTreeSet::new();
+    for read in &history.operations {
+        let Some(value) = read.value_read() else { continue };
+        if value != Value::NIL && value != history.initial {
+            values.insert((read.key, value));
+        }
+    }
+    for write in &history.operations {
+        if let Some(plain) = write.value_written() {
+            values.remove(&(write.key, plain));
+        }
+    }
+    values
+}
+
+fn plain_values_of_completed_writes(history: &History, stamps: &Stamps) -> PlainValues {
+    let mut plain_values = PlainValues::new();
     for write in &history.operations {
         let Some(plain) = write.value_written() else { continue };
-        unexplained.remove(&(write.key, plain));
         if let Some(stamped) = stamps.get(&write.completed) {
             plain_values.insert((write.key, *stamped), plain);
         }
     }
-    let mut sources = BTreeSet::new();
-    let orphans: Vec<_> =
-        unexplained.iter().filter(|read| !plain_values.contains_key(*read)).collect();
+    plain_values
+}
+
+/// Adds the orphans that a timed-out write explains to `plain_values`. Returns the invocation times
+/// of the writes that may be the source of an orphan.
+fn match_timed_out_writes(
+    history: &History,
+    unexplained: &BTreeSet<(Key, Value)>,
+    plain_values: &mut PlainValues,
+) -> BTreeSet<Time> {
+    let orphans: Vec<(Key, Value)> =
+        unexplained.iter().copied().filter(|read| !plain_values.contains_key(read)).collect();
     let timed_out: Vec<&Operation> =
-        history.operations.iter().filter(|write| write.is_unknown()).collect();
-    let compares = orphans.len().saturating_mul(timed_out.len()) <= COMPARISONS;
+        history.operations.iter().filter(|operation| operation.is_unknown()).collect();
+    let can_compare_all = orphans.len().saturating_mul(timed_out.len()) <= COMPARISONS;
+    let mut sources = BTreeSet::new();
     for write in timed_out {
         let Some(plain) = write.value_written() else { continue };
-        if !compares {
+        if !can_compare_all {
             sources.insert(write.invoked);
             continue;
         }
-        for &&(key, stamped) in &orphans {
+        for &(key, stamped) in &orphans {
             if key == write.key && contains(history, stamped, plain) {
                 plain_values.entry((key, stamped)).or_insert(plain);
                 sources.insert(write.invoked);
             }
         }
     }
-    if !unexplained.iter().any(|read| plain_values.contains_key(read)) {
-        return;
-    }
-    // A compare-and-set may name the expected value without its version.
-    if history.operations.iter().any(|operation| matches!(operation.call, Call::Cas { .. })) {
-        remove_stamps(history, &plain_values);
-    } else {
-        stamp_writes(history, stamps, &sources);
-    }
+    sources
 }
 
 /// Whether the text of `stamped` has every word and number of `plain`. A field that is nil in the
@@ -70,8 +116,8 @@ fn contains(history: &History, stamped: Value, plain: Value) -> bool {
     words.all(|word| stamped.split(is_separator).any(|other| other == word))
 }
 
-/// Lets each write store its stamped value. `sources` has the invocation times of the timed-out
-/// writes whose stamped value only a read shows.
+/// Lets each write store its stamped value. The timed-out writes that were invoked at the times
+/// `sources` lose their value, and [`late::infer_values`] distributes the orphans among them.
 fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>) {
     for operation in &mut history.operations {
         let Call::Write(value) = &mut operation.call else { continue };
@@ -82,11 +128,11 @@ fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>
         }
     }
     history.operations.sort_by_key(|operation| operation.invoked);
-    late::name_values(history);
+    late::infer_values(history);
 }
 
-/// Lets reads and comparisons use the values of the calls.
-fn remove_stamps(history: &mut History, plain_values: &BTreeMap<(Key, Value), Value>) {
+/// Replaces the stamped values in reads and in comparisons with the plain ones.
+fn remove_stamps(history: &mut History, plain_values: &PlainValues) {
     for operation in &mut history.operations {
         let value = match (&mut operation.call, &mut operation.outcome) {
             (Call::Read, Outcome::Ok(Reply::Value(value))) => value,

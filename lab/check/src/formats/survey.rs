@@ -1,50 +1,45 @@
-//! Surveys a whole history, to find out what its values mean.
+//! Surveys the functions and values of a whole history, to infer what the input does not declare:
+//! the model, and the meaning of pairs.
 //!
-//! Jepsen writes an operation on one of many independent objects as `[key value]`, and its etcd
-//! tests write a value as `[version value]`. A single value does not show whether it is such a pair
-//! or a plain pair. The whole history does: if keys are written that way, every call has one, even
-//! those without any other value (`:read [7 nil]`).
+//! Jepsen writes an operation on one of many independent objects as `[key value]`; such a history
+//! is *keyed*. Its etcd tests write a value as `[version value]`. A pair may also be a plain value.
+//! A single `:write [7 1]` does not show which is meant, but the whole history does. If it is
+//! keyed, every call has a key, even a call that has no argument: `:read [7 nil]`.
+//!
+//! The survey sees each value once, and keeps only flags: what speaks for an interpretation, and
+//! what rules it out. It does so both for the whole values and for the second members of pairs,
+//! since it learns only at the end which of them are the real values. The rules are our own.
+//! [`super::interpretation`] applies the result.
 
 use super::function::Function;
+use super::options::Keys;
 use super::raw::RawValue;
-use crate::history::{Datum, History, Value};
+use crate::history::{Datum, History, ModelKind, Value};
 
-/// The kinds of values, as a set.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) struct Kinds(u8);
-
-impl Kinds {
-    pub(super) const NIL: Kinds = Kinds(1);
-    pub(super) const NUMBER: Kinds = Kinds(2);
-    pub(super) const TEXT: Kinds = Kinds(4);
-    pub(super) const LIST: Kinds = Kinds(8);
-    pub(super) const SET: Kinds = Kinds(16);
-    pub(super) const MAP: Kinds = Kinds(32);
-
-    pub(super) fn any(self, of: Kinds) -> bool {
-        self.0 & of.0 != 0
-    }
-
-    fn add(&mut self, other: Kinds) {
-        self.0 |= other.0;
-    }
-
-    pub(super) const fn or(self, other: Kinds) -> Kinds {
-        Kinds(self.0 | other.0)
-    }
+/// The type of a value, as far as it helps to tell keys from values and one model from another.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum ValueType {
+    Nil,
+    Number,
+    /// A string, a keyword or a boolean.
+    Text,
+    List,
+    Set,
+    Map,
 }
 
-/// A value, or the value inside a pair.
+/// A whole value or a member of a pair, borrowed so that no value has to be copied.
 #[derive(Clone, Copy)]
 enum View<'a> {
-    One(Value),
+    Scalar(Value),
     Raw(&'a RawValue),
 }
 
 impl<'a> View<'a> {
-    fn split(self) -> Option<(Value, View<'a>)> {
+    /// The members of a pair whose first member is a scalar.
+    fn split_pair(self) -> Option<(Value, View<'a>)> {
         match self {
-            View::Raw(RawValue::Pair(first, second)) => Some((*first, View::One(*second))),
+            View::Raw(RawValue::Pair(first, second)) => Some((*first, View::Scalar(*second))),
             View::Raw(RawValue::List(list)) => match &list[..] {
                 [RawValue::One(first), second] => Some((*first, View::Raw(second))),
                 _ => None,
@@ -53,230 +48,317 @@ impl<'a> View<'a> {
         }
     }
 
-    fn kind(self, history: &History) -> Kinds {
-        let one = |value| match history.value(value) {
-            Datum::Nil => Kinds::NIL,
-            Datum::Int(_) => Kinds::NUMBER,
-            Datum::Bool(_) | Datum::Text(_) => Kinds::TEXT,
-        };
+    fn value_type(self, history: &History) -> ValueType {
         match self {
-            View::One(value) => one(value),
-            View::Raw(RawValue::One(value)) => one(*value),
-            View::Raw(RawValue::Nothing) => Kinds::NIL,
+            View::Scalar(value) | View::Raw(&RawValue::One(value)) => match history.value(value) {
+                Datum::Nil => ValueType::Nil,
+                Datum::Int(_) => ValueType::Number,
+                Datum::Bool(_) | Datum::Text(_) => ValueType::Text,
+            },
+            View::Raw(RawValue::Nothing) => ValueType::Nil,
             View::Raw(
                 RawValue::Pair(..)
                 | RawValue::Values(_)
                 | RawValue::List(_)
                 | RawValue::Accesses(_)
                 | RawValue::Steps(_),
-            ) => Kinds::LIST,
-            View::Raw(RawValue::Set(_)) => Kinds::SET,
-            View::Raw(RawValue::Map(_) | RawValue::Transfer(_)) => Kinds::MAP,
+            ) => ValueType::List,
+            View::Raw(RawValue::Set(_)) => ValueType::Set,
+            View::Raw(RawValue::Map(_) | RawValue::Transfer(_)) => ValueType::Map,
         }
     }
 
     fn is_nil(self) -> bool {
-        matches!(
-            self,
-            View::One(Value::NIL) | View::Raw(RawValue::Nothing | RawValue::One(Value::NIL))
-        )
+        match self {
+            View::Scalar(value) => value == Value::NIL,
+            View::Raw(raw) => raw.is_nil(),
+        }
     }
 
-    /// Whether it is a list of `[r key value]` and the like.
+    /// Whether this is a list of accesses, as the value of a transaction is.
     fn is_accesses(self, history: &History) -> bool {
-        let known = |value: Value| matches!(history.value(value), Datum::Text(f) if matches!(&**f, "r" | "w" | "append" | "read" | "write"));
-        let access = |raw: &RawValue| match raw {
-            RawValue::Values(parts) => parts.len() == 3 && known(parts[0]),
-            RawValue::List(parts) => match &parts[..] {
-                [RawValue::One(f), RawValue::One(_), _] => known(*f),
-                _ => false,
-            },
-            _ => false,
-        };
         match self {
             View::Raw(RawValue::Accesses(_)) => true,
-            View::Raw(RawValue::List(list)) => list.iter().all(access),
+            View::Raw(RawValue::List(list)) => list.iter().all(|member| is_access(history, member)),
             _ => false,
         }
     }
 }
 
-/// The properties of all values in one interpretation.
+/// Whether a value is `[r key value]`, `[w key value]` or `[append key value]`.
+fn is_access(history: &History, raw: &RawValue) -> bool {
+    let function = match raw {
+        RawValue::Values(parts) if let [function, _, _] = &parts[..] => function,
+        RawValue::List(parts) if let [RawValue::One(f), RawValue::One(_), _] = &parts[..] => f,
+        _ => return false,
+    };
+    let Datum::Text(name) = history.value(*function) else { return false };
+    matches!(&**name, "r" | "w" | "append" | "read" | "write")
+}
+
+/// The event in which a value occurs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Stage {
+    Invocation,
+    /// A successful completion, whose invocation has a value of its own.
+    Completion,
+    /// A completion in a history that records no invocations.
+    CompletionOnly,
+}
+
+/// What the values of a history look like, either as a whole or without their keys.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct Shapes {
-    /// What reads were answered.
-    pub(super) reads: Kinds,
-    /// Some answer is `[version value]`.
-    versions: bool,
-    /// Some value of a register cannot be `[version value]`.
-    unversioned: bool,
-    accesses: bool,
-    /// Some value of a read or write is no list of accesses.
-    plain: bool,
+struct Shapes {
+    reads_numbers: bool,
+    /// Some read returned a list or a set.
+    reads_collections: bool,
+    reads_maps: bool,
+    /// Some completion of an operation on a register has a value that fits `[version value]`.
+    has_versions: bool,
+    /// Some operation on a register has a value that does not fit `[version value]`.
+    rules_out_versions: bool,
+    /// Some operation on a register has a list of accesses as its value.
+    has_accesses: bool,
+    /// Some operation on a register has a value that is neither nil nor a list of accesses.
+    rules_out_accesses: bool,
 }
 
 impl Shapes {
-    fn see(&mut self, history: &History, stage: Stage, function: Function, value: View<'_>) {
-        if stage == Stage::Answered && function == Function::Read {
-            self.reads.add(value.kind(history));
+    fn note(&mut self, history: &History, stage: Stage, function: Function, value: View<'_>) {
+        if stage != Stage::Invocation && function == Function::Read {
+            match value.value_type(history) {
+                ValueType::Number => self.reads_numbers = true,
+                ValueType::List | ValueType::Set => self.reads_collections = true,
+                ValueType::Map => self.reads_maps = true,
+                ValueType::Nil | ValueType::Text => {}
+            }
         }
-        if !matches!(function, Function::Read | Function::Write | Function::Cas | Function::Delete)
-        {
+        let is_on_register =
+            matches!(function, Function::Read | Function::Write | Function::Cas | Function::Delete);
+        if !is_on_register {
             return;
         }
-        match value.split() {
-            _ if self.unversioned => {}
-            Some((version, _)) if version == Value::NIL => {}
-            Some((version, _)) if stage == Stage::Answered => {
-                let number = matches!(history.value(version), Datum::Int(_));
-                self.versions |= number;
-                self.unversioned |= !number;
+        if !self.rules_out_versions {
+            self.note_version(history, stage, value);
+        }
+        if !self.rules_out_accesses && !value.is_nil() {
+            if value.is_accesses(history) {
+                self.has_accesses = true;
+            } else {
+                self.rules_out_accesses = true;
             }
-            None if stage == Stage::Answered && value.is_nil() => {}
-            _ => self.unversioned = true,
-        }
-        if !self.plain && !value.is_nil() {
-            let accesses = value.is_accesses(history);
-            self.accesses |= accesses;
-            self.plain |= !accesses;
         }
     }
 
-    /// Whether values of registers come with the number of the write that made them.
-    pub(super) fn is_versioned(&self) -> bool {
-        self.versions && !self.unversioned
+    /// The store chooses the version. So a versioned register is invoked with `[nil value]`, and
+    /// completes with a number in place of the nil.
+    fn note_version(&mut self, history: &History, stage: Stage, value: View<'_>) {
+        let is_completion = stage != Stage::Invocation;
+        let is_number = |version| matches!(history.value(version), Datum::Int(_));
+        match value.split_pair() {
+            Some((Value::NIL, _)) => {}
+            Some((version, _)) if is_completion && is_number(version) => self.has_versions = true,
+            // A key that was never written has no version.
+            None if is_completion && value.is_nil() => {}
+            _ => self.rules_out_versions = true,
+        }
     }
 
-    /// Whether reads and writes are transactions, as in the tests for long forks.
-    pub(super) fn is_accesses(&self) -> bool {
-        self.accesses && !self.plain
+    fn is_versioned(&self) -> bool {
+        self.has_versions && !self.rules_out_versions
+    }
+
+    fn is_accesses(&self) -> bool {
+        self.has_accesses && !self.rules_out_accesses
     }
 }
 
-/// Where a value occurs.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Stage {
-    /// With the call.
-    Called,
-    /// With an answer that it is done.
-    Answered,
-    /// With the answer, in a history that has no calls.
-    Alone,
-}
-
-/// Whether values are `[key value]`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Keyed {
-    /// They are.
-    Yes,
-    /// They are not.
-    No,
-    /// Both can be.
-    Perhaps,
-}
-
-/// The result of the survey.
+/// What the operations so far show about their history.
 #[derive(Clone, Copy, Debug, Default)]
 pub(super) struct Survey {
+    /// The functions that occur, with one bit for each.
     functions: u32,
-    /// Values as they are.
-    whole: Shapes,
-    /// The values in `[key value]`.
-    inner: Shapes,
-    /// Some value cannot be `[key value]`.
-    unkeyed: bool,
-    /// A call that has nothing to say but a key said something.
-    asked_of_key: bool,
-    /// Keys are words, or otherwise of another kind than the values.
-    unlike: bool,
-    alike: bool,
-    pairs: bool,
-    /// Operations have a field for the key.
-    pub(super) named_keys: bool,
-    /// Transactions append to lists.
-    pub(super) appends: bool,
-    /// Transactions read lists.
-    pub(super) list_reads: bool,
-    /// Transactions write registers.
-    pub(super) writes: bool,
-    /// Some operation sends to or polls a log.
-    pub(super) log: bool,
+    /// The values as they are written.
+    whole_values: Shapes,
+    /// The second members of the pairs, which are the values if the history is keyed.
+    keyed_values: Shapes,
+    /// Some value fits `[key value]`.
+    has_pairs: bool,
+    /// Some value does not fit `[key value]`.
+    rules_out_keys: bool,
+    /// A function without an argument, such as a read, was invoked with a pair.
+    has_pair_without_argument: bool,
+    /// Some pair has members of different types, as in `[:x 1]`. A nil does not count.
+    has_mixed_pair: bool,
+    /// Some pair has members of the same type, as in `[7 1]`.
+    has_uniform_pair: bool,
+    /// Operations have a field for the key, so it is not in their values.
+    pub(super) has_key_field: bool,
+    /// Some transaction appends to a list.
+    pub(super) has_txn_appends: bool,
+    /// Some transaction reads a list.
+    pub(super) has_txn_list_reads: bool,
+    /// Some transaction writes a register.
+    pub(super) has_txn_writes: bool,
+    /// Some operation sends to or polls a Kafka-style log.
+    pub(super) has_log_operations: bool,
 }
 
 impl Survey {
-    /// Of a history whose operations have a field for the key.
-    pub(super) fn with_named_keys() -> Survey {
-        Survey { named_keys: true, ..Survey::default() }
+    /// An empty survey for a format whose operations have a field for the key.
+    pub(super) fn with_key_field() -> Survey {
+        Survey { has_key_field: true, ..Survey::default() }
     }
 
-    /// Notes one value.
-    pub(super) fn see(
+    /// Notes the function and the value of one event.
+    pub(super) fn note(
         &mut self,
         history: &History,
         stage: Stage,
         function: Function,
         raw: &RawValue,
     ) {
-        self.functions |= 1 << function as u32;
-        if self.log || matches!(function, Function::Txn | Function::Transfer | Function::Echo) {
-            self.unkeyed = true;
+        self.functions |= bit_of(function);
+        // These operations name their keys inside their values, or have no keys.
+        let is_never_keyed = self.has_log_operations
+            || matches!(function, Function::Txn | Function::Transfer | Function::Echo);
+        if is_never_keyed {
+            self.rules_out_keys = true;
             return;
+        }
+        if stage == Stage::CompletionOnly {
+            // Only an invocation can show that a version is not part of what was written.
+            self.whole_values.rules_out_versions = true;
+            self.keyed_values.rules_out_versions = true;
         }
         let value = View::Raw(raw);
-        let shown = if stage == Stage::Alone { Stage::Answered } else { stage };
-        if stage == Stage::Alone {
-            // Only calls can show that a version is not part of what was written.
-            (self.whole.unversioned, self.inner.unversioned) = (true, true);
+        self.whole_values.note(history, stage, function, value);
+        if !self.rules_out_keys && !self.has_key_field {
+            self.note_as_keyed(history, stage, function, value);
         }
-        self.whole.see(history, shown, function, value);
-        if self.unkeyed || self.named_keys {
+    }
+
+    /// Notes whether a value fits `[key value]`, and what its value then is.
+    fn note_as_keyed(
+        &mut self,
+        history: &History,
+        stage: Stage,
+        function: Function,
+        pair: View<'_>,
+    ) {
+        let (key, value) = match pair.split_pair() {
+            Some((key, value)) if key != Value::NIL => (key, value),
+            // A completion need not repeat the key of its invocation.
+            _ if stage == Stage::Completion && pair.is_nil() => return,
+            _ => {
+                self.rules_out_keys = true;
+                return;
+            }
+        };
+        // A keyed compare-and-set is `[key [expected new]]`. A flat pair is `[expected new]`.
+        let is_nested = matches!(value, View::Raw(RawValue::Pair(..) | RawValue::List(_)));
+        if function == Function::Cas && !is_nested {
+            self.rules_out_keys = true;
             return;
         }
-        match value.split() {
-            Some((key, inner)) if key != Value::NIL => {
-                let pair = matches!(inner, View::Raw(RawValue::Pair(..) | RawValue::List(_)));
-                if function == Function::Cas && !pair {
-                    self.unkeyed = true;
-                    return;
-                }
-                self.pairs = true;
-                self.asked_of_key |= stage == Stage::Called && function.asks();
-                let key = View::One(key).kind(history);
-                if inner.kind(history) == key {
-                    self.alike = true;
-                } else if !inner.is_nil() {
-                    self.unlike = true;
-                }
-                self.inner.see(history, shown, function, inner);
-            }
-            _ if stage == Stage::Answered && value.is_nil() => {}
-            _ => self.unkeyed = true,
+        self.has_pairs = true;
+        self.has_pair_without_argument |= stage == Stage::Invocation && function.has_no_argument();
+        if value.value_type(history) == View::Scalar(key).value_type(history) {
+            self.has_uniform_pair = true;
+        } else if !value.is_nil() {
+            self.has_mixed_pair = true;
         }
+        self.keyed_values.note(history, stage, function, value);
     }
 
-    /// Whether a function was called.
+    /// Whether the function occurs in the history.
     pub(super) fn has(&self, function: Function) -> bool {
-        self.functions & 1 << function as u32 != 0
+        self.functions & bit_of(function) != 0
     }
 
-    /// Whether this is the only function that was called.
+    /// Whether the function occurs in the history, and no other does.
     pub(super) fn has_only(&self, function: Function) -> bool {
-        self.functions == 1 << function as u32
+        self.functions == bit_of(function)
     }
 
-    /// Whether values are `[key value]`.
-    pub(super) fn keyed(&self) -> Keyed {
-        if self.unkeyed || self.named_keys || !self.pairs {
-            Keyed::No
-        } else if self.asked_of_key || (self.unlike && !self.alike) {
-            Keyed::Yes
-        } else {
-            Keyed::Perhaps
+    /// The meaning of pairs, or `None` if the history fits both meanings.
+    pub(super) fn keys(&self) -> Option<Keys> {
+        if self.rules_out_keys || self.has_key_field || !self.has_pairs {
+            return Some(Keys::One);
+        }
+        // A read has nothing to put into a pair except its key. And members that always differ in
+        // their type are more likely a name and a value than two halves of a value.
+        let members_always_differ = self.has_mixed_pair && !self.has_uniform_pair;
+        if self.has_pair_without_argument || members_always_differ {
+            return Some(Keys::Each);
+        }
+        None
+    }
+
+    /// Whether the operations called read and write are really transactions, as in Jepsen's
+    /// long-fork test: `:read [[:r x 1] [:r y nil]]`.
+    pub(super) fn values_are_accesses(&self, keys: Keys) -> bool {
+        self.shapes(keys).is_accesses()
+    }
+
+    fn shapes(&self, keys: Keys) -> &Shapes {
+        match keys {
+            Keys::Each => &self.keyed_values,
+            Keys::One => &self.whole_values,
         }
     }
 
-    /// What the values look like in that reading.
-    pub(super) fn shapes(&self, keyed: bool) -> &Shapes {
-        if keyed { &self.inner } else { &self.whole }
+    /// The model that the functions and values suggest. Many functions belong to several models,
+    /// so the rules that need a rarer function come first.
+    pub(super) fn infer_model(&self, keys: Keys) -> ModelKind {
+        use Function::*;
+        let shapes = self.shapes(keys);
+        let has_any = |functions: &[Function]| functions.iter().any(|function| self.has(*function));
+        // Without any append, a list that was read may also be a register's value.
+        let has_txn_lists =
+            self.has_txn_appends || (self.has_txn_list_reads && !self.has_txn_writes);
+        let is_read_only = !has_any(&[Write, Cas, Delete]);
+
+        if self.has(Etcd) {
+            ModelKind::Etcd
+        } else if self.has(Transfer) {
+            ModelKind::Bank
+        } else if has_txn_lists {
+            ModelKind::ListAppend
+        } else if self.has(Txn) || shapes.is_accesses() {
+            ModelKind::TxnRegister
+        } else if self.has(TakeMin) || (self.has(Insert) && has_any(&[Dequeue, Pop, Drain])) {
+            ModelKind::PriorityQueue
+        } else if has_any(&[Push, Pop]) {
+            ModelKind::Stack
+        } else if has_any(&[Enqueue, Dequeue, Drain]) {
+            ModelKind::Queue
+        } else if has_any(&[Acquire, Release]) {
+            ModelKind::Mutex
+        } else if has_any(&[Increment, Decrement]) {
+            ModelKind::Counter
+        } else if has_any(&[Remove, Generate]) {
+            ModelKind::Set
+        } else if self.has(Add) {
+            // Jepsen has `add` for both counters and sets. The reads tell them apart.
+            let is_counter = shapes.reads_numbers && !shapes.reads_collections;
+            if is_counter { ModelKind::Counter } else { ModelKind::Set }
+        } else if self.has(Append) {
+            // An `append` extends either a list or a text.
+            if shapes.reads_collections { ModelKind::ListAppend } else { ModelKind::KeyValue }
+        } else if shapes.is_versioned() {
+            ModelKind::Versioned
+        } else if is_read_only && shapes.reads_maps {
+            // The maps are balances, in a history whose transfers were all left out.
+            ModelKind::Bank
+        } else if is_read_only && shapes.reads_collections {
+            ModelKind::Set
+        } else {
+            ModelKind::Register
+        }
     }
+}
+
+fn bit_of(function: Function) -> u32 {
+    1 << function as u32
 }

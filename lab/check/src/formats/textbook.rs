@@ -14,11 +14,14 @@ use std::io::{BufRead, Read};
 use super::encoding::NOT_UTF8;
 use super::error::{ImportError, Place};
 use super::function::{Function, Mapping};
+use super::interpretation::default_key;
 use super::options::ReadPlan;
 use super::textbook_cursor::{Cursor, NAME};
 use super::textbook_marks::normalized;
-use super::textbook_operation::Access;
-use super::textbook_parser::{Entry, INITIAL, PROCESS, Parser, is_decoration, label_words};
+use super::textbook_operation::ReadOrWrite;
+use super::textbook_parser::{
+    EXPECTED_INITIAL, EXPECTED_PROCESS, Entry, Parser, is_decoration, label_words,
+};
 use crate::builder::Builder;
 use crate::history::{
     Call, Clock, Datum, ModelKind, Operation, Outcome, Reply, Time, Warning, WarningKind,
@@ -28,12 +31,13 @@ use crate::recording::Recording;
 /// Bytes of a history in textbook notation, which is read as a whole.
 const TEXTBOOK_BYTES_MAX: u64 = 16 << 20;
 
-/// The lines, other than comments, in which the notation is looked for.
+/// The notation is looked for in this many lines, apart from comments. That allows for a title,
+/// while a chance match far down in another format does not count.
 const LINES_TO_DETECT: usize = 5;
 
-/// Whether one of the first lines has an operation of a process. A title before it then gets this
-/// format's error.
-pub(super) fn is(head: &[u8]) -> bool {
+/// Whether one of the first lines has an operation, or something close to one. A mistake or a title
+/// in the text then gets this notation's error, which helps more than one about an unknown format.
+pub(super) fn recognizes(head: &[u8]) -> bool {
     let text = text_of(head);
     // EDN begins with these, and its comments may say anything.
     if is_json(head) || text.trim_start().starts_with([';', '(']) {
@@ -66,11 +70,12 @@ fn has_unknown_call(mut line: Cursor<'_>) -> bool {
 /// Whether the line starts like `w(x,1)`. With a number for the key it would more likely be in
 /// Plume's format.
 fn lacks_process(mut line: Cursor<'_>, mapping: &Mapping) -> bool {
-    Access::parse(&mut line, mapping)
-        .is_some_and(|access| matches!(access.key, Some(Datum::Text(_))))
+    ReadOrWrite::parse(&mut line, mapping)
+        .is_some_and(|operation| matches!(operation.key, Some(Datum::Text(_))))
 }
 
-/// Whether the first line that is not a comment opens a bracket.
+/// Whether the first line that is not a comment opens a bracket, as JSON does. An empty input
+/// counts as JSON, whose parser then reports it.
 pub(super) fn is_json(head: &[u8]) -> bool {
     let is_comment = |line: &str| ["#", "//", "```"].iter().any(|mark| line.starts_with(mark));
     let text = text_of(head);
@@ -84,7 +89,7 @@ fn text_of(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).replace("\r\n", "\n").replace('\r', "\n")
 }
 
-/// The lines that have a part of the history.
+/// A cursor for each line that has a part of the history. `plain` is `text` with plain punctuation.
 fn lines<'a>(text: &'a str, plain: &'a str) -> impl Iterator<Item = Cursor<'a>> {
     let numbered = (1..).zip(text.lines().zip(plain.lines()));
     let all = numbered.map(|(number, (original, plain))| Cursor::new(number, original, plain));
@@ -95,39 +100,27 @@ fn lines<'a>(text: &'a str, plain: &'a str) -> impl Iterator<Item = Cursor<'a>> 
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
-    how: &ReadPlan<'_>,
+    plan: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
-    let refuse = |expected: &str| ImportError::new(NAME, Place::START, expected);
-    if how.options.model.is_some_and(|model| model != ModelKind::Register) {
-        return Err(refuse("the model register, the only one of this notation"));
+    if plan.options.model.is_some_and(|model| model != ModelKind::Register) {
+        return Err(error_at_start("the model register, the only one of this notation"));
     }
-    let mut bytes = Vec::new();
-    let length = input.take(TEXTBOOK_BYTES_MAX + 1).read_to_end(&mut bytes);
-    if length.map_err(|error| ImportError::read(NAME, Place::START, &error))? as u64
-        > TEXTBOOK_BYTES_MAX
-    {
-        return Err(refuse(&format!(
-            "at most {} MiB in this notation; use JSON lines",
-            TEXTBOOK_BYTES_MAX >> 20
-        )));
-    }
-    let text = text_of(&bytes);
+    let text = read_text(input)?;
     let plain = normalized(&text);
-    let mut parser = Parser::new(how.mapping);
+    let mut parser = Parser::new(plan.mapping);
     for line in lines(&text, &plain) {
+        // Invalid bytes have become this character. They are harmless in a line of comment.
         if line.rest.contains(char::REPLACEMENT_CHARACTER) {
             return Err(line.expected(NOT_UTF8));
         }
         parser.line(line)?;
     }
     if parser.entries.is_empty() {
-        return Err(refuse(PROCESS));
+        return Err(error_at_start(EXPECTED_PROCESS));
     }
-    let reads_nil = |entry: &Entry<'_>| {
-        entry.access.function == Function::Read && entry.access.value == Datum::Nil
-    };
-    let assumed = if parser.entries.iter().any(reads_nil) { Datum::Nil } else { Datum::Int(0) };
-    let declared = match &how.options.initial {
+
+    let assumed = assumed_initial(&parser.entries);
+    let declared = match &plan.options.initial {
         Some(initial) => Some(initial.clone()),
         None => declared_initial(&parser, &assumed)?,
     };
@@ -140,31 +133,59 @@ pub(super) fn read(
     Ok(Recording { initial_declared, ..builder.finish().into() })
 }
 
-/// The initial value that the text declares. A history has one for all keys, so it must also fit
-/// the keys not named.
+fn error_at_start(expected: &str) -> ImportError {
+    ImportError::new(NAME, Place::START, expected)
+}
+
+fn read_text(input: impl BufRead) -> Result<String, ImportError> {
+    let mut bytes = Vec::new();
+    // One byte more than the limit shows whether the input exceeds it.
+    if let Err(error) = input.take(TEXTBOOK_BYTES_MAX + 1).read_to_end(&mut bytes) {
+        return Err(ImportError::unreadable(NAME, Place::START, &error));
+    }
+    if bytes.len() as u64 > TEXTBOOK_BYTES_MAX {
+        let limit = TEXTBOOK_BYTES_MAX >> 20;
+        let expected = format!("at most {limit} MiB in this notation; use JSON lines");
+        return Err(error_at_start(&expected));
+    }
+    Ok(text_of(&bytes))
+}
+
+/// Most books start their registers with 0. A read of nil shows that this one does not.
+fn assumed_initial(entries: &[Entry<'_>]) -> Datum {
+    let mut reads = entries.iter().filter(|entry| entry.operation.function == Function::Read);
+    let reads_nil = reads.any(|read| read.operation.value == Datum::Nil);
+    if reads_nil { Datum::Nil } else { Datum::Int(0) }
+}
+
+/// The initial value that the text declares, if it declares one.
 fn declared_initial(parser: &Parser<'_>, assumed: &Datum) -> Result<Option<Datum>, ImportError> {
     let Some(initial) = &parser.initial else { return Ok(None) };
     let named: BTreeSet<String> = initial.keys.iter().map(Datum::to_string).collect();
     let is_named = |entry: &Entry<'_>| {
-        entry.access.key.as_ref().is_some_and(|key| named.contains(&key.to_string()))
+        entry.operation.key.as_ref().is_some_and(|key| named.contains(&key.to_string()))
     };
-    if !named.is_empty() && initial.value != *assumed && !parser.entries.iter().all(is_named) {
-        return Err(initial.at.expected(INITIAL));
+    // A history has one initial value for all keys. `initially x = 5` must not silently change the
+    // value that is assumed for `y`.
+    let covers_all_keys = named.is_empty() || parser.entries.iter().all(is_named);
+    if !covers_all_keys && initial.value != *assumed {
+        return Err(initial.at.expected(EXPECTED_INITIAL));
     }
     Ok(Some(initial.value.clone()))
 }
 
-/// A warning for a line such as `H: w1(x,1) r2(x,0)`, whose indexes may number the operations or
-/// name processes.
+/// A warning for a line such as `H: w1(x,1) r2(x,0)`. Its indexes may number the operations of the
+/// process `H`, as is assumed, or name two processes. The verdict can depend on that.
 fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
     let mut first_indexes: BTreeMap<&str, &str> = BTreeMap::new();
-    for Entry { at, process, access, .. } in entries {
-        let Some(index) = access.index.as_deref() else { continue };
+    for Entry { at, process, operation, .. } in entries {
+        let Some(index) = operation.index.as_deref() else { continue };
         let first = *first_indexes.entry(process).or_insert(index);
         if first != index {
             let message = format!(
-                "the operations with the indexes {first} and {index} are both taken for operations of process \
-                 {process}; if the indexes name the processes, remove \"{process}:\""
+                "the operations with the indexes {first} and {index} are both taken for \
+                 operations of process {process}; if the indexes name the processes, \
+                 remove \"{process}:\""
             );
             return Some(Warning {
                 kind: WarningKind::Assumption,
@@ -178,51 +199,55 @@ fn mixed_indexes(entries: &[Entry<'_>]) -> Option<Warning> {
 }
 
 fn add_operations(builder: &mut Builder, entries: Vec<Entry<'_>>) -> Result<(), ImportError> {
-    let starts: BTreeSet<Time> = entries.iter().filter_map(|entry| Some(entry.times?.0)).collect();
+    let all_times = entries.iter().filter_map(|entry| entry.times);
+    let starts: BTreeSet<Time> = all_times.map(|(start, _)| start).collect();
     builder.history_mut().clock = if starts.is_empty() { Clock::PerProcess } else { Clock::Shared };
-    let has_keys = entries.iter().any(|entry| entry.access.key.is_some());
-    let mut last_ends = BTreeMap::new();
-    for (id, Entry { at, process, access, times }) in (0..).zip(entries) {
-        let (invoked, completed) = match times {
-            // On paper [0,1] comes before [1,2]; the checker would take equal times for an overlap.
-            Some((start, end)) if start < end && starts.contains(&end) => (start, end - 1),
-            Some(times) => times,
-            None if starts.is_empty() => (id as Time, id as Time),
-            None => {
-                return Err(
-                    at.expected("times for every operation, as in w(x,1)[0,10], or for none")
-                );
-            }
-        };
+    let has_keys = entries.iter().any(|entry| entry.operation.key.is_some());
+    let mut last_end_by_process = BTreeMap::new();
+    for (id, entry) in (0..).zip(entries) {
+        let (invoked, completed) = interval(&entry, id, &starts)?;
+        let Entry { at, process, operation, .. } = entry;
         let process = builder.process(Datum::text(process));
-        if last_ends.insert(process.0, completed).is_some_and(|end| end >= invoked) {
+        // A process runs one operation at a time, so an overlap is a mistake in the times.
+        let previous_end = last_end_by_process.insert(process.0, completed);
+        if previous_end.is_some_and(|end| end >= invoked) {
             return Err(at.expected("a start after the previous operation of this process"));
         }
-        let key = match access.key {
+        let key = match operation.key {
             Some(key) => builder.key(key),
+            // The key was probably forgotten. A register of its own could hide a violation.
             None if has_keys => {
-                return Err(
-                    at.expected("a key and a value as in the other operations, such as w(x,1)")
-                );
+                let what = "a key and a value as in the other operations, such as w(x,1)";
+                return Err(at.expected(what));
             }
-            None => builder.key(Datum::text("register")),
+            None => default_key(builder),
         };
-        let value = builder.value(access.value);
-        let (call, reply) = match access.function {
+        let value = builder.value(operation.value);
+        let (call, reply) = match operation.function {
             Function::Read => (Call::Read, Reply::Value(value)),
             _ => (Call::Write(value), Reply::Done),
         };
         let outcome = Outcome::Ok(reply);
-        builder.push(Operation {
-            process,
-            key,
-            call,
-            outcome,
-            invoked,
-            completed,
-            id,
-            line: at.line,
-        });
+        let line = at.line;
+        builder.push(Operation { process, key, call, outcome, invoked, completed, id, line });
     }
     Ok(())
+}
+
+/// When an operation was invoked and completed. `starts` has the start times of all operations. In
+/// a history without times, the operation's position serves as both.
+fn interval(
+    entry: &Entry<'_>,
+    position: u64,
+    starts: &BTreeSet<Time>,
+) -> Result<(Time, Time), ImportError> {
+    match entry.times {
+        // On paper [0,1] comes before [1,2]; the checker would take equal times for an overlap.
+        Some((start, end)) if start < end && starts.contains(&end) => Ok((start, end - 1)),
+        Some(times) => Ok(times),
+        None if starts.is_empty() => Ok((position as Time, position as Time)),
+        None => {
+            Err(entry.at.expected("times for every operation, as in w(x,1)[0,10], or for none"))
+        }
+    }
 }

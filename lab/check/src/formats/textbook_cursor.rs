@@ -1,4 +1,11 @@
-//! Reads the smallest parts of a line in textbook notation: marks, names, values and times.
+//! Reads the smallest parts of a line in textbook notation, such as `P1: --W(x)1[0,5]--> R(y)0`:
+//! punctuation marks, names, values and times. [`super::textbook`] describes the notation.
+//!
+//! A [`Cursor`] is cheap to copy. To try a spelling, a parser reads from a copy, and keeps the copy
+//! only if the spelling fits.
+//!
+//! *Filler* is what may stand between operations without any meaning: separators, markup, and the
+//! dashes and arrows with which books draw a *time line*.
 
 use crate::formats::error::{ImportError, Place, found};
 use crate::history::{Datum, NEVER, Time};
@@ -6,24 +13,29 @@ use crate::history::{Datum, NEVER, Time};
 /// The name of the format, in errors and reports.
 pub(super) const NAME: &str = "textbook";
 
-/// The marks that may stand between operations, as separators, as a time line, or as markup.
+/// The characters of filler.
 const FILLER: &str = "-—_=>→~,、;.…|+*`$•]";
 
-/// The same, as words.
+/// The words of filler: "then" in English and Chinese, and the arrows of LaTeX.
 const FILLER_WORDS: [&str; 4] = ["then ", "然后", "\\rightarrow", "\\to "];
 
-/// To see whether an operation comes next, this many characters are enough. It keeps the time for a
-/// line linear.
+/// The marks between the start and the end of an operation. A mark precedes its own prefixes.
+const TIME_SEPARATORS: [&str; 10] = [",", "、", "...", "..", "……", "…", "——", "--", "-", "~"];
+
+/// This many characters are searched to see whether an operation comes next. Without a bound, a
+/// long line could take quadratic time.
 const LOOKAHEAD: usize = 64;
 
-/// The unread part of a line, without leading space.
+/// A position in a line. Every method skips the space after what it reads.
 #[derive(Clone, Copy)]
 pub(super) struct Cursor<'a> {
+    /// The number of the line, from 1.
     pub(super) line: u32,
     /// The whole line as the user wrote it, for errors.
     original: &'a str,
-    /// The whole line with plain marks.
+    /// The whole line with plain punctuation. Its characters match `original` one to one.
     plain: &'a str,
+    /// The unread end of `plain`, without leading space.
     pub(super) rest: &'a str,
 }
 
@@ -45,13 +57,14 @@ impl<'a> Cursor<'a> {
         self.rest.is_empty() || self.rest.starts_with('#') || self.rest.starts_with("//")
     }
 
+    /// Skips this many bytes, and returns them.
     pub(super) fn advance(&mut self, bytes: usize) -> &'a str {
         let (taken, rest) = self.rest.split_at(bytes);
         self.rest = rest.trim_start();
         taken
     }
 
-    /// Skips one of these marks, if it comes next.
+    /// Skips the first of these marks that comes next, and returns whether there was one.
     pub(super) fn eat(&mut self, marks: &[&str]) -> bool {
         let Some(mark) = marks.iter().find(|mark| self.rest.starts_with(**mark)) else {
             return false;
@@ -64,19 +77,21 @@ impl<'a> Cursor<'a> {
     pub(super) fn eat_arrow(&mut self) -> bool {
         let head = self.rest.trim_start_matches(['-', '—', '=', '~']);
         let has_shaft = head.len() < self.rest.len();
-        if !(head.starts_with('→') || has_shaft && head.starts_with('>')) {
+        let is_arrow = head.starts_with('→') || (has_shaft && head.starts_with('>'));
+        if !is_arrow {
             return false;
         }
         self.rest = head;
         self.eat(&["→", ">"])
     }
 
-    /// Skips what stands between operations, and returns it.
+    /// Skips all filler, and returns it.
     pub(super) fn skip_filler(&mut self) -> &'a str {
         let start = self.rest;
         while let Some(letter) = self.rest.chars().next() {
             // A bracket may also draw an operation's interval on a time line.
-            if FILLER.contains(letter) || letter == '[' && !self.is_at_times() {
+            let is_drawn_bracket = letter == '[' && !self.is_at_times();
+            if FILLER.contains(letter) || is_drawn_bracket {
                 self.advance(letter.len_utf8());
             } else if !self.eat(&FILLER_WORDS) {
                 break;
@@ -90,8 +105,9 @@ impl<'a> Cursor<'a> {
         leading(self.rest, char::is_alphanumeric)
     }
 
-    /// A name or a number. A dash, a point or a slash belongs to it only before a letter or a
-    /// digit.
+    /// Reads a name or a number. A dash, a point or a slash belongs to it only before a letter or a
+    /// digit, so `client-1` is one name, but `P1-->` ends before its time line. A Chinese keyboard
+    /// gives `——` for an underscore.
     pub(super) fn name(&mut self) -> Option<String> {
         let is_letter = |letter: char| is_value_letter(letter) || letter == '_';
         let mut unread = self.rest;
@@ -106,22 +122,24 @@ impl<'a> Cursor<'a> {
         if name.is_empty() { None } else { Some(name.replace("——", "_")) }
     }
 
-    /// A key or a value between brackets.
+    /// Reads a key or a value between brackets: a name, a number, or any text in quotes.
     pub(super) fn datum(&mut self) -> Option<Datum> {
         let closing_quote = match self.rest.chars().next()? {
             quote @ ('"' | '\'') => quote,
             _ => return Some(datum_of(&self.name()?)),
         };
         let length = self.rest[1..].find(closing_quote)?;
-        Some(Datum::text(&self.advance(length + 2)[1..=length]))
+        let with_quotes = self.advance(length + 2);
+        Some(Datum::text(&with_quotes[1..=length]))
     }
 
-    /// A value that no bracket closes, as the `a` of `W(x)a`. It ends where a time line or the next
-    /// operation begins.
+    /// Reads a value that no bracket closes, such as the `a` of `W(x)a`. It ends where a time line
+    /// or the next operation begins.
     pub(super) fn open_value(&mut self) -> Option<Datum> {
         if self.rest.starts_with(['"', '\'']) {
             return self.datum();
         }
+        // A dash is a minus sign only directly before a digit.
         let mut unread = match self.rest.strip_prefix('-') {
             Some(digits) if digits.starts_with(|letter: char| letter.is_ascii_digit()) => digits,
             _ => self.rest,
@@ -153,25 +171,27 @@ impl<'a> Cursor<'a> {
         }
     }
 
-    /// `[0,10]`, `@0-10` or `@5`.
+    /// Reads the start and the end of an operation: `[0,10]`, `@0-10`, or `@5` for an instant.
     pub(super) fn times(&mut self) -> Option<(Time, Time)> {
         self.eat(&["@"]);
         let is_bracketed = self.eat(&["["]);
         let start = self.time()?;
         let mut end = start;
         let mut ahead = *self;
-        if ahead.eat(&[",", "、", "...", "..", "……", "…", "——", "--", "-", "~"])
+        if ahead.eat(&TIME_SEPARATORS)
             && let Some(time) = ahead.time()
         {
             end = time;
             *self = ahead;
         }
+        // Without this check, the point of `@1.5` would be taken for filler.
         let has_fraction =
             self.rest.strip_prefix('.').is_some_and(|after| after.starts_with(char::is_numeric));
         let is_complete = if is_bracketed { self.eat(&["]"]) } else { !has_fraction };
-        is_complete.then_some((start, end))
+        if is_complete { Some((start, end)) } else { None }
     }
 
+    /// Reads one time. [`NEVER`] is refused, because it marks an unknown outcome.
     fn time(&mut self) -> Option<Time> {
         let digits = leading(self.rest, |letter| letter.is_ascii_digit());
         self.advance(digits.len()).parse().ok().filter(|time| *time < NEVER)
@@ -196,7 +216,8 @@ pub(super) fn is_compact_operation(word: &str) -> bool {
     }
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
     let is_letter = value.len() == 1 || datum_of(value) == Datum::Nil;
-    is_number || is_letter && verb.is_ascii_uppercase() && "xyz".contains(key)
+    // Many words have three letters, such as `was` and `Red`, so a letter needs more evidence.
+    is_number || (is_letter && verb.is_ascii_uppercase() && "xyz".contains(key))
 }
 
 /// Whether the text begins with an operation or with the name of a process, and so not with a
@@ -204,13 +225,18 @@ pub(super) fn is_compact_operation(word: &str) -> bool {
 fn begins_another_part(text: &str) -> bool {
     let near = text.char_indices().nth(LOOKAHEAD).map_or(text, |(end, _)| &text[..end]);
     let word = leading(near, char::is_alphanumeric);
-    // In `a_R(x)` the underscore is a time line; in `W_1(x)` it marks an index.
-    let after_word = &near[word.len()..];
-    let index = after_word
-        .strip_prefix('_')
-        .map_or("", |after| leading(after, |letter| letter.is_ascii_digit()));
-    let after = if index.is_empty() { after_word } else { &after_word[1 + index.len()..] };
-    is_compact_operation(word) || after.trim_start().starts_with(['(', ':'])
+    let after_word = without_index(&near[word.len()..]);
+    is_compact_operation(word) || after_word.trim_start().starts_with(['(', ':'])
+}
+
+/// The text without a leading index, such as the `_1` of `W_1(x)`. An underscore without digits
+/// stays: in `a_R(x)` it is a time line.
+fn without_index(text: &str) -> &str {
+    let is_digit = |letter: char| letter.is_ascii_digit();
+    match text.strip_prefix('_') {
+        Some(index) if index.starts_with(is_digit) => index.trim_start_matches(is_digit),
+        _ => text,
+    }
 }
 
 fn is_value_letter(letter: char) -> bool {

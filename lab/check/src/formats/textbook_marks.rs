@@ -1,5 +1,9 @@
-//! Replaces the marks of East Asian keyboards, word processors and typeset pages by their ASCII
-//! forms.
+//! Replaces the punctuation of East Asian keyboards, word processors and typeset pages with its
+//! *plain* form, which is ASCII where that exists.
+//!
+//! People paste exercises in textbook notation from slides and PDF files, or type them with a
+//! Chinese keyboard. `Ｐ₁：ｗ（ｘ，１）` becomes `P1:w(x,1)` here, so that the parser in
+//! [`super::textbook`] needs to know only one spelling of each mark.
 
 /// The text with plain marks. Each character gives exactly one, so a column is the same in both
 /// texts.
@@ -12,6 +16,7 @@ pub(super) fn normalized(text: &str) -> String {
     let mut letters = text.chars().peekable();
     let mut previous = ' ';
     while let Some(letter) = letters.next() {
+        // A double dash stays, because it may stand for an underscore.
         let is_single_dash = letter == '—' && previous != '—' && letters.peek() != Some(&'—');
         plain_text.push(if is_single_dash { '-' } else { plain(letter) });
         previous = letter;
@@ -20,19 +25,19 @@ pub(super) fn normalized(text: &str) -> String {
 }
 
 fn plain(letter: char) -> char {
-    let code = u32::from(letter);
-    let nth_after =
-        |first: char, place: u32| char::from_u32(u32::from(first) + place).unwrap_or(letter);
+    let distance_from = |first: char| u32::from(letter) - u32::from(first);
+    let nth_after = |first: char, n: u32| char::from_u32(u32::from(first) + n).unwrap_or(letter);
     match letter {
-        '！'..='～' => nth_after('!', code - u32::from('！')),
-        '₀'..='₉' => nth_after('0', code - u32::from('₀')),
-        // Formulas that are copied from a PDF have these: several alphabets of 52 letters, then
-        // several sets of digits.
-        '\u{1d400}'..='\u{1d6a3}' => match (code - 0x1d400) % 52 {
-            place @ 0..26 => nth_after('A', place),
-            place => nth_after('a', place - 26),
+        // The full-width forms are in the same order as ASCII.
+        '！'..='～' => nth_after('!', distance_from('！')),
+        '₀'..='₉' => nth_after('0', distance_from('₀')),
+        // Formulas that are copied from a PDF have mathematical letters and digits. Unicode has one
+        // alphabet of 26 capitals and 26 small letters for each typeface, then sets of 10 digits.
+        '\u{1d400}'..='\u{1d6a3}' => match distance_from('\u{1d400}') % 52 {
+            capital @ 0..26 => nth_after('A', capital),
+            small => nth_after('a', small - 26),
         },
-        '\u{1d7ce}'..='\u{1d7ff}' => nth_after('0', (code - 0x1d7ce) % 10),
+        '\u{1d7ce}'..='\u{1d7ff}' => nth_after('0', distance_from('\u{1d7ce}') % 10),
         'ₓ' => 'x',
         '。' | '｡' => '.',
         '､' => '、',
@@ -47,11 +52,13 @@ fn plain(letter: char) -> char {
         '⟶' | '⇒' | '⟹' | '➔' | '➜' | '↦' => '→',
         '∶' | '︰' => ':',
         '〜' => '~',
+        // A Chinese keyboard gives these for the `$` of LaTeX and the backtick of Markdown.
         '￥' | '¥' => '$',
         '·' => '`',
         '“' | '”' => '"',
         '‘' | '’' => '\'',
         '⟂' => '⊥',
+        // The byte-order mark and the zero-width space are invisible.
         '\u{feff}' | '\u{200b}' => ' ',
         _ => letter,
     }

@@ -1,8 +1,12 @@
-//! Reads one operation in any of the spellings of courses and books.
+//! Reads one operation of textbook notation, in any of the *spellings* of courses and books:
+//! `w(x,1)`, `write x 1`, `Wx1`, `x.write(1)` or `x := 1`. [`super::textbook`] describes the rest
+//! of the notation.
+//!
+//! The *verb* is the word for read or write, and an *index* may follow it, as in `W1(x)a`.
 //!
 //! Each spelling has a function that returns `None` if the text is not in that spelling. None of
-//! them guesses: a read without its value, or a word that only resembles an operation, is in no
-//! spelling, and the caller reports it.
+//! them guesses, because a misread operation would change the verdict. A read without its value, or
+//! a word that only resembles an operation, is in no spelling, and the caller reports it.
 
 use super::textbook_cursor::{Cursor, is_compact_operation, leading};
 use crate::formats::function::{Function, Mapping};
@@ -12,36 +16,39 @@ use crate::history::Datum;
 const ACKNOWLEDGEMENTS: [&str; 6] = ["ok", "ack", "done", "void", "success", "成功"];
 
 /// A read or a write, as it is written.
-pub(super) struct Access {
+pub(super) struct ReadOrWrite {
+    /// `Read`, `Write`, or `Ignore` for an operation that the user has chosen to skip.
     pub(super) function: Function,
     /// The `1` of `W1(x)a`, which names the process in most books.
     pub(super) index: Option<String>,
     /// `None` in a history of one register that has no name, as in `write(1)`.
     pub(super) key: Option<Datum>,
+    /// The value that is written, or that the read returned.
     pub(super) value: Datum,
 }
 
-type Spelling = fn(&mut Cursor<'_>, &Mapping) -> Option<Access>;
+/// The parser of one spelling. It may leave the cursor anywhere if it returns `None`.
+type Spelling = fn(&mut Cursor<'_>, &Mapping) -> Option<ReadOrWrite>;
 
-impl Access {
+impl ReadOrWrite {
     /// Reads the operation that comes next. If there is none, the cursor does not move.
-    pub(super) fn parse(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
+    pub(super) fn parse(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
         // `compact` precedes the spellings that begin with a key, or `Wx1-y.read(0)` would read the
         // key `Wx1-y`.
         let spellings: [Spelling; 5] =
             [with_brackets, with_spaces, compact, as_method, as_assignment];
         for spelling in spellings {
             let mut ahead = *line;
-            if let Some(access) = spelling(&mut ahead, mapping) {
+            if let Some(operation) = spelling(&mut ahead, mapping) {
                 *line = ahead;
-                return Some(access);
+                return Some(operation);
             }
         }
         None
     }
 
-    fn of(function: Function, key: Datum, value: Datum) -> Access {
-        Access { function, index: None, key: Some(key), value }
+    fn new(function: Function, key: Datum, value: Datum) -> ReadOrWrite {
+        ReadOrWrite { function, index: None, key: Some(key), value }
     }
 }
 
@@ -49,7 +56,7 @@ fn is_acknowledgement(word: &str) -> bool {
     ACKNOWLEDGEMENTS.iter().any(|known| word.eq_ignore_ascii_case(known))
 }
 
-/// Skips a reply such as `=> ok`, if it comes next.
+/// Skips a reply such as `=> ok`, and returns whether one came next.
 pub(super) fn skip_acknowledgement(line: &mut Cursor<'_>) -> bool {
     let mut ahead = *line;
     if !ahead.eat_arrow() {
@@ -71,48 +78,64 @@ pub(super) fn skip_acknowledgement(line: &mut Cursor<'_>) -> bool {
 
 /// `w(x,1)`, `w(x=1)`, `W(x)a`, `read(x) -> 1`, `w1[x=1]`, `Wx(1)`, or without a key `write(1)` and
 /// `read() -> 1`.
-fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
+fn with_brackets(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     let (function, index) = verb_and_index(line, mapping)?;
     let close = if line.rest.starts_with('[') { "]" } else { ")" };
     if !line.eat(&["(", "["]) {
         return None;
     }
     if function == Function::Ignore {
+        // The arguments of a skipped operation may be anything, and its result is optional.
         line.advance(line.rest.find(close)? + close.len());
-        result(line, function);
-        return Some(Access { function, index, key: None, value: Datum::Nil });
+        _ = result(line, function);
+        return Some(ReadOrWrite { function, index, key: None, value: Datum::Nil });
     }
     if line.eat(&[close]) {
-        return Some(Access { function, index, key: None, value: result(line, function)? });
+        return Some(ReadOrWrite { function, index, key: None, value: result(line, function)? });
     }
     let first = line.datum()?;
+    if line.eat(&[close]) {
+        return with_one_argument(line, function, index, first);
+    }
+    if !line.eat_arrow() {
+        line.eat(&[",", "、", ";", ":=", "==", "=", ":", "←", "<-"]);
+    }
+    let value = line.datum()?;
     if !line.eat(&[close]) {
-        if !line.eat_arrow() {
-            line.eat(&[",", "、", ";", ":=", "==", "=", ":", "←", "<-"]);
-        }
-        let value = line.datum()?;
-        return line.eat(&[close]).then_some(Access { function, index, key: Some(first), value });
+        return None;
     }
+    Some(ReadOrWrite { function, index, key: Some(first), value })
+}
+
+/// Completes an operation whose brackets held one argument. That is the key in `W(x)a`, but the
+/// value in `Wx(1)` and in `write(1)`.
+fn with_one_argument(
+    line: &mut Cursor<'_>,
+    function: Function,
+    index: Option<String>,
+    argument: Datum,
+) -> Option<ReadOrWrite> {
+    let is_name = matches!(argument, Datum::Text(_));
+    let index_is_usual_key = matches!(index.as_deref(), Some("x" | "y" | "z"));
     // `Wx(1)` is complete, so a word after it belongs to the next operation.
-    let is_name = matches!(first, Datum::Text(_));
-    let is_complete = !is_name && matches!(index.as_deref(), Some("x" | "y" | "z"));
+    let is_complete = index_is_usual_key && !is_name;
     if !is_complete && let Some(value) = result(line, function) {
-        return Some(Access { function, index, key: Some(first), value });
+        return Some(ReadOrWrite { function, index, key: Some(argument), value });
     }
-    // The brackets hold all there is. A name in them is a key whose value was forgotten, unless the
-    // index is the key.
+    // No value follows. In `W(x)` it was forgotten, and `x` must not be taken for it.
+    if is_name && !index_is_usual_key {
+        return None;
+    }
     match index.as_deref() {
-        Some(key @ ("x" | "y" | "z")) => Some(Access::of(function, Datum::text(key), first)),
-        _ if is_name => None,
         Some(key) if key.starts_with(char::is_alphabetic) => {
-            Some(Access::of(function, Datum::text(key), first))
+            Some(ReadOrWrite::new(function, Datum::text(key), argument))
         }
-        _ => Some(Access { function, index, key: None, value: first }),
+        _ => Some(ReadOrWrite { function, index, key: None, value: argument }),
     }
 }
 
 /// `x.write(1)`, `x.read(1)` or `x.read() -> 1`.
-fn as_method(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
+fn as_method(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     let name = line.name()?;
     let (key, verb) = name.rsplit_once('.')?;
     let function = function_named(verb, mapping)?;
@@ -120,26 +143,30 @@ fn as_method(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
         return None;
     }
     if line.eat(&[")"]) {
-        return Some(Access::of(function, Datum::text(key), result(line, function)?));
+        return Some(ReadOrWrite::new(function, Datum::text(key), result(line, function)?));
     }
     let value = line.datum()?;
-    line.eat(&[")"]).then(|| Access::of(function, Datum::text(key), value))
+    if !line.eat(&[")"]) {
+        return None;
+    }
+    Some(ReadOrWrite::new(function, Datum::text(key), value))
 }
 
 /// `write x 1`, `W x=1`, `ST x,1` or `read x -> 1`.
-fn with_spaces(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
+fn with_spaces(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     let function = function_named(&line.name()?, mapping)?;
+    // A number here is more likely a value without a key, as in `write 1`.
     let key @ Datum::Text(_) = line.datum()? else { return None };
     if line.eat(&[","]) {
         // A word after the comma may be the next operation.
         let value @ Datum::Int(_) = line.open_value()? else { return None };
-        return Some(Access::of(function, key, value));
+        return Some(ReadOrWrite::new(function, key, value));
     }
-    Some(Access::of(function, key, result(line, function)?))
+    Some(ReadOrWrite::new(function, key, result(line, function)?))
 }
 
 /// `Wx1`, `Rxa`, `Wx=1`, `Rx -> 1`, or `Wx1=2` for the key `x1`.
-fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
+fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     let word = line.peek_word();
     let (verb, key_and_value) = word.split_at(word.chars().next()?.len_utf8());
     let function = function_named(verb, mapping)?;
@@ -156,29 +183,32 @@ fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<Access> {
     let has_equals_sign =
         after_word.rest.strip_prefix('=').is_some_and(|after| !after.starts_with(['=', '>']));
     if value.is_empty() || has_equals_sign {
+        // The value follows the word, so all of the word after the verb is the key.
         *line = after_word;
         let value = result(line, function)?;
         // Without a sign, two letters and a word are more likely text than an operation.
         let is_certain = has_equals_sign || !matches!(value, Datum::Text(_));
-        return is_certain.then(|| Access::of(function, Datum::text(key_and_value), value));
+        if !is_certain {
+            return None;
+        }
+        return Some(ReadOrWrite::new(function, Datum::text(key_and_value), value));
     }
     line.advance(verb.len() + key.len());
-    Some(Access::of(function, Datum::text(key), line.open_value()?))
+    Some(ReadOrWrite::new(function, Datum::text(key), line.open_value()?))
 }
 
 /// `x := 1` or `x ← 1`. A plain `x = 1` could be a read or a write.
-fn as_assignment(line: &mut Cursor<'_>, _: &Mapping) -> Option<Access> {
+fn as_assignment(line: &mut Cursor<'_>, _: &Mapping) -> Option<ReadOrWrite> {
     let key = line.datum()?;
     if !line.eat(&[":=", "←", "<-"]) {
         return None;
     }
-    Some(Access::of(Function::Write, key, line.open_value()?))
+    Some(ReadOrWrite::new(Function::Write, key, line.open_value()?))
 }
 
 /// The value after an operation's key: `a`, `= a` or `-> a`. If there is none, the cursor does not
 /// move.
 fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
-    // In `write(x) => ok` the value is missing, while `W(x)ok` writes a word.
     let mut ahead = *line;
     let is_reply = ahead.eat_arrow() || ahead.eat(&["returns ", "returned ", "返回"]);
     if function == Function::Read && ahead.rest.starts_with(":=") {
@@ -188,6 +218,7 @@ fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
     if !is_reply {
         ahead.eat(&[":=", "==", "=", ":"]);
     } else if function == Function::Write && is_acknowledgement(ahead.peek_word()) {
+        // In `write(x) => ok` the value is missing, while `W(x)ok` writes a word.
         return None;
     }
     let value = ahead.open_value()?;
@@ -195,7 +226,7 @@ fn result(line: &mut Cursor<'_>, function: Function) -> Option<Datum> {
     Some(value)
 }
 
-/// `write`, `W1`, `W_1`, `W_{1}`, `W^1` or `Wx`.
+/// Reads a verb and its index, if it has one: `write`, `W1`, `W_1`, `W_{1}`, `W^1` or `Wx`.
 fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function, Option<String>)> {
     // A name of the user's may itself have digits or underscores.
     let mut ahead = *line;
@@ -212,19 +243,26 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
     }
     line.advance(letters.len());
     let Some(function) = function_named(letters, mapping) else {
+        // The last letter may be an index, as in `Wx`.
         let (verb, index) = letters.split_at(letters.chars().next()?.len_utf8());
         let function = function_named(verb, mapping)?;
-        return (index.len() == 1).then(|| (function, Some(index.to_owned())));
+        if index.len() != 1 {
+            return None;
+        }
+        return Some((function, Some(index.to_owned())));
     };
+    // A Chinese keyboard gives `——` for `_`, and `……` for `^`.
     line.eat(&["_", "——", "^", "……"]);
     let has_braces = line.eat(&["{"]);
     let index = line.advance(line.peek_word().len());
     if has_braces && !line.eat(&["}"]) {
         return None;
     }
-    Some((function, (!index.is_empty()).then(|| index.to_owned())))
+    let index = if index.is_empty() { None } else { Some(index.to_owned()) };
+    Some((function, index))
 }
 
+/// The function of a verb. The notation has only registers, so names such as `cas` are no verbs.
 fn function_named(name: &str, mapping: &Mapping) -> Option<Function> {
     if let Some(known @ (Function::Read | Function::Write | Function::Ignore)) =
         mapping.lookup(name)

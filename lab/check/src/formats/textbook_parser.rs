@@ -1,43 +1,61 @@
-//! Reads the lines of a history in textbook notation: the names of processes, their operations, and
-//! the initial value.
+//! Reads the lines of a history in textbook notation; [`super::textbook`] builds the history.
+//!
+//! ```text
+//! initial: 0
+//! P1: w(x,1) -> r(y,0); P2: r(x,1)
+//! P3:
+//!   w(y,2)
+//! ```
+//!
+//! A line is a series of three kinds of parts: a *declaration* of the initial value, a *label* that
+//! names a process, and an operation of the last named process. A label at the end of its line is a
+//! *heading*, and applies to the lines below it. *Filler*, such as arrows and semicolons, may stand
+//! between the parts. Any other text is an error, since it may be a mistyped operation.
 
 use super::textbook_cursor::{Cursor, is_compact_operation};
-use super::textbook_operation::{Access, skip_acknowledgement};
+use super::textbook_operation::{ReadOrWrite, skip_acknowledgement};
 use crate::formats::error::ImportError;
 use crate::formats::function::{Function, Mapping};
 use crate::history::{Datum, Time};
 
-pub(super) const PROCESS: &str = "a process and its operations, as in P1: w(x,1) r(y,0)";
-pub(super) const INITIAL: &str = "one value for all keys, as in initial: 0";
-const OPERATION: &str = "write(KEY,VALUE) or read(KEY,VALUE), as in w(x,1)";
-const TIMES: &str = "times in whole numbers, as in w(x,1)[0,10] or w(x,1)@5";
+// What an error says it expected.
+pub(super) const EXPECTED_PROCESS: &str = "a process and its operations, as in P1: w(x,1) r(y,0)";
+pub(super) const EXPECTED_INITIAL: &str = "one value for all keys, as in initial: 0";
+const EXPECTED_OPERATION: &str = "write(KEY,VALUE) or read(KEY,VALUE), as in w(x,1)";
+const EXPECTED_TIMES: &str = "times in whole numbers, as in w(x,1)[0,10] or w(x,1)@5";
 
 /// The words that may begin a process's name of two words anywhere in a line, as in `client A:`.
 const PROCESS_WORDS: [&str; 7] =
     ["client", "process", "thread", "node", "session", "进程", "客户端"];
 
-/// An operation with its process and its place.
+/// The words that begin a declaration of the initial value, in English and Chinese.
+const INITIAL_WORDS: [&str; 6] = ["initial", "initially", "init", "初始", "初始值", "初值"];
+
+/// An operation with its process and its times.
 pub(super) struct Entry<'a> {
+    /// Where the operation begins, for errors.
     pub(super) at: Cursor<'a>,
     pub(super) process: String,
-    pub(super) access: Access,
+    pub(super) operation: ReadOrWrite,
+    /// The start and the end, if the text has them.
     pub(super) times: Option<(Time, Time)>,
 }
 
 /// A declaration of the initial value.
 pub(super) struct Initial<'a> {
+    /// Where the declaration begins, for errors.
     pub(super) at: Cursor<'a>,
     pub(super) value: Datum,
     /// The keys that it names, as in `initially x = y = 0`. Without any, it is for all keys.
     pub(super) keys: Vec<Datum>,
 }
 
-/// What the lines so far have said.
+/// Collects the operations and the declarations of one history, line by line.
 pub(super) struct Parser<'a> {
     mapping: &'a Mapping,
     pub(super) entries: Vec<Entry<'a>>,
     pub(super) initial: Option<Initial<'a>>,
-    /// A process whose name ended its line. Its operations follow on lines without a name.
+    /// The process of the last heading, to which the operations on lines without a label belong.
     heading: Option<String>,
 }
 
@@ -51,7 +69,7 @@ impl<'a> Parser<'a> {
         let is_table_row = line.rest.starts_with('|');
         let mut process = self.heading.clone();
         let mut has_label = false;
-        let mut is_first = true;
+        let mut is_first_part = true;
         loop {
             let filler = line.skip_filler();
             if line.is_at_end() {
@@ -61,34 +79,38 @@ impl<'a> Parser<'a> {
             if self.declaration(&mut line)? {
                 process = None;
                 self.heading = None;
-            } else if let Some(access) = self.access(&mut line) {
+            } else if let Some(operation) = self.operation(&mut line) {
                 // Operations on both sides of `||` run in parallel, so they are not of one process.
-                if filler.contains("||") && !is_table_row && access.index.is_none() {
-                    return Err(at.expected(PROCESS));
+                // In a table, `||` is only an empty cell.
+                let is_parallel = filler.contains("||") && !is_table_row;
+                if is_parallel && operation.index.is_none() {
+                    return Err(at.expected(EXPECTED_PROCESS));
                 }
+                // A label with an operation after it is not a heading.
                 if has_label {
                     self.heading = None;
                 }
-                self.add(at, process.as_deref(), access, &mut line)?;
-            } else if let Some(label) = self.label(&mut line, is_first, filler) {
+                self.add(at, process.as_deref(), operation, &mut line)?;
+            } else if let Some(label) = self.label(&mut line, is_first_part, filler) {
                 process = Some(label);
                 self.heading.clone_from(&process);
                 has_label = true;
             } else {
-                return Err(at.expected(if process.is_some() { OPERATION } else { PROCESS }));
+                let what = if process.is_some() { EXPECTED_OPERATION } else { EXPECTED_PROCESS };
+                return Err(at.expected(what));
             }
-            is_first = false;
+            is_first_part = false;
         }
     }
 
     /// The next operation, unless a colon shows that it is the name of a process, such as `Rx1:`.
-    fn access(&self, line: &mut Cursor<'a>) -> Option<Access> {
+    fn operation(&self, line: &mut Cursor<'a>) -> Option<ReadOrWrite> {
         let mut ahead = *line;
         let word = ahead.advance(line.peek_word().len());
         if is_compact_operation(word) && eat_colon(&mut ahead) {
             return None;
         }
-        Access::parse(line, self.mapping)
+        ReadOrWrite::parse(line, self.mapping)
     }
 
     /// Reads the reply and the times after an operation, in either order, and adds the operation.
@@ -96,14 +118,16 @@ impl<'a> Parser<'a> {
         &mut self,
         at: Cursor<'a>,
         process: Option<&str>,
-        access: Access,
+        operation: ReadOrWrite,
         line: &mut Cursor<'a>,
     ) -> Result<(), ImportError> {
         let is_acknowledged = skip_acknowledgement(line);
         let mut times = None;
         if line.is_at_times() {
             let at_times = *line;
-            let Some((start, end)) = line.times() else { return Err(at_times.expected(TIMES)) };
+            let Some((start, end)) = line.times() else {
+                return Err(at_times.expected(EXPECTED_TIMES));
+            };
             if end < start {
                 return Err(at.expected("an end that is not before the start, as in w(x,1)[0,10]"));
             }
@@ -112,20 +136,22 @@ impl<'a> Parser<'a> {
         if !is_acknowledged {
             skip_acknowledgement(line);
         }
-        let process = match (process, &access.index) {
+        // Without a label, the index names the process: `w1(x,1)` is an operation of P1.
+        let process = match (process, &operation.index) {
             (Some(process), _) => process.to_owned(),
             (None, Some(index)) => format!("P{index}"),
-            (None, None) => return Err(at.expected(PROCESS)),
+            (None, None) => return Err(at.expected(EXPECTED_PROCESS)),
         };
-        if access.function != Function::Ignore {
-            self.entries.push(Entry { at, process, access, times });
+        if operation.function != Function::Ignore {
+            self.entries.push(Entry { at, process, operation, times });
         }
         Ok(())
     }
 
-    /// The name of a process, with the colon after it. If there is none, the cursor does not move.
-    fn label(&self, line: &mut Cursor<'a>, is_first: bool, filler: &str) -> Option<String> {
-        if is_first
+    /// Reads a label, and returns the name of its process. `filler` is the filler before it. If no
+    /// label comes next, the cursor does not move.
+    fn label(&self, line: &mut Cursor<'a>, is_first_part: bool, filler: &str) -> Option<String> {
+        if is_first_part
             && self.heading.is_none()
             && let Some(label) = self.label_without_colon(line)
         {
@@ -133,13 +159,14 @@ impl<'a> Parser<'a> {
         }
         let mut ahead = *line;
         let words = label_words(&mut ahead)?;
-        // A name of several words must not swallow a mistyped operation that stands before the real
-        // name.
-        if let [first, _, ..] = &words[..] {
-            let starts_a_part =
-                is_first || filler.contains([';', '|']) && !first.contains(char::is_numeric);
-            let is_plausible =
-                starts_a_part || PROCESS_WORDS.contains(&first.to_lowercase().as_str());
+        // A label of several words must not swallow a mistyped operation before the real label, as
+        // in `P1: wx P2: r(x,0)`.
+        if let [first_word, _, ..] = &words[..] {
+            let follows_separator =
+                filler.contains([';', '|']) && !first_word.contains(char::is_numeric);
+            let is_plausible = is_first_part
+                || follows_separator
+                || PROCESS_WORDS.contains(&first_word.to_lowercase().as_str());
             if !is_plausible || words.iter().any(|word| is_compact_operation(word)) {
                 return None;
             }
@@ -148,7 +175,8 @@ impl<'a> Parser<'a> {
         Some(words.join(" "))
     }
 
-    /// A name such as `P1` or `A`, or the first cell of a table's row, if an operation follows it.
+    /// Reads a label that needs no colon: a name such as `P1` or `A`, or the first cell of a
+    /// table's row. An operation must follow, or any stray word could pass for a label.
     fn label_without_colon(&self, line: &mut Cursor<'a>) -> Option<String> {
         let mut ahead = *line;
         let name = ahead.name()?;
@@ -161,7 +189,7 @@ impl<'a> Parser<'a> {
         }
         let after_name = ahead;
         ahead.skip_filler();
-        Access::parse(&mut ahead, self.mapping)?;
+        ReadOrWrite::parse(&mut ahead, self.mapping)?;
         *line = after_name;
         Some(name)
     }
@@ -171,28 +199,30 @@ impl<'a> Parser<'a> {
         let at = *line;
         let mut ahead = *line;
         let keyword = ahead.advance(ahead.peek_word().len()).to_lowercase();
-        if !["initial", "initially", "init", "初始", "初始值", "初值"].contains(&keyword.as_str())
-        {
+        if !INITIAL_WORDS.contains(&keyword.as_str()) {
             return Ok(false);
         }
         ahead.eat(&["values", "value", "state"]);
         let has_colon = ahead.eat(&[":", "=", ","]);
-        // A process may be called `init`, or have a longer name that begins like a keyword.
-        let start = ahead;
-        let mut probe = if has_colon { start } else { at };
+        let at_values = ahead;
+        // These words may also begin a label, as in `init: w(x,0)` or `initial writer: w(x,0)`.
         let is_process = if has_colon {
-            keyword == "init" && Access::parse(&mut probe, self.mapping).is_some()
+            let mut probe = at_values;
+            keyword == "init" && ReadOrWrite::parse(&mut probe, self.mapping).is_some()
         } else {
+            let mut probe = at;
             label_words(&mut probe).is_some()
         };
         if is_process {
             return Ok(false);
         }
         let Some((keys, value)) = initial_values(&mut ahead) else {
-            return Err(start.expected(INITIAL));
+            return Err(at_values.expected(EXPECTED_INITIAL));
         };
         match &mut self.initial {
-            Some(earlier) if earlier.value != value => return Err(at.expected(INITIAL)),
+            // A history has one initial value for all keys.
+            Some(earlier) if earlier.value != value => return Err(at.expected(EXPECTED_INITIAL)),
+            // A declaration without keys covers them all.
             Some(earlier) if earlier.keys.is_empty() || keys.is_empty() => earlier.keys.clear(),
             Some(earlier) => earlier.keys.extend(keys),
             None => self.initial = Some(Initial { at, value, keys }),
@@ -202,18 +232,19 @@ impl<'a> Parser<'a> {
     }
 }
 
-/// `0`, `x = y = 0` or `x = 0, y = 0`: the keys and their common value. `None` if the values
-/// differ.
+/// Reads `0`, `x = y = 0` or `x = 0, y = 0`, and returns the keys and their common value. `None` if
+/// the values differ.
 fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
     let mut keys = Vec::new();
-    let mut common = None;
+    let mut first_value = None;
     loop {
         let datum = line.datum()?;
         if line.eat(&[":=", "="]) {
             keys.push(datum);
             continue;
         }
-        if *common.get_or_insert_with(|| datum.clone()) != datum {
+        let first_value = first_value.get_or_insert_with(|| datum.clone());
+        if *first_value != datum {
             return None;
         }
         if line.is_at_end() || line.rest.starts_with([';', '.']) {
@@ -223,8 +254,8 @@ fn initial_values(line: &mut Cursor<'_>) -> Option<(Vec<Datum>, Datum)> {
     }
 }
 
-/// The words before a colon, and the colon. They may be in the markup of Markdown or LaTeX, as in
-/// `$P_{1}$:`.
+/// Reads the words of a label and its colon. They may be in the markup of Markdown or LaTeX, as in
+/// `$P_{1}$:`. After `None` the cursor may have moved.
 pub(super) fn label_words(line: &mut Cursor<'_>) -> Option<Vec<String>> {
     let mut words = Vec::new();
     while let Some(mut word) = line.name() {
@@ -237,9 +268,13 @@ pub(super) fn label_words(line: &mut Cursor<'_>) -> Option<Vec<String>> {
         words.push(word);
     }
     while line.eat(&["*", "`", "$"]) {}
-    (!words.is_empty() && eat_colon(line)).then_some(words)
+    if words.is_empty() || !eat_colon(line) {
+        return None;
+    }
+    Some(words)
 }
 
+/// Skips a colon, unless it is part of an assignment.
 fn eat_colon(line: &mut Cursor<'_>) -> bool {
     !line.rest.starts_with(":=") && line.eat(&[":"])
 }
@@ -255,7 +290,9 @@ pub(super) fn is_decoration(mut line: Cursor<'_>) -> bool {
     line.skip_filler();
     let word = line.peek_word();
     let is_caption = ["time", "t", "时间"].contains(&word.to_lowercase().as_str());
-    if is_caption || is_fence && !is_compact_operation(word) {
+    // A fence may name a language, but an operation in its place must not be lost.
+    let is_language = is_fence && !is_compact_operation(word);
+    if is_caption || is_language {
         line.advance(word.len());
         line.skip_filler();
     }

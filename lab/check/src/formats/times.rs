@@ -1,60 +1,70 @@
-//! Converts the times of an input to integer ticks.
+//! Converts the times of an input to integers, called *ticks*.
 //!
 //! Integer times are kept as they are. From the first time with a fraction on, all times are
-//! multiplied by a power of ten, including those that were already read. Seconds become
-//! nanoseconds. Decimals are converted exactly, because a float cannot hold a Unix time in
-//! nanoseconds. Digits below one tick are dropped, which can only make two operations concurrent.
+//! multiplied by a power of ten, including those that were already read. For example, the times 1
+//! and 1.5 become 1,000,000,000 and 1,500,000,000, so seconds become nanoseconds.
+//!
+//! Decimals are converted exactly, because a float cannot hold a Unix time in nanoseconds. Digits
+//! below one tick are dropped. That can only make two operations concurrent, and so never causes a
+//! false violation.
 
 use super::form::{Form, Kind, Malformed};
 use crate::history::{NEVER, Time};
 
-/// The number of decimal places that are kept, if the times are small enough.
+/// The number of decimal places that are kept, if the times are small enough: nanoseconds, if the
+/// input has seconds.
 const PLACES: u32 = 9;
 
-/// The scale of one input's times.
+/// The digits of a fraction that are parsed. With more, the whole part might not fit into the 38
+/// digits of an `i128` beside them.
+const FRACTION_DIGITS: usize = 18;
+
+/// The exponent of the largest power of ten in an `i128`.
+const LARGEST_EXPONENT: u64 = 38;
+
+/// The size of a tick in one input.
 #[derive(Clone, Copy, Default)]
-pub(super) struct Times {
+pub(super) struct TimeScale {
     /// The number of decimal places in a tick; `None` until the first fraction.
     places: Option<u32>,
 }
 
-impl Times {
-    /// Sets the scale if `form` is the first time with a fraction. Returns the factor for the
-    /// earlier times.
-    pub(super) fn rescale(&mut self, form: &Form<'_>) -> Option<i64> {
-        if self.places.is_some() || form.whole().is_some() {
+impl TimeScale {
+    /// Sets the scale if `time` is the first one with a fraction. It then returns the factor with
+    /// which the caller must [`scale`] all earlier times.
+    pub(super) fn adapt_to(&mut self, time: &Form<'_>) -> Option<i64> {
+        if self.places.is_some() || time.whole_number().is_some() {
             return None;
         }
-        let decimal = Decimal::of(form)?;
-        // Later times may be twice as large.
-        let fits = |places: &u32| {
-            decimal.ticks(*places).is_some_and(|ticks| ticks.checked_mul(2).is_some())
-        };
-        let places = (0..=PLACES).rev().find(fits)?;
+        let decimal = Decimal::parse(time)?;
+        // The scale is set only once, so leave room for later times that are twice as large.
+        let fits =
+            |places| decimal.ticks(places).is_some_and(|ticks| ticks.checked_mul(2).is_some());
+        let places = (0..=PLACES).rev().find(|&places| fits(places))?;
         self.places = Some(places);
         Some(10i64.pow(places))
     }
 
-    /// A time in ticks.
-    pub(super) fn ticks(self, form: &Form<'_>, field: &str) -> Result<Time, Malformed> {
+    /// Converts a time to ticks. `field` is the name of its field, for errors.
+    pub(super) fn ticks(self, time: &Form<'_>, field: &str) -> Result<Time, Malformed> {
         let places = self.places.unwrap_or(0);
-        let ticks = match form.whole() {
-            Some(whole) => whole.checked_mul(10i64.pow(places)),
-            None => {
-                let expected =
-                    || form.expected(format!("a whole number or a decimal as \"{field}\""));
-                Decimal::of(form).ok_or_else(expected)?.ticks(places)
-            }
+        let ticks = if let Some(whole) = time.whole_number() {
+            whole.checked_mul(10i64.pow(places))
+        } else if let Some(decimal) = Decimal::parse(time) {
+            decimal.ticks(places)
+        } else {
+            return Err(time.expected(format!("a whole number or a decimal as \"{field}\"")));
         };
         ticks.ok_or_else(|| {
-            form.expected(format!(
+            time.expected(format!(
                 "a smaller \"{field}\": all times must have the same unit and fit into 64 bits"
             ))
         })
     }
 }
 
-/// Multiplies a time that was read before the scale was set.
+/// Multiplies a time that was read before the scale was set. [`NEVER`] marks an unknown outcome, so
+/// it stays, and no other time may become it.
 pub(super) fn scale(time: &mut Time, factor: i64) {
     if *time != NEVER {
         *time = time.saturating_mul(factor).min(NEVER - 1);
@@ -69,7 +79,7 @@ struct Decimal {
 
 impl Decimal {
     /// Parses `1.5`, `2e-05` or EDN's `1.5M`, with or without quotes.
-    fn of(form: &Form<'_>) -> Option<Decimal> {
+    fn parse(form: &Form<'_>) -> Option<Decimal> {
         let text = match &form.kind {
             Kind::Other(text) => text.trim_end_matches(['M', 'N']),
             Kind::Text(text) => text.trim(),
@@ -83,15 +93,15 @@ impl Decimal {
         if !fraction.bytes().all(|byte| byte.is_ascii_digit()) {
             return None;
         }
-        let fraction = &fraction[..fraction.len().min(18)];
+        let fraction = &fraction[..fraction.len().min(FRACTION_DIGITS)];
         let digits = format!("{whole}{fraction}").parse().ok()?;
         Some(Decimal { digits, exponent: i64::from(exponent) - fraction.len() as i64 })
     }
 
-    /// Rounded down to `places` decimal places; `None` on overflow.
+    /// The number times `10^places`, rounded down. `None` if that does not fit into a [`Time`].
     fn ticks(&self, places: u32) -> Option<Time> {
         let shift = self.exponent + i64::from(places);
-        let power = 10i128.pow(shift.unsigned_abs().min(38) as u32);
+        let power = 10i128.pow(shift.unsigned_abs().min(LARGEST_EXPONENT) as u32);
         let ticks = if shift < 0 {
             self.digits.div_euclid(power)
         } else {

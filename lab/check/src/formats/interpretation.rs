@@ -1,0 +1,411 @@
+//! Converts the raw values of a history to calls and replies.
+//!
+//! The same text means different things in different histories. `:add 5` puts an element into a
+//! set, or increments a counter. `:read [7 1]` returns the value 1 of the key 7, the members of a
+//! set, or a value with its version. An [`Interpretation`] fixes one meaning for a whole history:
+//! its model, its workload, and whether its values are *keyed*, which means `[key value]`. What the
+//! user has not chosen comes from the [`Survey`].
+//!
+//! An operation that does not belong to the model is refused, because a verdict about it would be
+//! meaningless.
+
+use super::error::Expected;
+use super::function::Function;
+use super::options::{Keys, ReadPlan};
+use super::raw::RawValue;
+use super::survey::Survey;
+use super::{accesses, initial, logs, replies};
+use crate::builder::Builder;
+use crate::doubts;
+use crate::guarantees::log::Log;
+use crate::history::*;
+use crate::recording::{Recording, Workload};
+
+/// The meaning of all values of one history.
+#[derive(Clone, Debug)]
+pub(super) struct Interpretation {
+    pub(super) model: ModelKind,
+    /// Whether the user or the input named the model, which is then never replaced.
+    is_model_declared: bool,
+    workload: Workload,
+    is_keyed: bool,
+    /// Whether reads and writes have lists of accesses as their values, as transactions do.
+    values_are_accesses: bool,
+    /// A cache for keyed histories: the key with the same name as a value, by the value's number.
+    key_by_value: Vec<Option<Key>>,
+}
+
+impl Interpretation {
+    pub(super) fn new(
+        survey: &Survey,
+        declared_model: Option<ModelKind>,
+        keys: Keys,
+    ) -> Interpretation {
+        let model = declared_model.unwrap_or_else(|| survey.infer_model(keys));
+        // Three workloads have no model of their own, and are stored as operations of another.
+        let (workload, model) = match declared_model {
+            None if survey.has_log_operations => {
+                let log = Log::new(survey.has(Function::Subscribe));
+                (Workload::Log(log), ModelKind::ListAppend)
+            }
+            None if survey.has(Function::Echo) => (Workload::Echo, ModelKind::Register),
+            None | Some(ModelKind::Set) if survey.has_only(Function::Generate) => {
+                (Workload::UniqueIds, model)
+            }
+            _ => (Workload::Model, model),
+        };
+        Interpretation {
+            model,
+            is_model_declared: declared_model.is_some(),
+            workload,
+            is_keyed: keys == Keys::Each,
+            values_are_accesses: survey.values_are_accesses(keys)
+                && declared_model.is_none_or(has_accesses),
+            key_by_value: Vec::new(),
+        }
+    }
+
+    /// Converts an invocation to its key and its call. `key_field` is the key if the input has a
+    /// field for it.
+    pub(super) fn call(
+        &mut self,
+        builder: &mut Builder,
+        function: Function,
+        key_field: Option<Key>,
+        raw: RawValue,
+    ) -> Result<(Key, Call), Expected> {
+        self.check_function(function)?;
+        match self.workload {
+            // The default key is not interned, because the report would count it as another log.
+            Workload::Log(_) => return Ok((Key(0), logs::call(builder, function, raw)?)),
+            Workload::Echo => {
+                return Ok((default_key(builder), Call::Write(raw.into_value(builder))));
+            }
+            _ => {}
+        }
+        let (key, mut argument) = self.split_key(builder, key_field, raw)?;
+        if has_accesses(self.model) {
+            // A transaction's own key means nothing: its accesses have the keys.
+            let own_key = default_key(builder);
+            let accesses = self.accesses_of(builder, function, key, argument)?;
+            return Ok((own_key, Call::Txn(accesses)));
+        }
+        if self.model == ModelKind::Versioned {
+            (_, argument) = argument.split_version();
+        }
+        Ok((key, self.single_key_call(builder, function, argument)?))
+    }
+
+    /// Refuses a function that the workload or the model does not have.
+    fn check_function(&self, function: Function) -> Result<(), Expected> {
+        let of_model = Function::of_model(self.model);
+        match self.workload {
+            Workload::Log(_) if Function::OF_LOG.contains(&function) => Ok(()),
+            Workload::Log(_) => Err(format!(
+                "an operation on a log (send, poll, assign, subscribe, txn) instead of {}",
+                function.name()
+            )),
+            Workload::Echo if function == Function::Echo => Ok(()),
+            Workload::Echo => Err(format!("only echo operations instead of {}", function.name())),
+            _ if of_model.contains(&function) => Ok(()),
+            _ => {
+                let names: Vec<&str> = of_model.iter().map(|known| known.name()).collect();
+                Err(format!(
+                    "an operation of a {} ({}) instead of {}; --model chooses another",
+                    self.model.name(),
+                    names.join(", "),
+                    function.name()
+                ))
+            }
+        }
+    }
+
+    /// The key of an operation, and its value without the key.
+    fn split_key(
+        &mut self,
+        builder: &mut Builder,
+        key_field: Option<Key>,
+        raw: RawValue,
+    ) -> Result<(Key, RawValue), Expected> {
+        if !self.is_keyed {
+            let key = key_field.unwrap_or_else(|| default_key(builder));
+            return Ok((key, raw));
+        }
+        match raw.split_pair() {
+            Ok((name, value)) => Ok((self.key_named(builder, name), value)),
+            Err(raw) if raw.is_nil() => Ok((default_key(builder), RawValue::Nothing)),
+            Err(_) => Err("a value [key value], as the others of this history are".into()),
+        }
+    }
+
+    /// The value of a completion without its key, which the invocation has already given.
+    fn strip_key(&mut self, builder: &mut Builder, raw: RawValue) -> Result<RawValue, Expected> {
+        // Any key will do here. Without one, the default key would be added to the history.
+        let (_, value) = self.split_key(builder, Some(Key(0)), raw)?;
+        Ok(value)
+    }
+
+    /// The key for the first member of a pair, which the parser has interned as a value.
+    fn key_named(&mut self, builder: &mut Builder, name: Value) -> Key {
+        let index = name.0 as usize;
+        if self.key_by_value.len() <= index {
+            self.key_by_value.resize(index + 1, None);
+        }
+        if let Some(key) = self.key_by_value[index] {
+            return key;
+        }
+        let name = builder.history_mut().value(name).clone();
+        let key = builder.key(name);
+        self.key_by_value[index] = Some(key);
+        key
+    }
+
+    /// The call for a function of a model without transactions.
+    fn single_key_call(
+        &self,
+        builder: &mut Builder,
+        function: Function,
+        argument: RawValue,
+    ) -> Result<Call, Expected> {
+        let call = match function {
+            Function::Read => Call::Read,
+            Function::Write => Call::Write(argument.into_value(builder)),
+            Function::Delete => Call::Delete,
+            Function::Cas => {
+                let Some((expected, new)) = argument.into_two_values(builder) else {
+                    return Err("two values [expected new] for cas".into());
+                };
+                Call::Cas { expected, new }
+            }
+            Function::Append => Call::Append(argument.into_value(builder)),
+            Function::Add => match self.model {
+                ModelKind::Counter => Call::Increment(amount(builder, &argument)?),
+                ModelKind::PriorityQueue => Call::Enqueue(argument.into_value(builder)),
+                _ => Call::Add(argument.into_value(builder)),
+            },
+            Function::Remove => Call::Remove(argument.into_value(builder)),
+            // Issuing an ID is stored as adding it to a set. The reply will supply the ID.
+            Function::Generate => Call::Add(Value::NIL),
+            Function::Increment => Call::Increment(amount(builder, &argument)?),
+            Function::Decrement => Call::Increment(amount(builder, &argument)?.saturating_neg()),
+            // Queues, stacks and priority queues share their calls; the model gives the order.
+            Function::Enqueue | Function::Push | Function::Insert => {
+                Call::Enqueue(argument.into_value(builder))
+            }
+            Function::Dequeue | Function::Drain | Function::Pop | Function::TakeMin => {
+                Call::Dequeue
+            }
+            Function::Acquire => Call::Acquire,
+            Function::Release => Call::Release,
+            Function::Transfer => match argument {
+                RawValue::Transfer(transfer) => Call::Transfer(transfer),
+                _ => return Err("{from, to, amount} for transfer".into()),
+            },
+            Function::Txn => {
+                return Err("transactions to be judged as txn-register or list-append".into());
+            }
+            Function::Etcd => return Err("a request for etcd's store".into()),
+            Function::Echo
+            | Function::Send
+            | Function::Assign
+            | Function::Subscribe
+            | Function::Ignore => {
+                return Err(format!("an operation of a {}", self.model.name()));
+            }
+        };
+        Ok(call)
+    }
+
+    /// The accesses of an operation in a model of transactions. A plain read, write or append of
+    /// `key` becomes a transaction of one access.
+    fn accesses_of(
+        &self,
+        builder: &mut Builder,
+        function: Function,
+        key: Key,
+        raw: RawValue,
+    ) -> Result<Box<[Access]>, Expected> {
+        if let RawValue::Accesses(mut accesses) = raw {
+            if self.model == ModelKind::TxnRegister {
+                accesses::lists_to_values(builder, &mut accesses);
+            }
+            return Ok(accesses);
+        }
+        if self.values_are_accesses || function == Function::Txn {
+            return accesses::from_raw(builder, raw);
+        }
+        let has_lists = self.model == ModelKind::ListAppend;
+        let kind = match (function, raw) {
+            (Function::Read, RawValue::Nothing) if has_lists => AccessKind::ReadList(None),
+            (Function::Read, RawValue::Nothing) => AccessKind::Read(None),
+            (Function::Read, raw) if has_lists => {
+                let elements = raw.into_members(builder).ok_or("the elements of a list")?;
+                AccessKind::ReadList(Some(elements))
+            }
+            (Function::Read, raw) => AccessKind::Read(Some(raw.into_value(builder))),
+            (Function::Append, raw) => AccessKind::Append(raw.into_value(builder)),
+            (_, raw) => AccessKind::Write(raw.into_value(builder)),
+        };
+        Ok(Box::new([Access { key, kind }]))
+    }
+
+    /// Converts the successful completion of `call` to a reply. If the completion has a value that
+    /// the invocation lacked, a corrected call is returned as well.
+    pub(super) fn reply(
+        &mut self,
+        builder: &mut Builder,
+        function: Function,
+        call: &Call,
+        raw: RawValue,
+    ) -> Result<(Option<Call>, Reply), Expected> {
+        match &mut self.workload {
+            Workload::Log(log) => return logs::reply(builder, log, raw),
+            Workload::Echo => return Ok((None, replies::to_echo(builder, raw))),
+            _ => {}
+        }
+        let returned = self.strip_key(builder, raw)?;
+        if let Call::Txn(called) = call {
+            let accesses = self.completed_accesses(builder, function, called, returned)?;
+            return Ok((None, Reply::Txn(accesses)));
+        }
+        replies::to_single_key_call(builder, self.model, function, call, returned)
+    }
+
+    /// The accesses of a completed transaction, with the results of its reads.
+    fn completed_accesses(
+        &self,
+        builder: &mut Builder,
+        function: Function,
+        called: &[Access],
+        returned: RawValue,
+    ) -> Result<Box<[Access]>, Expected> {
+        // For a plain read, nil is a result. For a transaction, it means that none was recorded.
+        let lacks_results =
+            returned == RawValue::Nothing || (returned.is_nil() && function == Function::Txn);
+        if lacks_results {
+            return Ok(called.into());
+        }
+        let key = called.first().map_or(Key(0), |access| access.key);
+        let mut accesses = self.accesses_of(builder, function, key, returned)?;
+        accesses::resolve_nil_reads(&mut accesses, self.model);
+        Ok(accesses)
+    }
+
+    /// The value in the completion of a register's write or compare-and-set, if it differs from the
+    /// value in the call. The store may have added a version to it: see [`super::stamped`].
+    pub(super) fn stamped_value(
+        &self,
+        builder: &mut Builder,
+        call: &Call,
+        raw: &RawValue,
+    ) -> Option<Value> {
+        let (Call::Write(called) | Call::Cas { new: called, .. }) = *call else { return None };
+        if self.model != ModelKind::Register || called == Value::NIL {
+            return None;
+        }
+        let mut raw = raw.clone();
+        if self.is_keyed {
+            (_, raw) = raw.split_pair().ok()?;
+        }
+        let returned = match (call, &raw) {
+            (Call::Cas { .. }, RawValue::Pair(..) | RawValue::List(_)) => {
+                let (_expected, new) = raw.into_two_values(builder)?;
+                new
+            }
+            _ => raw.into_value(builder),
+        };
+        if returned == called || returned == Value::NIL {
+            return None;
+        }
+        Some(returned)
+    }
+
+    /// The elements that a completed drain took from its queue.
+    pub(super) fn drained_elements(
+        &mut self,
+        builder: &mut Builder,
+        raw: RawValue,
+    ) -> Result<Box<[Value]>, Expected> {
+        let elements = self.strip_key(builder, raw)?.into_members(builder);
+        elements.ok_or_else(|| "a list of what was taken".into())
+    }
+
+    /// Builds the history, once the builder has all its operations. `declared_initial` is the
+    /// initial value that the input names.
+    pub(super) fn finish(
+        mut self,
+        mut builder: Builder,
+        plan: &ReadPlan<'_>,
+        declared_initial: Option<&Datum>,
+    ) -> Recording {
+        builder.close_open_calls();
+        let history = builder.history_mut();
+        history.model = self.model;
+        // Compare calls with replies now, because the conversion to registers hides a difference.
+        let mismatch = match self.workload {
+            Workload::Model => doubts::mismatched_replies(history),
+            _ => None,
+        };
+        let may_convert = !self.is_model_declared && self.model == ModelKind::TxnRegister;
+        if may_convert && accesses::convert_to_registers(history) {
+            self.workload = Workload::SingleAccess;
+        }
+        if self.model == ModelKind::KeyValue {
+            replace_nil_with_empty_text(history);
+        }
+        match &mut self.workload {
+            Workload::Log(log) => {
+                logs::take_assignments(history, log);
+                // Every operation on a log has `Key(0)`, which must have a name.
+                if history.keys.is_empty() {
+                    default_key(&mut builder);
+                }
+            }
+            Workload::Echo => {}
+            _ => initial::choose(&mut builder, plan.options.initial.as_ref(), declared_initial),
+        }
+
+        let mut recording = Recording::from(builder.finish());
+        let warnings = &mut recording.history.warnings;
+        if matches!(self.workload, Workload::Echo) {
+            // Echo requests are only stored as writes, so a repeated payload is harmless.
+            warnings.retain(|warning| warning.kind != WarningKind::ValueNotUnique);
+        }
+        if let Some(mismatch) = mismatch {
+            recording.mismatched_reply = Some(mismatch.line);
+            warnings.push(mismatch);
+        }
+        recording.workload = self.workload;
+        recording.initial_declared = plan.options.initial.is_some() || declared_initial.is_some();
+        recording
+    }
+}
+
+/// The key of the operations that name none.
+pub(super) fn default_key(builder: &mut Builder) -> Key {
+    builder.key(Datum::text("register"))
+}
+
+/// Whether the operations of a model are transactions that consist of accesses.
+fn has_accesses(model: ModelKind) -> bool {
+    matches!(model, ModelKind::TxnRegister | ModelKind::ListAppend)
+}
+
+/// The amount of an increment or a decrement, which is 1 unless the call has another.
+fn amount(builder: &mut Builder, argument: &RawValue) -> Result<i64, Expected> {
+    if argument.is_nil() { Ok(1) } else { argument.whole_number(builder) }
+}
+
+/// In the key-value model, a missing key is the empty text, which an append extends. Clients record
+/// it as either `""` or nil, and the two must not count as different states.
+fn replace_nil_with_empty_text(history: &mut History) {
+    let empty = Value(history.values.intern(Datum::text("")));
+    if history.initial == Value::NIL {
+        history.initial = empty;
+    }
+    for operation in &mut history.operations {
+        if operation.outcome == Outcome::Ok(Reply::Value(Value::NIL)) {
+            operation.outcome = Outcome::Ok(Reply::Value(empty));
+        }
+    }
+}

@@ -1,0 +1,220 @@
+//! Converts the buffered events of a history to operations.
+//!
+//! An [`Event`] is the invocation or the completion of an operation, with its value still as it was
+//! written. [`super::script`] buffers the events and chooses an [`Interpretation`] of their values.
+//! A [`Replay`] then converts each value, and passes the event to the [`Builder`], which pairs it
+//! with the other event of its operation.
+//!
+//! Some operations can be completed only from the whole history. The replay notes them, and at its
+//! end calls [`stamped`], [`late`] and [`drains`].
+
+use super::error::Expected;
+use super::function::Function;
+use super::interpretation::Interpretation;
+use super::options::ReadPlan;
+use super::raw::RawValue;
+use super::stamped::{self, Stamps};
+use super::{drains, late};
+use crate::builder::{Builder, Invocation};
+use crate::history::*;
+use crate::recording::Recording;
+
+/// The `:type` of an event. All but `Invoke` are completions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum EventType {
+    Invoke,
+    /// The operation took effect.
+    Ok,
+    /// The operation did not take effect, and never will.
+    Fail,
+    /// The outcome is unknown.
+    Info,
+}
+
+impl EventType {
+    /// The type with this name, in upper or lower case.
+    pub(super) fn by_name(name: &str) -> Option<EventType> {
+        let types = [
+            ("invoke", EventType::Invoke),
+            ("ok", EventType::Ok),
+            ("fail", EventType::Fail),
+            ("info", EventType::Info),
+        ];
+        let (_, event_type) = types.iter().find(|(known, _)| known.eq_ignore_ascii_case(name))?;
+        Some(*event_type)
+    }
+}
+
+/// Why the store refused a compare-and-set, if the history records that.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Refusal {
+    /// The key had another value than the expected one.
+    Mismatch,
+    /// The key had no value.
+    Absent,
+}
+
+/// An invocation or a completion.
+#[derive(Clone, Debug)]
+pub(super) struct Event {
+    /// `None` if the input names no process. The script fills one in before the replay.
+    pub(super) process: Option<Process>,
+    pub(super) event_type: EventType,
+    pub(super) function: Function,
+    /// The key, if it has a field of its own. Otherwise it may be a part of the value.
+    pub(super) key: Option<Key>,
+    pub(super) value: RawValue,
+    pub(super) time: Option<Time>,
+    /// The input's own number for the event.
+    pub(super) id: Option<u64>,
+    pub(super) line: u32,
+    /// Whether this invokes a read that is marked with `:final? true`.
+    pub(super) is_final_read: bool,
+    pub(super) refusal: Option<Refusal>,
+}
+
+/// Builds a history from events, which must come in the order of the input.
+pub(super) struct Replay {
+    builder: Builder,
+    interpretation: Interpretation,
+    /// Whether a completion has supplied a value that its invocation lacked.
+    has_late_values: bool,
+    stamps: Stamps,
+    /// The lines that invoke drains.
+    drain_lines: Vec<u32>,
+    /// The invocation times of the final reads.
+    final_reads: Vec<Time>,
+}
+
+impl Replay {
+    pub(super) fn new(builder: Builder, interpretation: Interpretation) -> Replay {
+        Replay {
+            builder,
+            interpretation,
+            has_late_values: false,
+            stamps: Stamps::new(),
+            drain_lines: Vec::new(),
+            final_reads: Vec::new(),
+        }
+    }
+
+    /// Adds an event of a history that has both invocations and completions.
+    pub(super) fn add_event(&mut self, event: Event) -> Result<(), Expected> {
+        let process = event.process.unwrap_or(Process(0));
+        let time = event.time.unwrap_or_else(|| self.builder.next_time());
+        match event.event_type {
+            EventType::Invoke => self.invoke(process, time, event)?,
+            EventType::Ok => self.complete_ok(process, time, event)?,
+            EventType::Fail => self.complete_failed(process, time, &event),
+            EventType::Info => {
+                self.builder.complete(process, None, Outcome::Unknown, time, event.line);
+            }
+        }
+        Ok(())
+    }
+
+    fn invoke(&mut self, process: Process, time: Time, event: Event) -> Result<(), Expected> {
+        let Event { function, key, value, id, line, is_final_read, .. } = event;
+        if function == Function::Drain {
+            self.drain_lines.push(line);
+        }
+        let (key, call) = self.interpretation.call(&mut self.builder, function, key, value)?;
+        self.builder.invoke(Invocation { process, key, call, time, id, line });
+        if is_final_read {
+            // The builder may have corrected `time`, to keep the events in their order.
+            self.final_reads.push(self.builder.last_time());
+        }
+        Ok(())
+    }
+
+    fn complete_ok(&mut self, process: Process, time: Time, event: Event) -> Result<(), Expected> {
+        let Event { function, value, line, .. } = event;
+        let builder = &mut self.builder;
+        let Some((_, call)) = builder.open_call(process) else {
+            // The builder warns of a completion without an invocation, and leaves it out.
+            builder.complete(process, None, Outcome::Unknown, time, line);
+            return Ok(());
+        };
+        if function == Function::Drain {
+            let elements = self.interpretation.drained_elements(builder, value)?;
+            builder.complete_each(process, &elements, time, line);
+            return Ok(());
+        }
+        let call = call.clone();
+        let stamped_value = self.interpretation.stamped_value(builder, &call, &value);
+        let (corrected_call, reply) = self.interpretation.reply(builder, function, &call, value)?;
+        self.has_late_values |= corrected_call.is_some();
+        builder.complete(process, corrected_call, Outcome::Ok(reply), time, line);
+        if let Some(stamped_value) = stamped_value {
+            self.stamps.insert(builder.last_time(), stamped_value);
+        }
+        Ok(())
+    }
+
+    /// A failed operation says nothing about the state. But a compare-and-set that the store has
+    /// refused did observe the state, and may have seen a stale one. So it counts as completed.
+    fn complete_failed(&mut self, process: Process, time: Time, event: &Event) {
+        let is_refused_cas = event.refusal.is_some()
+            && matches!(self.builder.open_call(process), Some((_, Call::Cas { .. })));
+        let is_read_of_nil = event.refusal == Some(Refusal::Absent)
+            && self.interpretation.model == ModelKind::Register;
+        let (corrected_call, outcome) = if !is_refused_cas {
+            (None, Outcome::Failed)
+        } else if is_read_of_nil {
+            (Some(Call::Read), Outcome::Ok(Reply::Value(Value::NIL)))
+        } else {
+            (None, Outcome::Ok(Reply::Flag(false)))
+        };
+        self.builder.complete(process, corrected_call, outcome, time, event.line);
+    }
+
+    /// Adds a whole operation, in a history without invocations. The event's value is both the
+    /// argument and the result, and its position in the input serves as its time.
+    pub(super) fn add_lone_completion(
+        &mut self,
+        event: Event,
+        position: usize,
+    ) -> Result<(), Expected> {
+        let Event { process, event_type, function, key, value, id, line, .. } = event;
+        let builder = &mut self.builder;
+        let (key, mut call) = self.interpretation.call(builder, function, key, value.clone())?;
+        let outcome = match event_type {
+            EventType::Ok => {
+                let (corrected_call, reply) =
+                    self.interpretation.reply(builder, function, &call, value)?;
+                call = corrected_call.unwrap_or(call);
+                Outcome::Ok(reply)
+            }
+            EventType::Fail => Outcome::Failed,
+            EventType::Info | EventType::Invoke => Outcome::Unknown,
+        };
+        let id = builder.id(Some(id.unwrap_or(position as u64)));
+        builder.push(Operation {
+            process: process.unwrap_or(Process(0)),
+            key,
+            call,
+            outcome,
+            invoked: position as Time,
+            completed: position as Time,
+            id,
+            line,
+        });
+        Ok(())
+    }
+
+    pub(super) fn finish(mut self, plan: &ReadPlan<'_>) -> Recording {
+        if !self.stamps.is_empty() {
+            // A write that is still open may be the source of a stamped value, too.
+            self.builder.close_open_calls();
+            stamped::reconcile(self.builder.history_mut(), &self.stamps);
+        }
+        let mut recording = self.interpretation.finish(self.builder, plan, None);
+        // In any other history, `write nil` really writes nil.
+        if self.has_late_values {
+            late::infer_values(&mut recording.history);
+        }
+        drains::expand_unanswered(&mut recording.history, &self.drain_lines);
+        recording.final_reads = self.final_reads;
+        recording
+    }
+}

@@ -1,0 +1,161 @@
+//! Converts the value of a successful completion to the [`Reply`] that its model expects.
+//!
+//! This is a step of [`super::interpretation`], which has already chosen the model and removed the
+//! key from the value, and which handles transactions itself.
+//!
+//! Some clients record a write's value only in its completion. The functions here then also return
+//! a *corrected call*, which has that value and replaces the call of the invocation.
+
+use super::error::Expected;
+use super::function::Function;
+use super::raw::{RawValue, key_name};
+use crate::builder::Builder;
+use crate::history::*;
+
+/// The corrected call, if there is one, and the reply, in a model without transactions.
+pub(super) fn to_single_key_call(
+    builder: &mut Builder,
+    model: ModelKind,
+    function: Function,
+    call: &Call,
+    returned: RawValue,
+) -> Result<(Option<Call>, Reply), Expected> {
+    if model == ModelKind::Versioned {
+        return Ok(to_versioned_call(builder, call, returned));
+    }
+    let has_value = !returned.is_nil();
+    Ok(match call {
+        Call::Read => (None, to_read(builder, model, returned)?),
+        Call::Dequeue => (None, Reply::Value(returned.into_value(builder))),
+        Call::Acquire => (None, to_acquire(builder, &returned)),
+        // A unique ID is stored as an add that found its element new. A duplicate ID then violates
+        // the model of a set.
+        Call::Add(_) if function == Function::Generate => {
+            (Some(Call::Add(returned.into_value(builder))), Reply::Flag(true))
+        }
+        Call::Write(Value::NIL) if has_value => {
+            (Some(Call::Write(returned.into_value(builder))), Reply::Done)
+        }
+        Call::Add(Value::NIL) if has_value => {
+            (Some(Call::Add(returned.into_value(builder))), Reply::Done)
+        }
+        Call::Enqueue(Value::NIL) if has_value => {
+            (Some(Call::Enqueue(returned.into_value(builder))), Reply::Done)
+        }
+        _ => (None, Reply::Done),
+    })
+}
+
+/// The reply of a register that counts its writes, and returns `[version value]`.
+fn to_versioned_call(
+    builder: &mut Builder,
+    call: &Call,
+    returned: RawValue,
+) -> (Option<Call>, Reply) {
+    let (mut version, value) = returned.split_version();
+    let version_number = match builder.history_mut().value(version) {
+        Datum::Int(number) => Some(*number),
+        _ => None,
+    };
+    if *call == Call::Read {
+        let value = value.into_value(builder);
+        // A key that was never written is at version 0.
+        if version_number.is_none() && value == Value::NIL {
+            version = builder.value(Datum::Int(0));
+        }
+        return (None, Reply::Values(Box::new([version, value])));
+    }
+    let corrected_call = match call {
+        Call::Write(Value::NIL) if !value.is_nil() => Some(Call::Write(value.into_value(builder))),
+        _ => None,
+    };
+    (corrected_call, version_number.map_or(Reply::Done, Reply::Number))
+}
+
+fn to_read(builder: &mut Builder, model: ModelKind, returned: RawValue) -> Result<Reply, Expected> {
+    Ok(match model {
+        ModelKind::Set => {
+            Reply::Values(returned.into_members(builder).ok_or("the members of a set")?)
+        }
+        // A store may return nil for a counter that was never changed.
+        ModelKind::Counter if returned.is_nil() => Reply::Number(initial_count(builder)),
+        ModelKind::Counter => Reply::Number(returned.whole_number(builder)?),
+        ModelKind::Bank if returned.is_nil() => Reply::Done,
+        ModelKind::Bank => Reply::Balances(balances(builder, returned)?),
+        // A read of a queue returns either one element or all of them.
+        ModelKind::Queue | ModelKind::Bag | ModelKind::Stack | ModelKind::PriorityQueue => {
+            match returned {
+                RawValue::One(element) => Reply::Value(element),
+                RawValue::Nothing => Reply::Value(Value::NIL),
+                list => Reply::Values(list.into_members(builder).ok_or("what is there")?),
+            }
+        }
+        _ => Reply::Value(returned.into_value(builder)),
+    })
+}
+
+fn initial_count(builder: &mut Builder) -> i64 {
+    let history = builder.history_mut();
+    match history.value(history.initial) {
+        Datum::Int(count) => *count,
+        _ => 0,
+    }
+}
+
+/// The balance of each account, from a map or from a list of balances.
+fn balances(builder: &mut Builder, returned: RawValue) -> Result<Box<[(Key, i64)]>, Expected> {
+    let accounts = match returned {
+        RawValue::Map(accounts) => accounts.into_vec(),
+        list => numbered_accounts(builder, list)?,
+    };
+    let mut balances = Vec::with_capacity(accounts.len());
+    for (account, balance) in accounts {
+        let account = account.into_value(builder);
+        let name = key_name(builder.history_mut().value(account).clone());
+        match balance {
+            RawValue::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
+                format!("a read returned nil as the balance of account {name}; it is counted as 0")
+            }),
+            RawValue::One(_) => balances.push((builder.key(name), balance.whole_number(builder)?)),
+            _ => return Err("a balance as a whole number".into()),
+        }
+    }
+    Ok(balances.into())
+}
+
+/// Pairs each balance of a list with its position. Older bank tests record only such a list, and
+/// number their accounts from 0.
+fn numbered_accounts(
+    builder: &mut Builder,
+    list: RawValue,
+) -> Result<Vec<(RawValue, RawValue)>, Expected> {
+    let balances = list.into_members(builder).ok_or("the balances of all accounts")?;
+    let mut accounts = Vec::with_capacity(balances.len());
+    for (number, balance) in (0..).zip(balances) {
+        let account = builder.value(Datum::Int(number));
+        accounts.push((RawValue::One(account), RawValue::One(balance)));
+    }
+    Ok(accounts)
+}
+
+/// A lock may return a fencing token, or whether it was granted. Any other value means success.
+fn to_acquire(builder: &mut Builder, returned: &RawValue) -> Reply {
+    let RawValue::One(value) = returned else { return Reply::Done };
+    match builder.history_mut().value(*value) {
+        Datum::Int(token) => Reply::Number(*token),
+        Datum::Bool(is_granted) => Reply::Flag(*is_granted),
+        _ => Reply::Done,
+    }
+}
+
+/// The payload that an echo service returned. Maelstrom records the whole message body, with the
+/// payload under `echo`.
+pub(super) fn to_echo(builder: &mut Builder, returned: RawValue) -> Reply {
+    let field = RawValue::One(builder.value(Datum::text("echo")));
+    if let RawValue::Map(body) = &returned
+        && let Some((_, payload)) = body.iter().find(|(name, _)| *name == field)
+    {
+        return Reply::Value(payload.clone().into_value(builder));
+    }
+    Reply::Value(returned.into_value(builder))
+}

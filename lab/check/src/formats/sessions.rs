@@ -1,0 +1,135 @@
+//! Builds a history from sessions of transactions without times, for the formats of dbcop and
+//! Plume.
+//!
+//! A *session* is one client's sequence of transactions, and becomes a process. Nothing is known
+//! about the order of different sessions. So a transaction's position in the input serves as its
+//! time, and [`Clock::PerProcess`] keeps the checkers from comparing times across sessions.
+
+use super::options::Options;
+use super::{accesses, initial};
+use crate::builder::Builder;
+use crate::history::*;
+use crate::recording::{Recording, Workload};
+
+/// Whether an access reads or writes its variable.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Verb {
+    Read,
+    Write,
+}
+
+/// A transaction as its parser found it.
+pub(super) struct Transaction {
+    pub(super) accesses: Vec<Access>,
+    pub(super) is_committed: bool,
+    pub(super) line: u32,
+}
+
+/// Collects the transactions of one history.
+pub(super) struct Sessions {
+    builder: Builder,
+    next_session: i64,
+    transaction_count: usize,
+    /// Whether every transaction so far has exactly one access.
+    all_are_single: bool,
+}
+
+impl Sessions {
+    pub(super) fn new(name: &str, format: &'static str) -> Sessions {
+        let mut builder = Builder::new(name, format, ModelKind::TxnRegister);
+        builder.history_mut().clock = Clock::PerProcess;
+        Sessions { builder, next_session: 0, transaction_count: 0, all_are_single: true }
+    }
+
+    pub(super) fn transaction_count(&self) -> usize {
+        self.transaction_count
+    }
+
+    /// The process of a new session, for a format that does not number its sessions.
+    pub(super) fn begin_session(&mut self) -> Process {
+        let process = self.process_of(self.next_session);
+        self.next_session += 1;
+        process
+    }
+
+    /// The process of the session with this number.
+    pub(super) fn process_of(&mut self, session: i64) -> Process {
+        self.builder.process(Datum::Int(session))
+    }
+
+    /// An access to a variable. A read of nil has found the variable unwritten.
+    pub(super) fn access(&mut self, verb: Verb, variable: Datum, value: Datum) -> Access {
+        let key = self.builder.key(variable);
+        let value = self.builder.value(value);
+        let kind = match verb {
+            Verb::Read => AccessKind::Read(Some(value)),
+            Verb::Write => AccessKind::Write(value),
+        };
+        Access { key, kind }
+    }
+
+    /// A read that returned no result, and so agrees with every state.
+    pub(super) fn failed_read(&mut self, variable: Datum) -> Access {
+        Access { key: self.builder.key(variable), kind: AccessKind::Read(None) }
+    }
+
+    /// Adds the next transaction of the session `process`.
+    pub(super) fn add(&mut self, process: Process, transaction: Transaction) {
+        let accesses: Box<[Access]> = transaction.accesses.into();
+        self.all_are_single &= accesses.len() == 1;
+        let outcome = if transaction.is_committed {
+            Outcome::Ok(Reply::Txn(accesses.clone()))
+        } else {
+            Outcome::Failed
+        };
+        let position = self.transaction_count;
+        self.transaction_count += 1;
+        self.builder.push(Operation {
+            process,
+            // A transaction's own key means nothing: its accesses have the keys.
+            key: Key(0),
+            call: Call::Txn(accesses),
+            outcome,
+            invoked: position as Time,
+            completed: position as Time,
+            id: position as u64,
+            line: transaction.line,
+        });
+    }
+
+    /// Builds the history. If every transaction has one access, and the user has chosen no other
+    /// model, it is a history of plain registers, which more checkers understand.
+    pub(super) fn finish(mut self, options: &Options) -> Recording {
+        let initial = self.builder.value(options.initial.clone().unwrap_or(Datum::Nil));
+        let history = self.builder.history_mut();
+        history.initial = initial;
+        let mut workload = Workload::Model;
+        let allows_registers = options.model.is_none_or(|model| model == ModelKind::Register);
+        if self.all_are_single && allows_registers {
+            for operation in &mut history.operations {
+                convert_to_register_operation(operation);
+            }
+            history.model = ModelKind::Register;
+            workload = Workload::SingleAccess;
+        }
+        initial::choose(&mut self.builder, options.initial.as_ref(), None);
+        let initial_declared = options.initial.is_some();
+        Recording { workload, initial_declared, ..self.builder.finish().into() }
+    }
+}
+
+/// Replaces a transaction of one access with a plain read or write.
+fn convert_to_register_operation(operation: &mut Operation) {
+    let Some(access) = accesses::single_access(&operation.call) else { return };
+    operation.key = access.key;
+    let (call, reply) = match access.kind {
+        AccessKind::Write(value) => (Call::Write(value), Reply::Done),
+        AccessKind::Read(Some(value)) => (Call::Read, Reply::Value(value)),
+        // A failed read has no result.
+        _ => (Call::Read, Reply::Done),
+    };
+    operation.call = call;
+    if operation.is_ok() {
+        operation.outcome = Outcome::Ok(reply);
+    }
+}
