@@ -5,10 +5,10 @@
 //! reply may have taken any number of elements. Stored as a single dequeue, it could explain the
 //! absence of only one, and the others would be reported as lost.
 //!
-//! So it becomes one dequeue of unknown outcome for each element that went in and never came out.
-//! After enqueues of 1, 2 and 3 and a dequeue of 1, for example, it becomes two dequeues. The
-//! checker is free to let each of them happen or not. This rule is our own. Its cost is linear in
-//! the length of the expanded history.
+//! So it becomes one dequeue of unknown outcome for each element that may have gone in and never
+//! came out. After enqueues of 1, 2 and 3 and a dequeue of 1, for example, it becomes two dequeues.
+//! The checker is free to let each of them happen or not. This rule is our own. Its cost is linear
+//! in the length of the expanded history.
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -38,13 +38,15 @@ pub(super) fn expand_unanswered(history: &mut History, drain_lines: &[u32]) {
     history.operations = expanded;
 }
 
-/// For the key of every operation, how many elements were enqueued and not dequeued.
+/// For the key of every operation, how many elements may have been enqueued, and not dequeued.
 fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState> {
     let mut remaining: HashMap<Key, usize, FixedState> = HashMap::default();
     for operation in &history.operations {
         let count = remaining.entry(operation.key).or_default();
         match (&operation.call, &operation.outcome) {
-            (Call::Enqueue(_), Outcome::Ok(_)) => *count += 1,
+            // An enqueue that timed out may have taken effect. If it were not counted, dequeuing
+            // its element would use up the count of another, which would be reported as lost.
+            (Call::Enqueue(_), Outcome::Ok(_) | Outcome::Unknown) => *count += 1,
             (Call::Dequeue, Outcome::Ok(Reply::Value(value))) if *value != Value::NIL => {
                 *count = count.saturating_sub(1);
             }
@@ -52,4 +54,25 @@ fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState
         }
     }
     remaining
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::formats::{Options, read_all};
+
+    /// A drain can take both remaining elements, although the dequeued one came from an enqueue
+    /// that timed out.
+    #[test]
+    fn an_enqueue_of_unknown_outcome_is_counted() {
+        let text = r#"
+            {"process":0,"f":"enqueue","value":1,"start":0,"type":"info"}
+            {"process":1,"f":"enqueue","value":2,"start":2,"end":3}
+            {"process":1,"f":"enqueue","value":3,"start":4,"end":5}
+            {"process":1,"f":"dequeue","value":1,"start":6,"end":7}
+            {"process":2,"f":"drain","start":8,"type":"info"}
+            {"process":1,"f":"dequeue","value":null,"start":10,"end":11}"#;
+        let histories = read_all(text.as_bytes(), "drain", &Options::default()).expect("a history");
+        let of_drain = histories[0].operations.iter().filter(|operation| operation.invoked == 8);
+        assert_eq!(of_drain.count(), 2);
+    }
 }
