@@ -1,4 +1,5 @@
-//! What the checks of all causal levels need of a history, computed once.
+//! The indexes and the causal order of a history. The checks of all causal levels, and of
+//! sequential consistency, need them, so they are computed once.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -10,21 +11,22 @@ use crate::causal::violation::BadPattern;
 use crate::reads_from::ReadsFrom;
 use crate::verdict::{Exhausted, Level};
 
-/// The guarantees that are violated, each with the pattern that does it.
-pub(super) type Guarantees = BTreeMap<Level, BadPattern>;
+/// The session guarantees that are violated, each with the first pattern that violates it.
+pub(super) type SessionViolations = BTreeMap<Level, BadPattern>;
 
-/// What all levels need, computed once.
+/// A history, prepared for the search for bad patterns.
 pub(crate) struct Analysis<'a> {
     pub(crate) reads_from: &'a ReadsFrom,
     pub(crate) readers: Readers,
     pub(crate) key_writes: KeyWrites,
-    /// The causal order.
+    /// The transitive closure of program order and reads-from. It is `Err` if they form a cycle.
     pub(crate) causal: CausalOrder,
-    /// The session guarantees, once they are asked for.
-    pub(super) guarantees: OnceCell<Guarantees>,
+    /// Filled when the first session guarantee is checked.
+    pub(super) session_violations: OnceCell<SessionViolations>,
 }
 
 impl<'a> Analysis<'a> {
+    /// Fails if the vector clocks would not fit into the budget's memory.
     pub(crate) fn of(
         reads_from: &'a ReadsFrom,
         budget: &Budget,
@@ -32,9 +34,11 @@ impl<'a> Analysis<'a> {
         let readers = Readers::of(reads_from);
         let key_writes = KeyWrites::of(reads_from);
         let causal = order::causal_clocks(reads_from, &readers, budget)?;
-        Ok(Analysis { reads_from, readers, key_writes, causal, guarantees: OnceCell::new() })
+        let session_violations = OnceCell::new();
+        Ok(Analysis { reads_from, readers, key_writes, causal, session_violations })
     }
 
+    /// Prepares a saturation of this history. It allocates clocks of its own, so reuse it.
     pub(crate) fn saturation(&self, budget: &Budget) -> Result<Saturation<'_>, Exhausted> {
         Saturation::new(self.reads_from, &self.readers, &self.key_writes, budget)
     }

@@ -1,45 +1,56 @@
-//! Vector clocks for the operations of a history.
+//! Vector clocks for the operations of a history (Mattern and Fidge, 1988).
 //!
-//! Each operation has a vector with, for every session, the length of the prefix in the operation's
-//! causal past (Mattern and Fidge, 1988). "Is a before b" is then one lookup.
-//! [`order`](super::order) and [`saturate`](super::saturate) decide the order in which clocks are
-//! joined.
+//! If an operation is in the past of another, so are all earlier operations of its session. A past
+//! is therefore described by a *clock*: for each session, the length of the prefix that is in that
+//! past. For example, `[2, 0, 5]` holds the first two operations of session 0 and the first five of
+//! session 2. "Is a before b?" then takes one lookup, and joining two pasts takes `O(k)` for k
+//! sessions. [`order`](super::order) and [`saturate`](super::saturate) decide which are joined.
+//!
+//! A clock for each of n operations would take `4 n k` bytes. But most operations learn nothing
+//! beyond their predecessor in the session, except for their own position. So clocks are stored in
+//! *rows*, which operations share until one of them must write (copy on write). The entry for an
+//! operation's own session follows from its position, and is never read from a row.
 
 use crate::budget::Budget;
 use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::{Exhausted, Limit};
 
-/// For each operation, the length of each session's prefix in its past (itself included).
-///
-/// Most operations learn nothing beyond their predecessor in the session. So operations share rows:
-/// only one with new information from another session has a row of its own. The entry of an
-/// operation's own session is known, and never looked up in a row.
+/// For each operation, the length of each session's prefix in its past, itself included.
 #[derive(Clone, Debug, Default)]
 pub struct Clocks {
+    /// The number of entries in a row, which is the number of sessions.
     width: usize,
-    /// The row of each operation; row 0 is all zeros.
+    /// For each operation, the number of its row.
     row: Vec<u32>,
-    /// Rows, in chunks so that adding one never moves the others.
+    /// The rows, in chunks so that adding a row never moves the others.
     chunks: Vec<Box<[u32]>>,
-    rows: usize,
-    /// For each row, the operation that may write into it: the one that it was created for, until
-    /// another shares it.
+    /// The number of rows in use. After `clear`, the chunks may have room for many more.
+    row_count: usize,
+    /// For each row, the operation that may write into it, or `SHARED`.
     owner: Vec<u32>,
+    /// Room for a copy of one row, because `chunks` cannot be read and written at once.
     scratch: Vec<u32>,
 }
 
-/// How many rows are allocated together.
+/// How many rows are allocated together. More rows mean fewer allocations, but waste more memory on
+/// the tiny histories that shrinking checks.
 const CHUNK_ROWS: usize = 1024;
 
-/// The owner of a row that several operations share.
-const NOBODY: u32 = u32::MAX;
+/// The row of all zeros, which every operation has at first.
+const ZERO_ROW: u32 = 0;
+
+/// The owner of a row that no operation may write into, because several may use it.
+const SHARED: u32 = u32::MAX;
 
 impl Clocks {
-    /// Empty pasts, if the budget's memory suffices for what they may grow to.
+    /// Clocks in which each operation knows only its own session.
+    ///
+    /// Fails if the budget's memory does not suffice for the causal order, which may need a row for
+    /// each read of another session's write.
     pub fn zero(reads_from: &ReadsFrom, budget: &Budget) -> Result<Clocks, Exhausted> {
         let width = reads_from.sessions();
-        let own_rows = reads_from.ops().filter(|&op| crosses(reads_from, op)).count();
-        let bytes = own_rows.saturating_mul(width).saturating_mul(4);
+        let rows = reads_from.ops().filter(|&op| reads_other_session(reads_from, op)).count();
+        let bytes = rows.saturating_mul(width).saturating_mul(size_of::<u32>());
         if bytes > budget.memory_max {
             let progress = format!(
                 "vector clocks of {} operations and {width} sessions need {} MiB",
@@ -50,17 +61,18 @@ impl Clocks {
         }
         let mut clocks = Clocks {
             width,
-            row: vec![0; reads_from.len()],
+            row: vec![ZERO_ROW; reads_from.len()],
             chunks: Vec::new(),
-            rows: 0,
+            row_count: 0,
             owner: Vec::new(),
             scratch: vec![0; width],
         };
-        clocks.add_row(0, NOBODY);
+        // A new chunk is zeroed, so the first row can be added as a copy of itself.
+        clocks.add_row(ZERO_ROW, SHARED);
         Ok(clocks)
     }
 
-    /// How long a prefix of a session is in the past of an operation.
+    /// How many operations of `session` are in the past of `op`, including `op` itself.
     pub fn seen(&self, reads_from: &ReadsFrom, op: Op, session: usize) -> u32 {
         if reads_from.session_of(op) == session {
             reads_from.position(op) + 1
@@ -69,7 +81,17 @@ impl Clocks {
         }
     }
 
-    /// The whole clock of an operation.
+    /// How many operations of `session` are in the past of `op`, excluding `op` itself. A
+    /// compare-and-set would otherwise find its own write before its read.
+    pub(super) fn seen_before(&self, reads_from: &ReadsFrom, op: Op, session: usize) -> u32 {
+        if reads_from.session_of(op) == session {
+            reads_from.position(op)
+        } else {
+            self.row_of(op)[session]
+        }
+    }
+
+    /// The whole clock of an operation: [`seen`](Self::seen) for each session.
     pub fn all(&self, reads_from: &ReadsFrom, op: Op) -> Vec<u32> {
         let mut clock = self.row_of(op).to_vec();
         clock[reads_from.session_of(op)] = reads_from.position(op) + 1;
@@ -86,119 +108,137 @@ impl Clocks {
         }
     }
 
-    /// Adds the past of `a` to that of `b`; whether that was news.
+    /// Adds `a` and its past to the past of `b`. Returns whether the clock of `b` grew.
     pub fn join(&mut self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
         let session = reads_from.session_of(a);
         if session == reads_from.session_of(b) {
+            // An edge against program order closes a cycle. Clocks cannot express that; the next
+            // topological sort finds it.
             return a < b && self.join_rows(reads_from, a, b);
         }
-        let place = reads_from.position(a) + 1;
-        let mut news = self.join_rows(reads_from, a, b);
-        if self.row_of(b)[session] < place {
-            self.own_row(b)[session] = place;
-            news = true;
+        let mut has_grown = self.join_rows(reads_from, a, b);
+        // The row of `a` lacks the entry for its own session.
+        let prefix = reads_from.position(a) + 1;
+        if self.row_of(b)[session] < prefix {
+            self.writable_row(b)[session] = prefix;
+            has_grown = true;
         }
-        news
+        has_grown
     }
 
-    /// Starts an operation from what the one before it in its session knows; whether that was news.
+    /// Adds the past of the previous operation in the session to the past of `op`. Returns whether
+    /// the clock of `op` grew.
     pub fn follow(&mut self, reads_from: &ReadsFrom, op: Op) -> bool {
         let Some(previous) = reads_from.previous(op) else { return false };
-        if self.row[previous as usize] == self.row[op as usize] {
+        let previous_row = self.row[previous as usize];
+        if previous_row == self.row[op as usize] {
             return false;
         }
-        let own = reads_from.session_of(op);
-        let (before, known) = (self.row_of(previous), self.row_of(op));
-        let (mut news, mut all) = (false, true);
-        for (session, (before, known)) in before.iter().zip(known).enumerate() {
-            news |= before > known && session != own;
-            all &= before >= known || session == own;
+        let own_session = reads_from.session_of(op);
+        let mut has_grown = false;
+        let mut previous_knows_all = true;
+        let entries = self.row_of(previous).iter().zip(self.row_of(op));
+        for (session, (inherited, known)) in entries.enumerate() {
+            has_grown |= inherited > known && session != own_session;
+            previous_knows_all &= inherited >= known || session == own_session;
         }
-        if all {
-            // Nothing of its own: from now on they share, and neither may write for both.
-            let row = self.row[previous as usize];
-            self.row[op as usize] = row;
-            self.owner[row as usize] = NOBODY;
-            return news;
+        if !previous_knows_all {
+            return self.join_rows(reads_from, previous, op);
         }
-        self.join_rows(reads_from, previous, op)
+        // The two share a row. A write by either would now change the past of the other.
+        self.row[op as usize] = previous_row;
+        self.owner[previous_row as usize] = SHARED;
+        has_grown
     }
 
-    /// How much memory the rows take.
+    /// The memory that is allocated for rows, in bytes.
     pub fn bytes(&self) -> usize {
-        self.chunks.len() * CHUNK_ROWS * self.width * 4
+        self.chunks.len() * CHUNK_ROWS * self.width * size_of::<u32>()
     }
 
-    /// Forgets everything.
+    /// Resets all clocks to those of [`zero`](Self::zero), and keeps the memory.
     pub fn clear(&mut self) {
-        self.row.fill(0);
-        self.rows = 1;
+        self.row.fill(ZERO_ROW);
+        self.row_count = 1;
         self.owner.truncate(1);
     }
 
+    /// The chunk that holds a row, and the row's offset in that chunk.
+    fn locate(&self, row: u32) -> (usize, usize) {
+        let row = row as usize;
+        (row / CHUNK_ROWS, row % CHUNK_ROWS * self.width)
+    }
+
     fn row_of(&self, op: Op) -> &[u32] {
-        let row = self.row[op as usize] as usize;
-        &self.chunks[row / CHUNK_ROWS][row % CHUNK_ROWS * self.width..][..self.width]
+        let (chunk, offset) = self.locate(self.row[op as usize]);
+        &self.chunks[chunk][offset..][..self.width]
     }
 
-    fn row_mut(&mut self, op: Op) -> &mut [u32] {
-        let row = self.row[op as usize] as usize;
-        &mut self.chunks[row / CHUNK_ROWS][row % CHUNK_ROWS * self.width..][..self.width]
+    /// The row of an operation, which is copied first if others may share it.
+    fn writable_row(&mut self, op: Op) -> &mut [u32] {
+        self.unshare(op);
+        let (chunk, offset) = self.locate(self.row[op as usize]);
+        &mut self.chunks[chunk][offset..][..self.width]
     }
 
-    /// The operation's row for writing: copied first if others share it.
-    fn own_row(&mut self, op: Op) -> &mut [u32] {
+    /// Makes an operation the owner of its row. This may overwrite `scratch`.
+    fn unshare(&mut self, op: Op) {
         let row = self.row[op as usize];
         if self.owner[row as usize] != op {
-            self.row[op as usize] = self.add_row(row as usize, op);
+            self.row[op as usize] = self.add_row(row, op);
         }
-        self.row_mut(op)
     }
 
-    fn add_row(&mut self, copied: usize, owner: u32) -> u32 {
-        let number = self.rows;
-        self.rows += 1;
-        self.owner.truncate(number);
+    /// Appends a copy of the row `original`, and returns the number of the copy.
+    fn add_row(&mut self, original: u32, owner: u32) -> u32 {
+        let number = self.row_count as u32;
+        self.owner.truncate(self.row_count);
         self.owner.push(owner);
-        if number / CHUNK_ROWS == self.chunks.len() {
+        self.row_count += 1;
+        let (chunk, offset) = self.locate(number);
+        if chunk == self.chunks.len() {
             self.chunks.push(vec![0; CHUNK_ROWS * self.width].into_boxed_slice());
         }
-        let place = |row: usize| (row / CHUNK_ROWS, row % CHUNK_ROWS * self.width);
-        let ((chunk, at), (to_chunk, to)) = (place(copied), place(number));
-        self.scratch.copy_from_slice(&self.chunks[chunk][at..at + self.width]);
-        self.chunks[to_chunk][to..to + self.width].copy_from_slice(&self.scratch);
-        number as u32
+        self.copy_to_scratch(original);
+        self.chunks[chunk][offset..][..self.width].copy_from_slice(&self.scratch);
+        number
     }
 
+    fn copy_to_scratch(&mut self, row: u32) {
+        let (chunk, offset) = self.locate(row);
+        self.scratch.copy_from_slice(&self.chunks[chunk][offset..][..self.width]);
+    }
+
+    /// Raises each entry in the row of `b` to that in the row of `a`. Returns whether any grew.
     fn join_rows(&mut self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
-        let (from, into) = (self.row[a as usize], self.row[b as usize]);
-        if from == into || from == 0 {
+        let row_of_a = self.row[a as usize];
+        if row_of_a == self.row[b as usize] || row_of_a == ZERO_ROW {
             return false;
         }
-        let own = reads_from.session_of(b);
-        let mut scratch = std::mem::take(&mut self.scratch);
-        scratch.copy_from_slice(self.row_of(a));
-        // The own session's entry is known without a row, and would only look like news.
-        scratch[own] = 0;
-        let news = scratch.iter().zip(self.row_of(b)).any(|(from, into)| from > into);
-        self.scratch = scratch;
-        if news {
-            // Getting an own row uses the scratch space, so what is joined is copied there again.
-            self.own_row(b);
-            let mut scratch = std::mem::take(&mut self.scratch);
-            scratch.copy_from_slice(self.row_of(a));
-            scratch[own] = 0;
-            for (into, from) in self.row_mut(b).iter_mut().zip(&scratch) {
-                *into = (*into).max(*from);
-            }
-            self.scratch = scratch;
+        // Compare before writing, so that `b` keeps sharing its row if it learns nothing. The entry
+        // for its own session is not kept in its row, and would only look like growth.
+        let own_session = reads_from.session_of(b);
+        self.copy_to_scratch(row_of_a);
+        self.scratch[own_session] = 0;
+        let grows = self.scratch.iter().zip(self.row_of(b)).any(|(new, known)| new > known);
+        if !grows {
+            return false;
         }
-        news
+
+        self.unshare(b);
+        // Unsharing may have overwritten the copy.
+        self.copy_to_scratch(row_of_a);
+        self.scratch[own_session] = 0;
+        let (chunk, offset) = self.locate(self.row[b as usize]);
+        let row_of_b = &mut self.chunks[chunk][offset..][..self.width];
+        for (known, new) in row_of_b.iter_mut().zip(&self.scratch) {
+            *known = (*known).max(*new);
+        }
+        true
     }
 }
 
-/// Whether an operation reads what another session wrote.
-fn crosses(reads_from: &ReadsFrom, op: Op) -> bool {
+fn reads_other_session(reads_from: &ReadsFrom, op: Op) -> bool {
     reads_from
         .source_write(op)
         .is_some_and(|write| reads_from.session_of(write) != reads_from.session_of(op))

@@ -1,31 +1,36 @@
-//! Pipelined memory (PRAM) and causal memory (CM): each process may see its own order of
-//! operations.
+//! Checks causal memory (CM) and pipelined memory (PRAM). In both, each process may see the writes
+//! in an order of its own, but that one order must explain all its reads.
+//!
+//! For example, p writes x=1, while q writes x=2, reads x=1, and reads x=2. The first read puts 2
+//! before 1, and the second puts 1 before 2. That violates both levels, but not weak causality.
 //!
 //! "A history is causal memory if for each operation `o` there is an order of the writes in its
 //! causal past, and of the operations before it in its session, that explains what those returned"
-//! (POPL'17, definition 3.3). The bad patterns, in addition to those of weak causality, are
-//! *CyclicHB* and *WriteHBInitRead* on the happened-before order, which
-//! [`saturate`](super::saturate) computes. That order only grows along a session, so only the last
-//! operation of each session has to be checked.
+//! (POPL'17, definition 3.3; [`causal`](super) has the reference). Beyond those of weak causality,
+//! it has two bad patterns in the *happened-before* order, which [`saturate`](super::saturate)
+//! computes: a cycle (*CyclicHB*), and a write before a read of the initial value
+//! (*WriteHBInitRead*). That order only grows along a session, so only the last operation of each
+//! session has to be checked.
 //!
 //! In pipelined memory (Lipton and Sandberg, 1988) other processes' reads have no effect: "each
 //! process sees every other process's writes in that one's order". The same saturation decides it,
 //! with only the process's own reads as reads-from edges.
 //!
-//! Cost: one saturation for each session, `O(n k² log n)` in all for n operations of k sessions.
+//! The cost is one saturation for each session, `O(n k² log n)` in all for n operations of k
+//! sessions. A cheaper test first skips each session for which saturation would derive nothing.
 
 use crate::budget::Budget;
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;
-use crate::causal::order::*;
+use crate::causal::order::View;
 use crate::causal::saturate::{Ending, Rules, Saturation};
 use crate::causal::unfold::unfold;
 use crate::causal::violation::BadPattern;
-use crate::reads_from::{Op, ReadsFrom};
+use crate::reads_from::Op;
 use crate::verdict::Exhausted;
 
-/// Looks for the patterns of causal memory beyond those of weak causality, which must be absent.
-pub(crate) fn causal_memory(
+/// Searches for the patterns of causal memory. Those of weak causality must be absent.
+pub(super) fn causal_memory(
     analysis: &Analysis,
     budget: &Budget,
 ) -> Result<Option<BadPattern>, Exhausted> {
@@ -35,16 +40,17 @@ pub(crate) fn causal_memory(
         "CyclicHB: no order of its own explains what this process read",
         "WriteHBInitRead: this process must have seen a write before it read the initial value",
     ];
-    let mut saturation: Option<Saturation> = None;
+    let mut reusable = None;
     for session in 0..reads_from.sessions() {
-        if !needs_order(analysis, clocks, session) {
-            continue; // An empty session among them: it has no last operation.
+        // If no read orders two concurrent writes, happened-before is just the causal order, in
+        // which weak causality found no pattern. This also skips an empty session, which has no
+        // last operation.
+        let mut operations = reads_from.session(session);
+        if !operations.any(|op| orders_concurrent_writes(analysis, clocks, op)) {
+            continue;
         }
+        let saturation = get_or_create(&mut reusable, analysis, budget)?;
         let last = reads_from.session(session).end - 1;
-        let saturation = match &mut saturation {
-            Some(saturation) => saturation,
-            none => none.insert(analysis.saturation(budget)?),
-        };
         let prefix = clocks.all(reads_from, last);
         let view = View::Past { session, prefix: &prefix };
         let ending = saturation.run(view, Rules::EarlierWrites, budget)?;
@@ -55,30 +61,30 @@ pub(crate) fn causal_memory(
     Ok(None)
 }
 
-/// Whether some read of the session has an earlier write of its key in its past that is concurrent
-/// to what it saw. If none has, the causal order explains the session as it stands, given that weak
-/// causality holds.
-fn needs_order(analysis: &Analysis, clocks: &Clocks, session: usize) -> bool {
+/// Whether `read` has a write of its key in its causal past that is not causally before the write
+/// that it saw. Saturation would derive an edge between these two writes.
+fn orders_concurrent_writes(analysis: &Analysis, clocks: &Clocks, read: Op) -> bool {
     let reads_from = analysis.reads_from;
-    reads_from.session(session).any(|read| {
-        reads_from.source_write(read).is_some_and(|source| {
-            analysis.key_writes.groups(reads_from.key(read)).iter().any(|group| {
-                let writer = group.session as usize;
-                let mut prefix = clocks.seen(reads_from, read, writer);
-                if writer == session {
-                    prefix = prefix.min(reads_from.position(read));
-                }
-                prefix > clocks.seen(reads_from, source, writer)
-                    && analysis.key_writes.last_within(reads_from, group, prefix).is_some_and(
-                        |write| write != source && !clocks.at_or_before(reads_from, write, source),
-                    )
-            })
-        })
-    })
+    let Some(source) = reads_from.source_write(read) else { return false };
+    for group in analysis.key_writes.groups(reads_from.key(read)) {
+        let writer = group.session as usize;
+        let prefix = clocks.seen_before(reads_from, read, writer);
+        // Save the binary search if the source had seen as much of that session as the read has.
+        if prefix <= clocks.seen(reads_from, source, writer) {
+            continue;
+        }
+        if let Some(write) = analysis.key_writes.last_within(reads_from, group, prefix)
+            && write != source
+            && !clocks.at_or_before(reads_from, write, source)
+        {
+            return true;
+        }
+    }
+    false
 }
 
-/// Looks for the patterns of pipelined memory.
-pub(crate) fn pipelined(
+/// Searches for the patterns of pipelined memory.
+pub(super) fn pipelined(
     analysis: &Analysis,
     budget: &Budget,
 ) -> Result<Option<BadPattern>, Exhausted> {
@@ -87,16 +93,13 @@ pub(crate) fn pipelined(
         "CyclicHB: this process saw the writes of another out of their order",
         "WriteHBInitRead: this process saw a later write of another, and then not an earlier one",
     ];
-    let mut saturation: Option<Saturation> = None;
+    let mut reusable = None;
     let mut seen = vec![0u32; reads_from.sessions()];
     for session in 0..reads_from.sessions() {
-        if looks_pipelined(analysis, session, &mut seen) {
+        if is_plainly_pipelined(analysis, session, &mut seen) {
             continue;
         }
-        let saturation = match &mut saturation {
-            Some(saturation) => saturation,
-            none => none.insert(analysis.saturation(budget)?),
-        };
+        let saturation = get_or_create(&mut reusable, analysis, budget)?;
         let view = View::Pipelined { session };
         let ending = saturation.run(view, Rules::EarlierWrites, budget)?;
         if ending != Ending::Consistent {
@@ -106,37 +109,51 @@ pub(crate) fn pipelined(
     Ok(None)
 }
 
-/// Whether program order and the session's own reads explain it as they stand: no read has an
-/// earlier write of its key in its past but the one that it saw and those before it.
-fn looks_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -> bool {
+/// Whether program order and the session's own reads explain the session without any derived edge.
+/// If not, it may still be pipelined.
+///
+/// `seen` is scratch space: for each session, how many of its operations this session has seen.
+fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -> bool {
     let reads_from = analysis.reads_from;
     seen.fill(0);
-    reads_from.session(session).all(|op| {
-        let source = reads_from.source_write(op);
-        if let Some(source) = source {
+    for op in reads_from.session(session) {
+        if let Some(source) = reads_from.source_write(op) {
             let writer = reads_from.session_of(source);
-            if writer == session && source >= op {
+            let reads_own_future = writer == session && source >= op;
+            if reads_own_future {
                 return false;
             }
             seen[writer] = seen[writer].max(reads_from.position(source) + 1);
         }
         seen[session] = reads_from.position(op);
-        let explained = !reads_from.reads(op) || explained(reads_from, analysis, op, source, seen);
-        seen[session] += 1;
-        explained
+        if reads_from.reads(op) && has_rival_write(analysis, op, seen) {
+            return false;
+        }
+    }
+    true
+}
+
+/// Whether, in any session's `seen` prefix, the newest write of the key is not the one that `read`
+/// returned.
+fn has_rival_write(analysis: &Analysis, read: Op, seen: &[u32]) -> bool {
+    let reads_from = analysis.reads_from;
+    let source = reads_from.source_write(read);
+    analysis.key_writes.groups(reads_from.key(read)).iter().any(|group| {
+        let prefix = seen[group.session as usize];
+        let newest = analysis.key_writes.last_within(reads_from, group, prefix);
+        newest.is_some() && newest != source
     })
 }
 
-fn explained(
-    reads_from: &ReadsFrom,
-    analysis: &Analysis,
-    read: Op,
-    source: Option<Op>,
-    seen: &[u32],
-) -> bool {
-    analysis.key_writes.groups(reads_from.key(read)).iter().all(|group| {
-        let newest =
-            analysis.key_writes.last_within(reads_from, group, seen[group.session as usize]);
-        newest.is_none_or(|newest| source.is_some_and(|source| newest == source))
-    })
+/// The saturation that all sessions reuse. It is created on first use, because it has clocks of its
+/// own, which a history that passes the cheaper tests never needs.
+fn get_or_create<'slot, 'a>(
+    slot: &'slot mut Option<Saturation<'a>>,
+    analysis: &'a Analysis,
+    budget: &Budget,
+) -> Result<&'slot mut Saturation<'a>, Exhausted> {
+    match slot {
+        Some(saturation) => Ok(saturation),
+        None => Ok(slot.insert(analysis.saturation(budget)?)),
+    }
 }

@@ -1,26 +1,30 @@
-//! Causal consistency in its three meanings, pipelined memory and the session guarantees, by bad
-//! patterns.
+//! Checks causal consistency in its three meanings, pipelined memory and the session guarantees.
 //!
-//! "On verifying causal consistency" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17) shows that
-//! checking one history is NP-complete in general and polynomial when every value is written once,
-//! because then a history violates a level exactly when it contains one of a few patterns. The
-//! complexities here are those of "AWDIT: an optimal weak database isolation tester" (Møldrup and
-//! Pavlogiannis, 2025): vector clocks instead of relations.
+//! A *session* is the sequence of one process's operations, and their order is *program order*.
+//! *Reads-from* leads from a write to each read that returned its value. The *causal order* is the
+//! transitive closure of the two. The levels here depend only on these orders, not on real time.
 //!
-//! - [`clocks`] vector clocks; [`order`] the causal order, extra edges, cycles
-//! - `patterns` weak causal consistency (CC) and causal convergence (CCv)
-//! - [`saturate`] happened-before orders; `memory` causal memory (CM) and pipelined memory (PRAM)
-//!   by them
-//! - `session` the four session guarantees
-//! - `unfold` from derived edges back to operations
+//! Checking one history is NP-complete in general. It is polynomial if every value is written once,
+//! because a history then violates a level exactly when it contains one of a few *bad patterns*
+//! ("On verifying causal consistency": Bouajjani, Enea, Guerraoui, Hamza, POPL'17). For example, p
+//! writes x=1 and then x=2, and q reads x=2 and then x=1: a newer write causally precedes the read
+//! of an older one. Orders are stored as vector clocks instead of relations, as in "AWDIT: an
+//! optimal weak database isolation tester" (Møldrup and Pavlogiannis, 2025).
 //!
-//! These levels do not depend on real time, only on sessions and values.
+//! Each of these modules has its patterns and their cost:
+//! - `patterns`: weak causal consistency (CC) and causal convergence (CCv)
+//! - `memory`: causal memory (CM) and pipelined memory (PRAM), by means of [`saturate`]
+//! - `session`: the four session guarantees
+//!
+//! They build on [`clocks`] and [`order`]. `unfold` finds the operations behind a derived edge.
 
 pub mod clocks;
 pub mod order;
 pub mod saturate;
 
 mod analysis;
+mod extra;
+mod indexes;
 mod memory;
 mod patterns;
 mod session;
@@ -30,11 +34,10 @@ pub(crate) mod violation;
 use crate::budget::Budget;
 use crate::explain::shrink;
 use crate::history::History;
-use crate::reads_from::ReadsFrom;
+use crate::reads_from::{ReadsFrom, Undecidable};
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict};
 
 pub(crate) use analysis::Analysis;
-use analysis::Guarantees;
 pub(crate) use patterns::{convergence, weak_causal};
 pub(crate) use unfold::unfold;
 use violation::BadPattern;
@@ -48,43 +51,44 @@ pub const LEVELS: [Level; 8] = {
 };
 
 impl Analysis<'_> {
-    fn guarantees(&self) -> &Guarantees {
-        self.guarantees.get_or_init(|| session::guarantees(self))
-    }
-
-    /// The pattern that violates a level, if there is one.
+    /// Finds a pattern that violates `level`. Returns `None` if the level holds, or is not one of
+    /// [`LEVELS`]. A read of a value that was never written violates every level.
     pub(crate) fn find(
         &self,
         level: Level,
         budget: &Budget,
     ) -> Result<Option<BadPattern>, Exhausted> {
         if let Some(read) = self.reads_from.thin_air() {
-            return Ok(Some(BadPattern::single(
-                "ThinAirRead: a read returned a value that nobody wrote",
-                read,
-            )));
+            let name = "ThinAirRead: a read returned a value that nobody wrote";
+            return Ok(Some(BadPattern::single(name, read)));
         }
-        Ok(match level {
-            Level::Causal => weak_causal(self),
-            Level::CausalConvergence => weak_causal(self).or_else(|| convergence(self)),
+        // CCv and CM add patterns to those of CC, and their checks assume that CC holds.
+        match level {
+            Level::Causal => Ok(weak_causal(self)),
+            Level::CausalConvergence => Ok(weak_causal(self).or_else(|| convergence(self))),
             Level::CausalMemory => match weak_causal(self) {
-                Some(found) => Some(found),
-                None => memory::causal_memory(self, budget)?,
+                Some(pattern) => Ok(Some(pattern)),
+                None => memory::causal_memory(self, budget),
             },
-            Level::Pram => memory::pipelined(self, budget)?,
-            // A session guarantee; others are no causal levels.
-            _ => self.guarantees().get(&level).cloned(),
-        })
+            Level::Pram => memory::pipelined(self, budget),
+            _ => {
+                // One pass judges all four session guarantees, so its result is kept.
+                let violations = self.session_violations.get_or_init(|| session::violations(self));
+                Ok(violations.get(&level).cloned())
+            }
+        }
     }
 }
 
-/// Whether a history violates one of [`LEVELS`]. For tests and for shrinking: no evidence is
-/// prepared.
+/// Whether a history violates one of [`LEVELS`]. It prepares no evidence, so it suits tests and the
+/// many trials of shrinking.
 ///
 /// ```
-/// use synod_check::{budget::Budget, causal, generate::Script, reads_from::ReadsFrom, verdict::Level};
+/// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
+/// use synod_check::reads_from::ReadsFrom;
 ///
-/// // Two processes that see two concurrent writes in different orders: causal memory, but not convergent.
+/// // Two processes see two concurrent writes in different orders. That is causal memory, but it is
+/// // not convergent.
 /// let history = Script::new()
 ///     .write("p", "x", 1).read("p", "x", 2)
 ///     .write("q", "x", 2).read("q", "x", 1)
@@ -95,11 +99,12 @@ impl Analysis<'_> {
 /// assert_eq!(causal::violates(&reads_from, Level::CausalConvergence, &budget), Ok(true));
 /// ```
 pub fn violates(reads_from: &ReadsFrom, level: Level, budget: &Budget) -> Result<bool, Exhausted> {
-    Ok(Analysis::of(reads_from, budget)?.find(level, budget)?.is_some())
+    let analysis = Analysis::of(reads_from, budget)?;
+    Ok(analysis.find(level, budget)?.is_some())
 }
 
-/// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order; each with the
-/// algorithm's name.
+/// Checks CCv, CM, CC, PRAM and the four session guarantees, in this order. Each verdict comes with
+/// the name of its algorithm.
 ///
 /// ```
 /// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
@@ -115,42 +120,38 @@ pub fn check(history: &History, budget: &Budget) -> Vec<(Level, Verdict, String)
         Ok(reads_from) => reads_from,
         Err(reason) => {
             let limit = match reason {
-                crate::reads_from::Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
+                Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
                 _ => Limit::Unsupported,
             };
-            let unknown = || Verdict::Unknown(Exhausted { limit, progress: reason.words(history) });
-            return LEVELS
-                .iter()
-                .map(|&level| (level, unknown(), algorithm(level).to_string()))
-                .collect();
+            return all_unknown(&Exhausted { limit, progress: reason.words(history) });
         }
     };
     let analysis = match Analysis::of(&reads_from, budget) {
         Ok(analysis) => analysis,
-        Err(exhausted) => {
-            let unknown = || Verdict::Unknown(exhausted.clone());
-            return LEVELS
-                .iter()
-                .map(|&level| (level, unknown(), algorithm(level).to_string()))
-                .collect();
-        }
+        Err(exhausted) => return all_unknown(&exhausted),
     };
-    let mut out: Vec<(Level, Verdict, String)> = Vec::new();
+    let mut verdicts = Vec::new();
     for level in LEVELS {
-        budget.watcher.progress(level.name(), out.len() as u64, LEVELS.len() as u64);
+        budget.watcher.progress(level.name(), verdicts.len() as u64, LEVELS.len() as u64);
         let verdict = match analysis.find(level, budget) {
             Err(exhausted) => Verdict::Unknown(exhausted),
-            Ok(Some(found)) => {
-                Verdict::Violated(evidence(&reads_from, history, level, found, budget))
+            Ok(Some(pattern)) => {
+                Verdict::Violated(evidence(&reads_from, history, level, pattern, budget))
             }
             Ok(None) => holds(&reads_from),
         };
-        out.push((level, verdict, algorithm(level).to_string()));
+        verdicts.push((level, verdict, algorithm(level).to_string()));
     }
-    out
+    verdicts
 }
 
-/// "Holds", unless operations that could not be expressed were left out.
+fn all_unknown(reason: &Exhausted) -> Vec<(Level, Verdict, String)> {
+    let unknown = |level| (level, Verdict::Unknown(reason.clone()), algorithm(level).to_string());
+    LEVELS.into_iter().map(unknown).collect()
+}
+
+/// The verdict for a level of which no violation was found. It is unknown if `reads_from` had to
+/// leave out failed comparisons, because one of them may violate the level.
 pub(crate) fn holds(reads_from: &ReadsFrom) -> Verdict {
     match reads_from.left_out() {
         0 => Verdict::holds(),
@@ -174,18 +175,18 @@ fn algorithm(level: Level) -> &'static str {
     }
 }
 
-/// The evidence for a pattern, cut down to the fewest operations that still show a violation.
+/// The evidence for a pattern, cut down to the fewest operations that still violate `level`.
 fn evidence(
     reads_from: &ReadsFrom,
     history: &History,
     level: Level,
-    found: BadPattern,
+    pattern: BadPattern,
     budget: &Budget,
 ) -> Evidence {
+    // A part that exhausts the budget proves nothing, so it counts as having no pattern.
     let mut find = |part: &ReadsFrom| {
-        Analysis::of(part, budget)
-            .ok()
-            .and_then(|analysis| analysis.find(level, budget).ok().flatten())
+        let analysis = Analysis::of(part, budget).ok()?;
+        analysis.find(level, budget).ok()?
     };
-    shrink::evidence(reads_from, history, found, &mut find)
+    shrink::evidence(reads_from, history, pattern, &mut find)
 }

@@ -1,130 +1,47 @@
-//! Orders over a [`ReadsFrom`]: the causal order, extra edges on top of it, topological orders and
-//! cycles.
+//! The operations of a [`ReadsFrom`] as a graph: its topological order, its clocks and its cycles.
+//!
+//! The graph has three kinds of edges. *Program order* (`po`) leads to the next operation of a
+//! session. *Reads-from* (`rf`) leads from a write to its reads. [`Extra`] edges are derived by the
+//! rules of a level. A [`View`] selects the part of the graph that a level considers.
 //!
 //! "The causal order is the transitive closure of program order and reads-from, `co = (po ∪ rf)+`"
-//! (POPL'17, section 5). It is never stored as a relation, but as vector [`clocks`](super::clocks).
-//! The same serve the happened-before orders of causal memory and the saturated order of sequential
-//! consistency, which are the causal order plus [`Extra`] edges.
+//! (POPL'17, section 5; [`causal`](super) has the reference). If p writes x, and q reads that value
+//! and then writes y, then p's write is causally before q's. With extra edges, the closure is a
+//! happened-before order of causal memory, or the saturated order of sequential consistency.
+//!
+//! A closure is never stored as a relation, but as vector [`clocks`](super::clocks), which are
+//! filled in topological order. Sorting takes linear time, and the clocks take `O(k)` for each edge
+//! in a history of k sessions.
+
+pub use crate::causal::extra::{Derived, Extra};
+pub use crate::causal::indexes::{Group, KeyWrites, Readers};
 
 use crate::budget::Budget;
 use crate::causal::clocks::Clocks;
 use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::Exhausted;
 
-/// An edge that some rule derived: `before` must come before `after`, because of the read
-/// `because`.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub struct Derived {
-    /// The earlier operation.
-    pub before: Op,
-    /// The later operation.
-    pub after: Op,
-    /// The read that forces it.
-    pub because: Op,
-}
-
-const END: u32 = u32::MAX;
-
-/// Edges on top of program order and reads-from, as linked lists by both ends.
-#[derive(Clone, Debug, Default)]
-pub struct Extra {
-    edges: Vec<Derived>,
-    out_head: Vec<u32>,
-    out_next: Vec<u32>,
-    in_head: Vec<u32>,
-    in_next: Vec<u32>,
-}
-
-impl Extra {
-    /// No edges, for so many operations.
-    pub fn new(operations: usize) -> Extra {
-        Extra {
-            out_head: vec![END; operations],
-            in_head: vec![END; operations],
-            ..Extra::default()
-        }
-    }
-
-    /// Adds an edge.
-    pub fn push(&mut self, edge: Derived) {
-        let number = self.edges.len() as u32;
-        self.edges.push(edge);
-        self.out_next.push(std::mem::replace(&mut self.out_head[edge.before as usize], number));
-        self.in_next.push(std::mem::replace(&mut self.in_head[edge.after as usize], number));
-    }
-
-    /// All edges, oldest first.
-    pub fn edges(&self) -> &[Derived] {
-        &self.edges
-    }
-
-    /// Forgets all edges.
-    pub fn clear(&mut self) {
-        self.edges.clear();
-        self.out_next.clear();
-        self.in_next.clear();
-        self.out_head.fill(END);
-        self.in_head.fill(END);
-    }
-
-    /// The edges that leave an operation.
-    pub fn after(&self, op: Op) -> impl Iterator<Item = &Derived> {
-        chain(&self.edges, &self.out_next, self.out_head[op as usize])
-    }
-
-    /// The edges that leave an operation and are older than the edge with this number.
-    pub fn after_until(&self, op: Op, number: usize) -> impl Iterator<Item = (usize, &Derived)> {
-        let mut at = self.out_head[op as usize];
-        std::iter::from_fn(move || {
-            while at as usize >= number && at != END {
-                at = self.out_next[at as usize];
-            }
-            let found = (at as usize, self.edges.get(at as usize)?);
-            at = self.out_next[at as usize];
-            Some(found)
-        })
-    }
-
-    /// The edges that enter an operation.
-    pub fn before(&self, op: Op) -> impl Iterator<Item = &Derived> {
-        chain(&self.edges, &self.in_next, self.in_head[op as usize])
-    }
-}
-
-fn chain<'a>(
-    edges: &'a [Derived],
-    next: &'a [u32],
-    head: u32,
-) -> impl Iterator<Item = &'a Derived> {
-    let mut at = head;
-    std::iter::from_fn(move || {
-        let edge = edges.get(at as usize)?;
-        at = next[at as usize];
-        Some(edge)
-    })
-}
-
-/// The operations and reads-from edges that are considered.
+/// The operations and reads-from edges that a level considers, and the reads that it must explain.
 #[derive(Clone, Copy, Debug)]
 pub enum View<'a> {
-    /// All operations, all reads: the causal order.
+    /// The whole history.
     Everything,
-    /// All writes and the reads of one session, for pipelined memory.
+    /// For pipelined memory: all operations, but only the reads-from edges into one session.
     Pipelined {
-        /// The session.
+        /// The session whose reads must be explained.
         session: usize,
     },
-    /// The causal past of one session's last operation, given as its clock.
+    /// For causal memory: the causal past of one session's last operation.
     Past {
-        /// The session.
+        /// The session whose reads must be explained.
         session: usize,
-        /// How long a prefix of each session takes part.
+        /// The clock of that operation: for each session, how many of its operations take part.
         prefix: &'a [u32],
     },
 }
 
 impl View<'_> {
-    /// Whether an operation takes part.
+    /// Whether an operation is a node of this view's graph.
     pub fn contains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
         match self {
             View::Everything | View::Pipelined { .. } => true,
@@ -134,7 +51,7 @@ impl View<'_> {
         }
     }
 
-    /// The write that comes before this operation because it read it, where that edge counts.
+    /// The write that an operation read, if this view has that reads-from edge.
     pub fn source(&self, reads_from: &ReadsFrom, op: Op) -> Option<Op> {
         match self {
             View::Pipelined { session } if reads_from.session_of(op) != *session => None,
@@ -142,7 +59,8 @@ impl View<'_> {
         }
     }
 
-    /// Whether the rules that reads impose are applied to this read.
+    /// Whether this view must explain the value that the read `op` returned. Edges are derived only
+    /// from such reads.
     pub fn explains(&self, reads_from: &ReadsFrom, op: Op) -> bool {
         match self {
             View::Everything => true,
@@ -153,44 +71,11 @@ impl View<'_> {
     }
 }
 
-/// The reads of each write, as one flat array.
-#[derive(Clone, Debug, Default)]
-pub struct Readers {
-    starts: Vec<u32>,
-    readers: Vec<Op>,
-}
-
-impl Readers {
-    /// Who read what.
-    pub fn of(reads_from: &ReadsFrom) -> Readers {
-        let mut starts = vec![0u32; reads_from.len() + 1];
-        for write in reads_from.ops().filter_map(|op| reads_from.source_write(op)) {
-            starts[write as usize + 1] += 1;
-        }
-        for i in 1..starts.len() {
-            starts[i] += starts[i - 1];
-        }
-        let mut fill = starts.clone();
-        let mut readers = vec![0; *starts.last().unwrap_or(&0) as usize];
-        for op in reads_from.ops() {
-            if let Some(write) = reads_from.source_write(op) {
-                readers[fill[write as usize] as usize] = op;
-                fill[write as usize] += 1;
-            }
-        }
-        Readers { starts, readers }
-    }
-
-    /// The reads of a write, ascending.
-    pub fn of_write(&self, write: Op) -> &[Op] {
-        &self.readers
-            [self.starts[write as usize] as usize..self.starts[write as usize + 1] as usize]
-    }
-}
-
-/// Every operation of the view after its predecessors, or `None` where they go round in a cycle
-/// (then `order` holds those that could be placed). Kahn's algorithm; operations whose turn comes
-/// at once are taken session by session in turn.
+/// Fills `order` with the operations of the view, each after its predecessors (Kahn's algorithm).
+///
+/// Returns `None` if the graph has a cycle. Then `order` lacks the operations on or after a cycle,
+/// and [`cycle`] finds one. Operations are placed in the order in which they become ready, so the
+/// sessions take turns.
 pub fn topological(
     reads_from: &ReadsFrom,
     readers: &Readers,
@@ -199,27 +84,30 @@ pub fn topological(
     order: &mut Vec<Op>,
 ) -> Option<()> {
     order.clear();
-    let mut missing = vec![0u32; reads_from.len()];
-    let mut taking_part = 0;
+    // For each operation, the number of edges into it whose start has not been visited.
+    let mut waits_for = vec![0u32; reads_from.len()];
+    let mut view_size = 0;
     for op in reads_from.ops().filter(|&op| view.contains(reads_from, op)) {
-        taking_part += 1;
-        let before = u32::from(reads_from.position(op) > 0)
+        view_size += 1;
+        let predecessors = u32::from(reads_from.position(op) > 0)
             + u32::from(view.source(reads_from, op).is_some())
             + extra.before(op).count() as u32;
-        missing[op as usize] = before;
-        if before == 0 {
+        waits_for[op as usize] = predecessors;
+        if predecessors == 0 {
             order.push(op);
         }
     }
-    let mut at = 0;
-    while at < order.len() {
-        let op = order[at];
-        at += 1;
-        let mut release = |after: Op| {
-            if view.contains(reads_from, after) {
-                missing[after as usize] -= 1;
-                if missing[after as usize] == 0 {
-                    order.push(after);
+
+    // The rest of `order` serves as the queue of operations to visit.
+    let mut visited = 0;
+    while visited < order.len() {
+        let op = order[visited];
+        visited += 1;
+        let mut release = |successor: Op| {
+            if view.contains(reads_from, successor) {
+                waits_for[successor as usize] -= 1;
+                if waits_for[successor as usize] == 0 {
+                    order.push(successor);
                 }
             }
         };
@@ -235,14 +123,14 @@ pub fn topological(
             release(edge.after);
         }
     }
-    (order.len() == taking_part).then_some(())
+    if order.len() == view_size { Some(()) } else { None }
 }
 
-/// The causal order's clocks with an order of all operations that agrees with them; or, where
-/// causality is cyclic, the operations that could be placed.
+/// The clocks of the causal order, and all operations in a topological order. If causality is
+/// cyclic, the error holds the operations that [`topological`] could place.
 pub type CausalOrder = Result<(Clocks, Vec<Op>), Vec<Op>>;
 
-/// Computes the causal order.
+/// Computes the causal order. Fails if its clocks would not fit into the budget's memory.
 pub fn causal_clocks(
     reads_from: &ReadsFrom,
     readers: &Readers,
@@ -250,17 +138,17 @@ pub fn causal_clocks(
 ) -> Result<CausalOrder, Exhausted> {
     let mut clocks = Clocks::zero(reads_from, budget)?;
     let mut order = Vec::with_capacity(reads_from.len());
-    let none = Extra::new(reads_from.len());
-    if topological(reads_from, readers, &none, View::Everything, &mut order).is_none() {
+    let no_edges = Extra::new(reads_from.len());
+    if topological(reads_from, readers, &no_edges, View::Everything, &mut order).is_none() {
         return Ok(Err(order));
     }
     for &op in &order {
-        advance(reads_from, &none, View::Everything, &mut clocks, op);
+        advance(reads_from, &no_edges, View::Everything, &mut clocks, op);
     }
     Ok(Ok((clocks, order)))
 }
 
-/// Brings an operation's clock up to its predecessors'; whether that changed it.
+/// Joins the clocks of an operation's predecessors into its own. Returns whether its clock grew.
 pub fn advance(
     reads_from: &ReadsFrom,
     extra: &Extra,
@@ -268,130 +156,72 @@ pub fn advance(
     clocks: &mut Clocks,
     op: Op,
 ) -> bool {
-    let mut news = clocks.follow(reads_from, op);
+    let mut has_grown = clocks.follow(reads_from, op);
     if let Some(write) = view.source(reads_from, op) {
-        news |= clocks.join(reads_from, write, op);
+        has_grown |= clocks.join(reads_from, write, op);
     }
     for edge in extra.before(op) {
-        news |= clocks.join(reads_from, edge.before, op);
+        has_grown |= clocks.join(reads_from, edge.before, op);
     }
-    news
+    has_grown
 }
 
-/// A cycle among the operations that [`topological`] could not place, each before the next and the
-/// last before the first; runs within one session are cut down to their two ends.
+/// Finds a cycle among the operations that [`topological`] could not place; empty if it placed all.
+///
+/// Each operation comes before the next, and the last before the first. Of consecutive operations
+/// of one session, only the first and the last are listed.
 pub fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -> Vec<Op> {
-    let mut is_placed = vec![false; reads_from.len()];
-    for &op in placed {
-        is_placed[op as usize] = true;
-    }
-    let stuck = |op: &Op| view.contains(reads_from, *op) && !is_placed[*op as usize];
-    let Some(start) = reads_from.ops().find(stuck) else { return Vec::new() };
-    // Walking backwards through stuck operations must come round, because each has a stuck
-    // predecessor.
-    let mut seen_at = vec![END; reads_from.len()];
-    let mut path = vec![start];
-    seen_at[start as usize] = 0;
-    loop {
-        let op = *path.last().expect("the path starts with one operation");
-        let before = view
+    const NOT_ON_PATH: u32 = u32::MAX;
+    let is_placed = flags(reads_from, placed);
+    let is_stuck = |op: &Op| view.contains(reads_from, *op) && !is_placed[*op as usize];
+    let Some(mut op) = reads_from.ops().find(is_stuck) else { return Vec::new() };
+
+    // Every stuck operation has a stuck predecessor, so a walk backwards must meet itself.
+    let mut index_on_path = vec![NOT_ON_PATH; reads_from.len()];
+    let mut path = Vec::new();
+    while index_on_path[op as usize] == NOT_ON_PATH {
+        index_on_path[op as usize] = path.len() as u32;
+        path.push(op);
+        op = view
             .source(reads_from, op)
-            .filter(&stuck)
-            .or_else(|| extra.before(op).map(|edge| edge.before).find(&stuck))
-            .or_else(|| reads_from.previous(op).filter(&stuck))
+            .filter(&is_stuck)
+            .or_else(|| extra.before(op).map(|edge| edge.before).find(&is_stuck))
+            .or_else(|| reads_from.previous(op).filter(&is_stuck))
             .expect("what could not be placed waits for something that could not be placed");
-        if seen_at[before as usize] != END {
-            path.drain(..seen_at[before as usize] as usize);
-            break;
-        }
-        seen_at[before as usize] = path.len() as u32;
-        path.push(before);
     }
+    // The walk may have started outside the cycle.
+    path.drain(..index_on_path[op as usize] as usize);
     path.reverse();
-    let len = path.len();
-    let inside_run = |i: usize| {
-        let (a, b, c) = (path[(i + len - 1) % len], path[i], path[(i + 1) % len]);
-        let same = |x: Op, y: Op| reads_from.next(x) == Some(y);
-        len > 2 && same(a, b) && same(b, c)
-    };
-    (0..len).filter(|&i| !inside_run(i)).map(|i| path[i]).collect()
+    ends_of_runs(reads_from, &path)
 }
 
-/// The writes of each key, session by session, in flat arrays.
-#[derive(Clone, Debug, Default)]
-pub struct KeyWrites {
-    writes: Vec<Op>,
-    groups: Vec<Group>,
-    starts: Vec<u32>,
-}
-
-/// The writes of one session to one key.
-#[derive(Clone, Copy, Debug)]
-pub struct Group {
-    /// The session.
-    pub session: u32,
-    from: u32,
-    to: u32,
-}
-
-impl KeyWrites {
-    /// Who writes what.
-    pub fn of(reads_from: &ReadsFrom) -> KeyWrites {
-        let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
-        // Operations are numbered session by session, so this groups by session too, in program
-        // order.
-        writes.sort_by_key(|&op| (reads_from.key(op), op));
-        let mut out = KeyWrites { starts: vec![0; reads_from.keys() + 1], ..KeyWrites::default() };
-        let mut last = None;
-        for (i, &op) in writes.iter().enumerate() {
-            let place = (reads_from.key(op), reads_from.session_of(op) as u32);
-            if last != Some(place) {
-                out.groups.push(Group { session: place.1, from: i as u32, to: i as u32 });
-                out.starts[place.0 as usize + 1] = out.groups.len() as u32;
-                last = Some(place);
-            }
-            out.groups.last_mut().expect("a group was just opened").to += 1;
+/// A cycle without the operations that lie between their two neighbours in a session. One step of
+/// program order explains such a run, however long it is.
+fn ends_of_runs(reads_from: &ReadsFrom, cycle: &[Op]) -> Vec<Op> {
+    let len = cycle.len();
+    let mut ends = Vec::new();
+    for (i, &op) in cycle.iter().enumerate() {
+        let previous = cycle[(i + len - 1) % len];
+        let next = cycle[(i + 1) % len];
+        let is_inside_run =
+            len > 2 && reads_from.next(previous) == Some(op) && reads_from.next(op) == Some(next);
+        if !is_inside_run {
+            ends.push(op);
         }
-        for i in 1..out.starts.len() {
-            out.starts[i] = out.starts[i].max(out.starts[i - 1]);
-        }
-        out.writes = writes;
-        out
     }
+    ends
+}
 
-    /// One group for each session that writes the key.
-    pub fn groups(&self, key: u32) -> &[Group] {
-        &self.groups[self.starts[key as usize] as usize..self.starts[key as usize + 1] as usize]
-    }
+/// Each operation of a cycle with its successor, including the last with the first.
+pub(super) fn edges_of_cycle(cycle: &[Op]) -> impl Iterator<Item = (Op, Op)> {
+    (0..cycle.len()).map(|i| (cycle[i], cycle[(i + 1) % cycle.len()]))
+}
 
-    /// How many groups there are over all keys.
-    pub fn group_count(&self) -> usize {
-        self.groups.len()
+/// For each operation of the history, whether it is one of `ops`.
+pub(super) fn flags(reads_from: &ReadsFrom, ops: &[Op]) -> Vec<bool> {
+    let mut flags = vec![false; reads_from.len()];
+    for &op in ops {
+        flags[op as usize] = true;
     }
-
-    /// The numbers of a key's groups.
-    pub fn group_numbers(&self, key: u32) -> std::ops::Range<usize> {
-        self.starts[key as usize] as usize..self.starts[key as usize + 1] as usize
-    }
-
-    /// The number of the group that a write belongs to.
-    pub fn group_of(&self, reads_from: &ReadsFrom, write: Op) -> usize {
-        let key = reads_from.key(write);
-        let session = reads_from.session_of(write) as u32;
-        let within = self.groups(key).partition_point(|group| group.session < session);
-        self.starts[key as usize] as usize + within
-    }
-
-    /// The writes of a group, in program order.
-    pub fn of_group(&self, group: &Group) -> &[Op] {
-        &self.writes[group.from as usize..group.to as usize]
-    }
-
-    /// The last write of a group within a prefix of its session.
-    pub fn last_within(&self, reads_from: &ReadsFrom, group: &Group, prefix: u32) -> Option<Op> {
-        let writes = self.of_group(group);
-        let end = reads_from.session(group.session as usize).start + prefix;
-        let count = writes.partition_point(|&write| write < end);
-        count.checked_sub(1).map(|i| writes[i])
-    }
+    flags
 }

@@ -1,46 +1,71 @@
-//! Bad patterns of weak causal consistency (CC) and causal convergence (CCv).
+//! Finds the bad patterns of weak causal consistency (CC) and causal convergence (CCv).
 //!
-//! POPL'17, tables 2 and 3, for differentiated histories. With `co = (po ∪ rf)+`:
+//! The patterns are those of POPL'17, tables 2 and 3 ([`causal`](super) has the reference), for
+//! histories in which each value is written once. The *source* of a read is the write that it saw.
+//! The causal order `co` is the transitive closure of program order and reads-from.
 //!
 //! - *CyclicCO*: `co` has a cycle.
-//! - *ThinAirRead*: a read of a value that was never written.
+//! - *ThinAirRead*: a read returns a value that was never written. The callers check this first.
 //! - *WriteCOInitRead*: a write of `x` is `co`-before a read of `x`'s initial value.
-//! - *WriteCORead*: `w1 co w2 co r` for two writes of `x` and a read `r` that saw `w1`.
-//! - *CyclicCF* (CCv alone): `co ∪ cf` has a cycle, where `v cf w` when a read saw `w` although `v`
-//!   is `co`-before it.
+//! - *WriteCORead*: `w1 co w2 co r` for two writes of `x` and a read `r` that saw `w1`. For
+//!   example, p writes x=1 and then x=2, and q reads x=2 and then x=1.
+//! - *CyclicCF*: `co ∪ cf` has a cycle. The *conflict* edge `v cf w` exists if a read saw `w`
+//!   although another write `v` of its key is `co`-before the read. For example, p writes x=1 and
+//!   reads x=2, while q writes x=2 and reads x=1: each puts its own write first.
 //!
-//! A history is CC exactly when it has none of the first four and CCv when it has none of the five.
-//! As in AWDIT (Møldrup and Pavlogiannis, 2025), only the last write of each session before a read
-//! matters, because program order covers the earlier ones: `O(n k)` clock lookups for n operations
-//! of k sessions, and at most as many `cf` edges.
+//! A history is CC exactly when it has none of the first four, and CCv when it has none of the
+//! five. As in AWDIT (Møldrup and Pavlogiannis, 2025), only the last write of each session before a
+//! read matters, because program order covers the earlier ones. That takes `O(n k)` clock lookups
+//! for n operations of k sessions, and at most as many conflict edges.
 
 use crate::causal::analysis::Analysis;
 use crate::causal::clocks::Clocks;
-use crate::causal::order::*;
+use crate::causal::order::{
+    Derived, Extra, Group, KeyWrites, View, cycle, edges_of_cycle, flags, topological,
+};
 use crate::causal::violation::{BadPattern, Step};
 use crate::reads_from::{Op, ReadsFrom, Source};
 use crate::verdict::Why;
 
-/// How many offending reads are compared to find the one that is shortest to explain.
+/// How many offending reads are compared to find the one that is shortest to explain. It trades
+/// time for a shorter explanation, and does not affect the verdict.
 const READS_COMPARED_MAX: usize = 64;
 
-/// A read, and a write that it should have seen instead of its source.
+/// How many conflict edges are tried in pairs to find a short cycle. That takes quadratic time, and
+/// does not affect the verdict.
+const EDGES_COMPARED_MAX: usize = 4096;
+
+/// A read, and a write in its causal past that had overwritten the value that it returned.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct Overwritten {
-    /// The read.
-    pub(crate) read: Op,
-    /// The newer write.
-    pub(crate) newer: Op,
+pub(super) struct StaleRead {
+    pub(super) read: Op,
+    pub(super) newer: Op,
 }
 
-/// The newest write of each session in the causal past of a read, if it is causally after what the
-/// read saw.
-pub(crate) fn overwritten<'a>(
+/// Searches for CyclicCO, WriteCOInitRead and WriteCORead.
+pub(crate) fn weak_causal(analysis: &Analysis) -> Option<BadPattern> {
+    let reads_from = analysis.reads_from;
+    let clocks = match &analysis.causal {
+        Ok((clocks, _)) => clocks,
+        Err(placed) => return Some(cyclic_causality(reads_from, placed)),
+    };
+    reads_from
+        .ops()
+        .filter(|&op| reads_from.reads(op))
+        .flat_map(|read| overwritten(reads_from, &analysis.key_writes, clocks, read))
+        .take(READS_COMPARED_MAX)
+        .map(|stale| stale_read_pattern(analysis, clocks, stale))
+        .min_by_key(|pattern| pattern.operations.len())
+}
+
+/// The writes that make `read` stale: causally after its source, and causally before the read. Only
+/// the newest of each session is returned.
+pub(super) fn overwritten<'a>(
     reads_from: &'a ReadsFrom,
     key_writes: &'a KeyWrites,
     clocks: &'a Clocks,
     read: Op,
-) -> impl Iterator<Item = Overwritten> + 'a {
+) -> impl Iterator<Item = StaleRead> + 'a {
     key_writes.groups(reads_from.key(read)).iter().filter_map(move |group| {
         let newer = newest_before(reads_from, key_writes, clocks, read, group)?;
         let overwrites = match reads_from.source(read) {
@@ -50,11 +75,12 @@ pub(crate) fn overwritten<'a>(
             }
             Source::Nothing | Source::ThinAir => false,
         };
-        overwrites.then_some(Overwritten { read, newer })
+        overwrites.then_some(StaleRead { read, newer })
     })
 }
 
-/// The newest write of a session to the read's key in the read's causal past, itself excluded.
+/// The newest write of a group that is causally before `read`. Returns `None` also if the clocks
+/// show at once that this write is causally before the read's source, and so cannot matter.
 fn newest_before(
     reads_from: &ReadsFrom,
     key_writes: &KeyWrites,
@@ -63,11 +89,8 @@ fn newest_before(
     group: &Group,
 ) -> Option<Op> {
     let session = group.session as usize;
-    let mut prefix = clocks.seen(reads_from, read, session);
-    if session == reads_from.session_of(read) {
-        prefix = prefix.min(reads_from.position(read));
-    }
-    // What the source had seen of that session cannot be after the source.
+    let prefix = clocks.seen_before(reads_from, read, session);
+    // Save the binary search if the source had seen as much of that session as the read has.
     if let Some(source) = reads_from.source_write(read)
         && prefix <= clocks.seen(reads_from, source, session)
         && session != reads_from.session_of(source)
@@ -77,115 +100,78 @@ fn newest_before(
     key_writes.last_within(reads_from, group, prefix)
 }
 
-/// Searches for the patterns of weak causal consistency.
-pub(crate) fn weak_causal(analysis: &Analysis) -> Option<BadPattern> {
-    let reads_from = analysis.reads_from;
-    let (clocks, _) = match &analysis.causal {
-        Ok(causal) => causal,
-        Err(placed) => return Some(cyclic_causality(reads_from, placed)),
-    };
-    let offending = reads_from
-        .ops()
-        .filter(|&op| reads_from.reads(op))
-        .flat_map(|read| overwritten(reads_from, &analysis.key_writes, clocks, read));
-    offending
-        .take(READS_COMPARED_MAX)
-        .map(|found| write_co_read(analysis, clocks, found))
-        .min_by_key(|found| found.operations.len())
-}
-
-/// The cycle of program order and reads-from.
-pub(crate) fn cyclic_causality(reads_from: &ReadsFrom, placed: &[Op]) -> BadPattern {
-    let around = cycle(reads_from, &Extra::new(reads_from.len()), View::Everything, placed);
-    let steps = (0..around.len()).map(|i| {
-        let (before, after) = (around[i], around[(i + 1) % around.len()]);
-        let why = if reads_from.source_write(after) == Some(before) {
-            Why::ReadsFrom
-        } else {
-            Why::Session
-        };
-        Step { before, after, why }
-    });
-    BadPattern::of(
-        "CyclicCO: the reads and the writes that follow them form a cycle",
-        steps.collect(),
-    )
-}
-
-fn write_co_read(analysis: &Analysis, clocks: &Clocks, found: Overwritten) -> BadPattern {
-    let reads_from = analysis.reads_from;
-    let Overwritten { read, newer } = found;
+/// The pattern CyclicCO. `placed` are the operations that the topological sort could place.
+pub(super) fn cyclic_causality(reads_from: &ReadsFrom, placed: &[Op]) -> BadPattern {
+    let no_edges = Extra::new(reads_from.len());
+    let cycle = cycle(reads_from, &no_edges, View::Everything, placed);
     let mut steps = Vec::new();
-    match reads_from.source_write(read) {
-        Some(source) => {
-            let to_newer = shortest(reads_from, clocks, source, newer);
-            steps.extend(to_newer);
-            steps.extend(shortest(reads_from, clocks, newer, read));
-            // Closing the cycle: the read comes before the newer write, because it did not see it.
-            steps.push(Step { before: read, after: newer, why: Why::Overwrites });
-            let mut out = BadPattern::of(
-                "WriteCORead: a newer write causally precedes a read of an older one",
-                steps,
-            );
-            out.add(&[source, newer, read]);
-            out
-        }
-        None => {
-            let first = first_write(analysis, clocks, read, newer);
-            steps.extend(shortest(reads_from, clocks, first, read));
-            steps.push(Step { before: read, after: first, why: Why::Overwrites });
-            BadPattern::of(
-                "WriteCOInitRead: a write causally precedes a read of the initial value",
-                steps,
-            )
-        }
+    for (before, after) in edges_of_cycle(&cycle) {
+        let is_read_from = reads_from.source_write(after) == Some(before);
+        let why = if is_read_from { Why::ReadsFrom } else { Why::Session };
+        steps.push(Step { before, after, why });
     }
+    BadPattern::of("CyclicCO: the reads and the writes that follow them form a cycle", steps)
 }
 
-/// Of the writes of one session that a read of the initial value should have seen, the one with the
-/// shortest way to the read.
-fn first_write(analysis: &Analysis, clocks: &Clocks, read: Op, newest: Op) -> Op {
+/// The pattern WriteCORead or WriteCOInitRead. Its last step closes the cycle: the read must come
+/// before the newer write, because it did not see that write.
+fn stale_read_pattern(analysis: &Analysis, clocks: &Clocks, stale: StaleRead) -> BadPattern {
+    let reads_from = analysis.reads_from;
+    let StaleRead { read, newer } = stale;
+    let Some(source) = reads_from.source_write(read) else {
+        let write = nearest_write(analysis, clocks, read, newer);
+        let mut steps = causal_path(reads_from, clocks, write, read);
+        steps.push(Step { before: read, after: write, why: Why::Overwrites });
+        let name = "WriteCOInitRead: a write causally precedes a read of the initial value";
+        return BadPattern::of(name, steps);
+    };
+    let mut steps = causal_path(reads_from, clocks, source, newer);
+    steps.extend(causal_path(reads_from, clocks, newer, read));
+    steps.push(Step { before: read, after: newer, why: Why::Overwrites });
+    let name = "WriteCORead: a newer write causally precedes a read of an older one";
+    let mut pattern = BadPattern::of(name, steps);
+    pattern.add(&[source, newer, read]);
+    pattern
+}
+
+/// Chooses the write to cite against a read of the initial value. `newest` refutes the read, and so
+/// does each earlier write of that key in its session: take the one with the shortest path.
+fn nearest_write(analysis: &Analysis, clocks: &Clocks, read: Op, newest: Op) -> Op {
     let reads_from = analysis.reads_from;
     let session = reads_from.session_of(newest);
-    let writes = analysis
-        .key_writes
-        .groups(reads_from.key(read))
-        .iter()
-        .filter(|group| group.session as usize == session)
-        .flat_map(|group| analysis.key_writes.of_group(group));
+    let groups = analysis.key_writes.groups(reads_from.key(read));
+    let Some(group) = groups.iter().find(|group| group.session as usize == session) else {
+        return newest;
+    };
+    let writes = analysis.key_writes.of_group(group).iter().copied();
     writes
-        .copied()
         .take_while(|&write| write <= newest)
         .take(READS_COMPARED_MAX)
-        .min_by_key(|&write| shortest(reads_from, clocks, write, read).len())
+        .min_by_key(|&write| causal_path(reads_from, clocks, write, read).len())
         .unwrap_or(newest)
 }
 
-/// A way from `a` to `b` in the causal order. Backwards from `b`: the earliest operation of its
-/// session that has `a` in its past got it from the write that it read, and so on; each round
-/// crosses to another session once.
-pub(crate) fn shortest(reads_from: &ReadsFrom, clocks: &Clocks, a: Op, b: Op) -> Vec<Step> {
+/// A short path of program order and reads-from between two operations, of which `from` must be in
+/// the causal past of `to`.
+///
+/// It walks backwards from `to`. In each session, the first operation that knows `from` must have
+/// learned of it from the write that it read, so the walk continues at that write.
+pub(super) fn causal_path(reads_from: &ReadsFrom, clocks: &Clocks, from: Op, to: Op) -> Vec<Step> {
     let mut steps = Vec::new();
-    let mut at = b;
-    while at != a {
-        let session = reads_from.session(reads_from.session_of(at));
-        let in_past = |op: Op| clocks.at_or_before(reads_from, a, op);
-        let first = {
-            let (mut low, mut high) = (session.start, at);
-            while low < high {
-                let middle = low + (high - low) / 2;
-                if in_past(middle) { high = middle } else { low = middle + 1 }
-            }
-            low
-        };
-        if reads_from.session_of(a) == reads_from.session_of(at) {
-            steps.push(Step { before: a, after: at, why: Why::Session });
+    let mut at = to;
+    while at != from {
+        if reads_from.session_of(from) == reads_from.session_of(at) {
+            steps.push(Step { before: from, after: at, why: Why::Session });
             break;
         }
+        let first = first_to_know(reads_from, clocks, from, at);
         if first != at {
             steps.push(Step { before: first, after: at, why: Why::Session });
         }
-        let Some(source) = reads_from.source_write(first).filter(|_| in_past(first)) else { break };
+        let Some(source) = reads_from.source_write(first) else { break };
+        if !clocks.at_or_before(reads_from, from, first) {
+            break;
+        }
         steps.push(Step { before: source, after: first, why: Why::ReadsFrom });
         at = source;
     }
@@ -193,75 +179,103 @@ pub(crate) fn shortest(reads_from: &ReadsFrom, clocks: &Clocks, a: Op, b: Op) ->
     steps
 }
 
-/// Looks for a cycle of causality and conflict, the fifth pattern; the first four must be absent.
+/// The first operation in the session of `last` that has `cause` in its past, or else `last`. Pasts
+/// only grow along a session, so a binary search finds it.
+fn first_to_know(reads_from: &ReadsFrom, clocks: &Clocks, cause: Op, last: Op) -> Op {
+    let mut low = reads_from.session(reads_from.session_of(last)).start;
+    let mut high = last;
+    while low < high {
+        let middle = low + (high - low) / 2;
+        if clocks.at_or_before(reads_from, cause, middle) {
+            high = middle;
+        } else {
+            low = middle + 1;
+        }
+    }
+    low
+}
+
+/// Searches for CyclicCF. The other four patterns must be absent.
 pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
     let reads_from = analysis.reads_from;
     let Ok((clocks, _)) = &analysis.causal else { return None };
-    let mut conflict = Extra::new(reads_from.len());
+    let conflicts = conflict_edges(analysis, clocks);
+    let mut placed = Vec::with_capacity(reads_from.len());
+    let sorted =
+        topological(reads_from, &analysis.readers, &conflicts, View::Everything, &mut placed);
+    if sorted.is_some() {
+        return None;
+    }
+    let cycle = short_cycle(reads_from, clocks, &conflicts, &placed)
+        .unwrap_or_else(|| cycle(reads_from, &conflicts, View::Everything, &placed));
+
+    let mut steps = Vec::new();
+    let mut justification = Vec::new();
+    for (before, after) in edges_of_cycle(&cycle) {
+        let Some(conflict) = conflicts.after(before).find(|edge| edge.after == after) else {
+            steps.extend(causal_path(reads_from, clocks, before, after));
+            continue;
+        };
+        steps.push(Step { before, after, why: Why::WriteOrder });
+        // The proof of a conflict edge: a read knew `before`, and yet returned `after`.
+        justification.extend(causal_path(reads_from, clocks, before, conflict.because));
+        justification.push(Step { before: after, after: conflict.because, why: Why::ReadsFrom });
+    }
+    let name = "CyclicCF: the reads force two orders of the same writes";
+    let mut pattern = BadPattern::of(name, steps);
+    pattern.justify(justification);
+    Some(pattern)
+}
+
+/// The conflict edges that the causal order does not imply already.
+fn conflict_edges(analysis: &Analysis, clocks: &Clocks) -> Extra {
+    let reads_from = analysis.reads_from;
+    let key_writes = &analysis.key_writes;
+    let mut conflicts = Extra::new(reads_from.len());
     for read in reads_from.ops() {
         let Some(source) = reads_from.source_write(read) else { continue };
-        for group in analysis.key_writes.groups(reads_from.key(read)) {
-            if let Some(newest) =
-                newest_before(reads_from, &analysis.key_writes, clocks, read, group)
+        for group in key_writes.groups(reads_from.key(read)) {
+            if let Some(newest) = newest_before(reads_from, key_writes, clocks, read, group)
                 && newest != source
                 && !clocks.at_or_before(reads_from, newest, source)
             {
-                conflict.push(Derived { before: newest, after: source, because: read });
+                conflicts.push(Derived { before: newest, after: source, because: read });
             }
         }
     }
-    let mut order = Vec::with_capacity(reads_from.len());
-    if topological(reads_from, &analysis.readers, &conflict, View::Everything, &mut order).is_some()
-    {
-        return None;
-    }
-    let around = short_cycle(analysis, clocks, &conflict, &order)
-        .unwrap_or_else(|| cycle(reads_from, &conflict, View::Everything, &order));
-    let mut justification = Vec::new();
-    let mut steps = Vec::new();
-    for i in 0..around.len() {
-        let (before, after) = (around[i], around[(i + 1) % around.len()]);
-        if let Some(edge) = conflict.after(before).find(|edge| edge.after == after) {
-            steps.push(Step { before, after, why: Why::WriteOrder });
-            justification.extend(shortest(reads_from, clocks, before, edge.because));
-            justification.push(Step { before: after, after: edge.because, why: Why::ReadsFrom });
-        } else {
-            steps.extend(shortest(reads_from, clocks, before, after));
-        }
-    }
-    let mut out = BadPattern::of("CyclicCF: the reads force two orders of the same writes", steps);
-    out.justify(justification);
-    Some(out)
+    conflicts
 }
 
-/// Two or three conflict edges joined by causality into a cycle, if a short search finds them.
+/// Looks for a cycle with at most two conflict edges, joined by causality. It is easier to follow
+/// than the arbitrary cycle that [`cycle`] finds.
 fn short_cycle(
-    analysis: &Analysis,
+    reads_from: &ReadsFrom,
     clocks: &Clocks,
-    conflict: &Extra,
+    conflicts: &Extra,
     placed: &[Op],
 ) -> Option<Vec<Op>> {
-    const EDGES_COMPARED_MAX: usize = 4096;
-    let reads_from = analysis.reads_from;
-    let mut is_placed = vec![false; reads_from.len()];
-    placed.iter().for_each(|&op| is_placed[op as usize] = true);
-    let stuck: Vec<&Derived> = conflict
+    // An operation that the topological sort could place is on no cycle.
+    let is_placed = flags(reads_from, placed);
+    let candidates: Vec<&Derived> = conflicts
         .edges()
         .iter()
         .filter(|edge| !is_placed[edge.before as usize] && !is_placed[edge.after as usize])
         .take(EDGES_COMPARED_MAX)
         .collect();
-    let before = |a: Op, b: Op| clocks.at_or_before(reads_from, a, b);
-    for one in &stuck {
-        for other in &stuck {
-            if before(one.after, other.before) && before(other.after, one.before) {
-                let mut around = vec![one.before, one.after, other.before, other.after];
-                around.dedup();
-                if around.len() > 1 && around.first() == around.last() {
-                    around.pop();
-                }
-                return Some(around);
+    for one in &candidates {
+        for other in &candidates {
+            let is_cycle = clocks.at_or_before(reads_from, one.after, other.before)
+                && clocks.at_or_before(reads_from, other.after, one.before);
+            if !is_cycle {
+                continue;
             }
+            // One edge may end at the very write at which the other starts.
+            let mut cycle = vec![one.before, one.after, other.before, other.after];
+            cycle.dedup();
+            if cycle.len() > 1 && cycle.first() == cycle.last() {
+                cycle.pop();
+            }
+            return Some(cycle);
         }
     }
     None

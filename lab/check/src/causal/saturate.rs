@@ -1,100 +1,97 @@
-//! Saturation: derives every order between writes that follows from the reads.
+//! Saturation: adds the edges that the reads force to the causal order, until no more follow.
 //!
-//! Two rules, for a read `r` of key `x` that saw the write `w`:
+//! There are two rules for a read `r` of key `x` that saw the write `w`, its *source*. Without
+//! them, another write `v` of `x` could lie between `w` and `r`, and `r` would have seen `v`.
 //!
-//! - *earlier writes*: a write `v` of `x` that comes before `r` comes before `w` (or `r` would have
-//!   seen `v`);
-//! - *later writes*: a write `v` of `x` that comes after `w` comes after `r`.
+//! - *Earlier writes*: if `v` comes before `r`, then it comes before `w`.
+//! - *Later writes*: if `v` comes after `w`, then it comes after `r`.
 //!
-//! The first, over the causal past of one process's last operation and for that process's reads, is
-//! the happened-before order `HB_o` of causal memory (POPL'17, section 5.3): the history is causal
-//! memory exactly when no such order has a cycle, and no process sees a write to `x` before its own
-//! read of `x`'s initial value. Over all writes and one process's reads it decides pipelined
-//! memory. Both, over everything, are the saturation that gradual consistency checking (Zennou,
-//! Bouajjani, Enea, Erradi, CAV'19) does before any search for a sequential order: there a cycle
-//! refutes, and the absence of one proves nothing yet. An initial value is a write before all
-//! others, so "a write before a read of the initial value" is the same cycle with one node that
-//! need not be drawn.
+//! For example, p writes x=1 and reads x=2, while q writes x=2 and reads x=1. By the first rule,
+//! p's read puts 1 before 2, and q's read puts 2 before 1. No single order has both.
 //!
-//! One pass visits the operations in a topological order, brings their clocks up to date and
-//! applies the first rule to reads and the second to writes, each for a session's *last* earlier
-//! write of the key only, since program order covers the rest. That is `O(n k log n)` for n
-//! operations of k sessions; passes repeat until one derives nothing. New edges take effect on
-//! clocks at once, so that nearly all of them are found in the first pass, and an operation whose
-//! clock has not changed since it was last looked at is passed over.
+//! The initial value counts as a write before all others. So a write before a read of the initial
+//! value is a cycle too, although it has no node for the initial value.
+//!
+//! Three levels use this, each with its own [`View`]:
+//! - Causal memory applies the first rule to one process's reads, over the causal past of its last
+//!   operation. The result is the happened-before order `HB_o` (POPL'17, section 5.3;
+//!   [`causal`](super) has the reference). The level holds exactly when no such order has a cycle.
+//! - Pipelined memory applies the first rule to one process's reads, over all writes.
+//! - Sequential consistency applies both rules to everything before it searches for an order, as
+//!   gradual consistency checking does (Zennou, Bouajjani, Enea, Erradi, CAV'19). There a cycle
+//!   refutes the level, but the absence of a cycle proves nothing yet.
+//!
+//! One *pass* visits the operations in a topological order, updates their clocks, and applies the
+//! first rule to reads and the second to writes. Of each session it considers only the last earlier
+//! write of the key, since program order covers the rest. That takes `O(n k log n)` for n
+//! operations of k sessions. Passes repeat until one derives nothing. A new edge updates the clock
+//! at its end at once, so that nearly all edges are found in the first pass.
 
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::causal::clocks::Clocks;
-use crate::causal::order::*;
+use crate::causal::order::{
+    Derived, Extra, Group, KeyWrites, Readers, View, advance, cycle, topological,
+};
 use crate::reads_from::{Op, ReadsFrom, Source};
 use crate::verdict::Exhausted;
 
 /// Which of the two rules are applied.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Rules {
-    /// The first alone: complete for the reads of one session.
+    /// Only the rule for earlier writes. It suffices to decide the reads of one session.
     EarlierWrites,
-    /// Both.
+    /// The rules for earlier and for later writes.
     Both,
 }
 
-/// The state and the result of a saturation.
+/// The state and the result of a saturation. It can be run for several views in turn.
 pub struct Saturation<'a> {
     reads_from: &'a ReadsFrom,
     readers: &'a Readers,
     key_writes: &'a KeyWrites,
-    /// The derived edges.
+    /// The edges that the last run derived.
     pub extra: Extra,
-    /// The clocks of the order so far; exact after [`Ending::Consistent`].
+    /// The clocks of the order so far. They are exact only after [`Ending::Consistent`].
     pub clocks: Clocks,
-    /// The order that the last pass visited the operations in.
+    /// The order in which the last pass visited the operations.
     pub order: Vec<Op>,
-    /// How many passes it took.
+    /// How many passes the last run took.
     pub passes: u32,
-    /// Operations whose clock has changed since the rules were last applied to them.
-    changed: Vec<bool>,
+    /// For each operation, whether its clock has grown since the rules were last applied to it.
+    has_grown: Vec<bool>,
     /// For each key, the last read of its initial value in each session.
     initial_reads: Vec<Vec<Op>>,
+    /// The visits of operations in all runs together, which count against the budget.
     steps: u64,
 }
 
 /// How a saturation ended.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Ending {
-    /// No cycle: one pass derived nothing new.
+    /// There is no cycle, and the last pass derived nothing new.
     Consistent,
-    /// A cycle, each operation before the next.
+    /// A cycle: each operation must come before the next, and the last before the first.
     Cycle(Vec<Op>),
-    /// A read of the initial value after a write of its key.
+    /// A read of the initial value must come after a write of its key.
     LateInitialRead {
-        /// The read.
+        /// The read that returned the initial value.
         read: Op,
-        /// The write.
+        /// A write that it should have seen.
         write: Op,
     },
 }
 
 impl<'a> Saturation<'a> {
-    /// Nothing derived yet.
+    /// Prepares a saturation. Fails if its clocks would not fit into the budget's memory.
     pub fn new(
         reads_from: &'a ReadsFrom,
         readers: &'a Readers,
         key_writes: &'a KeyWrites,
         budget: &Budget,
     ) -> Result<Saturation<'a>, Exhausted> {
-        let mut initial_reads: Vec<Vec<Op>> = vec![Vec::new(); reads_from.keys()];
-        for read in reads_from.ops().filter(|&op| reads_from.source(op) == Source::Initial) {
-            let known = &mut initial_reads[reads_from.key(read) as usize];
-            match known.last_mut() {
-                Some(last) if reads_from.session_of(*last) == reads_from.session_of(read) => {
-                    *last = read
-                }
-                _ => known.push(read),
-            }
-        }
         Ok(Saturation {
-            changed: vec![true; reads_from.len()],
-            initial_reads,
+            has_grown: vec![true; reads_from.len()],
+            initial_reads: last_initial_reads(reads_from),
             reads_from,
             readers,
             key_writes,
@@ -106,148 +103,161 @@ impl<'a> Saturation<'a> {
         })
     }
 
-    /// Saturates the order of a view from scratch.
+    /// Saturates the order of a view. The edges and clocks of an earlier run are discarded.
     pub fn run(&mut self, view: View, rules: Rules, budget: &Budget) -> Result<Ending, Exhausted> {
+        let reads_from = self.reads_from;
         self.extra.clear();
         self.clocks.clear();
-        self.changed.fill(true);
+        self.has_grown.fill(true);
         self.passes = 0;
         loop {
-            let edges = self.extra.edges().len();
-            let mut order = std::mem::take(&mut self.order);
-            let acyclic = topological(self.reads_from, self.readers, &self.extra, view, &mut order);
-            self.order = order;
-            if acyclic.is_none() {
-                return Ok(Ending::Cycle(cycle(self.reads_from, &self.extra, view, &self.order)));
+            if topological(reads_from, self.readers, &self.extra, view, &mut self.order).is_none() {
+                return Ok(Ending::Cycle(cycle(reads_from, &self.extra, view, &self.order)));
             }
+            let edges_before = self.extra.edges().len();
             self.passes += 1;
             if let Some(ending) = self.pass(view, rules, budget)? {
                 return Ok(ending);
             }
-            if self.extra.edges().len() == edges {
+            if self.extra.edges().len() == edges_before {
                 return Ok(Ending::Consistent);
             }
         }
     }
 
+    /// Visits each operation once. Returns an ending only for a late read of the initial value;
+    /// cycles are found by the next topological sort.
     fn pass(
         &mut self,
         view: View,
         rules: Rules,
         budget: &Budget,
     ) -> Result<Option<Ending>, Exhausted> {
+        let reads_from = self.reads_from;
         for i in 0..self.order.len() {
             let op = self.order[i];
             self.steps += 1;
             if self.steps.is_multiple_of(STEPS_BETWEEN_LOOKS) {
-                self.look(budget)?;
+                self.check_budget(budget)?;
             }
-            let news = advance(self.reads_from, &self.extra, view, &mut self.clocks, op);
-            if !std::mem::replace(&mut self.changed[op as usize], false) && !news {
+            // With the same past as at the last visit, the rules would derive nothing new.
+            let grows_now = advance(reads_from, &self.extra, view, &mut self.clocks, op);
+            let grew_earlier = std::mem::take(&mut self.has_grown[op as usize]);
+            if !grows_now && !grew_earlier {
                 continue;
             }
-            if self.reads_from.reads(op)
-                && view.explains(self.reads_from, op)
-                && let Some(ending) = self.earlier_writes(view, op)
-            {
-                return Ok(Some(ending));
+            if reads_from.reads(op) && view.explains(reads_from, op) {
+                match reads_from.source(op) {
+                    Source::Write(source) => self.order_earlier_writes(op, source),
+                    Source::Initial => {
+                        if let Some(write) = self.write_before(view, op) {
+                            return Ok(Some(Ending::LateInitialRead { read: op, write }));
+                        }
+                    }
+                    Source::Nothing | Source::ThinAir => {}
+                }
             }
-            if rules == Rules::Both && self.reads_from.writes(op) {
-                self.later_write(op);
+            if rules == Rules::Both && reads_from.writes(op) {
+                self.order_later_write(op);
             }
         }
         Ok(None)
     }
 
-    fn look(&self, budget: &Budget) -> Result<(), Exhausted> {
-        match budget.over(self.steps, self.clocks.bytes()) {
-            None => Ok(()),
-            Some(limit) => {
-                let progress = format!(
-                    "saturation was in pass {} over {} operations with {} derived edges",
-                    self.passes,
-                    self.order.len(),
-                    self.extra.edges().len()
-                );
-                Err(Exhausted { limit, progress })
+    fn check_budget(&self, budget: &Budget) -> Result<(), Exhausted> {
+        let Some(limit) = budget.over(self.steps, self.clocks.bytes()) else { return Ok(()) };
+        let progress = format!(
+            "saturation was in pass {} over {} operations with {} derived edges",
+            self.passes,
+            self.order.len(),
+            self.extra.edges().len()
+        );
+        Err(Exhausted { limit, progress })
+    }
+
+    /// The first rule: puts the writes of the key that come before `read` before its source.
+    fn order_earlier_writes(&mut self, read: Op, source: Op) {
+        let reads_from = self.reads_from;
+        for group in self.key_writes.groups(reads_from.key(read)) {
+            let session = group.session as usize;
+            let prefix = self.clocks.seen_before(reads_from, read, session);
+            // Save the binary search if that whole prefix is before the source already.
+            if prefix <= self.clocks.seen(reads_from, source, session) {
+                continue;
+            }
+            if let Some(last) = self.key_writes.last_within(reads_from, group, prefix) {
+                self.derive(Derived { before: last, after: source, because: read });
             }
         }
     }
 
-    fn earlier_writes(&mut self, view: View, read: Op) -> Option<Ending> {
-        let source = self.reads_from.source_write(read);
-        for group in self.key_writes.groups(self.reads_from.key(read)) {
-            let session = group.session as usize;
-            let mut prefix = self.clocks.seen(self.reads_from, read, session);
-            if session == self.reads_from.session_of(read) {
-                prefix = prefix.min(self.reads_from.position(read));
-            }
-            match (self.reads_from.source(read), source) {
-                (Source::Initial, _) => {
-                    if let Some(write) = self.key_writes.last_within(self.reads_from, group, prefix)
-                    {
-                        let write = self.first_before(view, group, prefix).unwrap_or(write);
-                        return Some(Ending::LateInitialRead { read, write });
-                    }
-                }
-                (_, Some(source)) => {
-                    // What the source has seen of that session is before the source already.
-                    if prefix <= self.clocks.seen(self.reads_from, source, session) {
-                        continue;
-                    }
-                    let last = self.key_writes.last_within(self.reads_from, group, prefix);
-                    if let Some(last) = last
-                        && last != source
-                        && !self.clocks.at_or_before(self.reads_from, last, source)
-                    {
-                        self.extra.push(Derived { before: last, after: source, because: read });
-                        self.changed[source as usize] |=
-                            self.clocks.join(self.reads_from, last, source);
-                    }
-                }
-                (_, None) => {}
+    /// A write of the key that comes before `read`, which refutes a read of the initial value.
+    fn write_before(&self, view: View, read: Op) -> Option<Op> {
+        let reads_from = self.reads_from;
+        for group in self.key_writes.groups(reads_from.key(read)) {
+            let prefix = self.clocks.seen_before(reads_from, read, group.session as usize);
+            if let Some(last) = self.key_writes.last_within(reads_from, group, prefix) {
+                // Any write of the prefix would do; the explanation cites the first.
+                return Some(self.first_within(view, group, prefix).unwrap_or(last));
             }
         }
         None
     }
 
-    /// The first write of a group in the prefix: the shortest way to show that there is one.
-    fn first_before(&self, view: View, group: &Group, prefix: u32) -> Option<Op> {
+    /// The first write of a group, if it is in the view and in this prefix of its session.
+    fn first_within(&self, view: View, group: &Group, prefix: u32) -> Option<Op> {
         let first = *self.key_writes.of_group(group).first()?;
-        (view.contains(self.reads_from, first) && self.reads_from.position(first) < prefix)
-            .then_some(first)
+        let is_within =
+            view.contains(self.reads_from, first) && self.reads_from.position(first) < prefix;
+        is_within.then_some(first)
     }
 
-    /// The second rule, from the later write's side: who read the last write of a session before it
-    /// comes before it, too. Reads of earlier writes of that session come before its last one by
-    /// the same rule.
-    fn later_write(&mut self, write: Op) {
-        let key = self.reads_from.key(write);
+    /// The second rule: puts the reads of the values that `write` overwrites before it.
+    ///
+    /// The last earlier write of each session suffices. The reads of that session's older writes
+    /// come before its last write, by the same rule.
+    fn order_later_write(&mut self, write: Op) {
+        let reads_from = self.reads_from;
+        let key = reads_from.key(write);
         for group in self.key_writes.groups(key) {
-            let session = group.session as usize;
-            let own = session == self.reads_from.session_of(write);
-            let prefix = if own {
-                self.reads_from.position(write)
-            } else {
-                self.clocks.seen(self.reads_from, write, session)
-            };
-            let Some(last) = self.key_writes.last_within(self.reads_from, group, prefix) else {
+            let prefix = self.clocks.seen_before(reads_from, write, group.session as usize);
+            let Some(overwritten) = self.key_writes.last_within(reads_from, group, prefix) else {
                 continue;
             };
-            for i in 0..self.readers.of_write(last).len() {
-                let read = self.readers.of_write(last)[i];
-                self.put_before(read, write);
+            for &read in self.readers.of_write(overwritten) {
+                self.derive(Derived { before: read, after: write, because: read });
             }
         }
+        // Every write overwrites the initial value.
         for i in 0..self.initial_reads[key as usize].len() {
-            self.put_before(self.initial_reads[key as usize][i], write);
+            let read = self.initial_reads[key as usize][i];
+            self.derive(Derived { before: read, after: write, because: read });
         }
     }
 
-    fn put_before(&mut self, read: Op, write: Op) {
-        if read != write && !self.clocks.at_or_before(self.reads_from, read, write) {
-            self.extra.push(Derived { before: read, after: write, because: read });
-            self.changed[write as usize] |= self.clocks.join(self.reads_from, read, write);
+    /// Adds an edge, unless the order has it already. Otherwise the passes would never end.
+    fn derive(&mut self, edge: Derived) {
+        let Derived { before, after, .. } = edge;
+        if before == after || self.clocks.at_or_before(self.reads_from, before, after) {
+            return;
+        }
+        self.extra.push(edge);
+        self.has_grown[after as usize] |= self.clocks.join(self.reads_from, before, after);
+    }
+}
+
+/// For each key, the last read of its initial value in each session. If that read comes before a
+/// write, so do the session's earlier reads.
+fn last_initial_reads(reads_from: &ReadsFrom) -> Vec<Vec<Op>> {
+    let mut by_key: Vec<Vec<Op>> = vec![Vec::new(); reads_from.keys()];
+    for read in reads_from.ops().filter(|&op| reads_from.source(op) == Source::Initial) {
+        let reads = &mut by_key[reads_from.key(read) as usize];
+        match reads.last_mut() {
+            Some(last) if reads_from.session_of(*last) == reads_from.session_of(read) => {
+                *last = read;
+            }
+            _ => reads.push(read),
         }
     }
+    by_key
 }

@@ -1,307 +1,339 @@
-//! The four session guarantees (Terry et al., PDIS 1994), checked separately.
+//! Checks each of the four session guarantees (Terry et al., PDIS 1994).
 //!
-//! Terry et al. define them for servers' databases; a history only contains reads, so each is
-//! checked by the reads that no server state could have returned. Let `r` be a read of `x` by
-//! process p that saw `w` (perhaps the initial value), and let a *newer* write be one that p must
-//! know to come after `w`. What p itself knows (`P`) is program order of all writes plus p's own
-//! reads; what causality adds is `co = (po ∪ rf)+`.
+//! Terry et al. define them for the databases of servers, which a history does not show. So the
+//! definitions here are our own: each names the reads that no server state could have returned.
 //!
-//! - *read your writes* fails when p's own last write of `x` before `r` is newer than `w` in `P`.
-//! - *monotonic reads* fails when p had read a write of `x` before that is newer than `w` in `P`;
-//!   or when p reads a value of `x` again after it had read another in between (no single order
-//!   explains that).
-//! - *monotonic writes* fails when another process's last write of `x` that p must have seen,
-//!   because p saw a later write of that process, is newer than `w` in `P`, and p had not read it
-//!   itself.
-//! - *writes follow reads* fails when a newer write of `x` is in the causal past of `r`, but is in
-//!   `P`'s past or newer in `P` only through reads of others before their writes; or when causality
-//!   is cyclic.
+//! A process p *knows* the order that follows from the program order of all processes and from p's
+//! own reads. The causal order also follows the reads of other processes. Let p read `x`. A write
+//! of `x` is *newer* if p knows that it comes after the read's *source*, the write that the read
+//! saw. Every write is newer than the initial value.
 //!
-//! So weak causality (CC) holds exactly when read-your-writes, monotonic writes,
-//! writes-follow-reads and the first half of monotonic reads hold; pipelined memory (PRAM) implies
-//! the first three, and CM and CCv all four. As elsewhere only each session's newest write in the
-//! past of a read is checked: `O(n k log n)`.
+//! - *Read your writes* fails if p's own last write of `x` is newer. Example: p writes x=1, and
+//!   then reads the initial value.
+//! - *Monotonic reads* fails if p has read a newer write of `x` before. Example: q writes x=1 and
+//!   x=2; p reads x=2 and then x=1. It also fails if p reads a value of `x` again after another
+//!   value in between, because no single order explains that.
+//! - *Monotonic writes* fails if another process's write of `x` is newer, and p has not read it,
+//!   but has read a later write of that process. Example: q writes x=1 and y=1; p reads y=1, and
+//!   then the initial value of x.
+//! - *Writes follow reads* fails if a write of `x` lies causally between the source and the read,
+//!   but only through the reads of other processes. Example: q writes x=1; s reads x=1 and writes
+//!   y=1; p reads y=1, and then the initial value of x. It also fails if causality is cyclic.
+//!
+//! So weak causality (CC) holds exactly when all four hold, apart from the second case of monotonic
+//! reads. Pipelined memory (PRAM) implies the first three, and causal memory and causal convergence
+//! imply all four. Only each session's newest write in the past of a read is checked, which takes
+//! `O(n k log n)` for n operations of k sessions.
 
-use crate::causal::analysis::{Analysis, Guarantees};
-use crate::causal::patterns::{cyclic_causality, overwritten, shortest};
+use crate::causal::analysis::{Analysis, SessionViolations};
+use crate::causal::patterns::{StaleRead, causal_path, cyclic_causality, overwritten};
 use crate::causal::violation::{BadPattern, Step};
 use crate::reads_from::{Op, ReadsFrom, Source};
 use crate::verdict::{Level, Why};
 
-/// What one process has seen so far of each session, and when.
-struct ProcessView<'a> {
-    reads_from: &'a ReadsFrom,
-    session: usize,
-    /// For each session: (own position, how long a prefix of it was seen from there on), ascending
-    /// in both.
-    seen: Vec<Vec<(u32, u32)>>,
+/// Judges all four guarantees in one pass over the reads of each session.
+pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
+    let reads_from = analysis.reads_from;
+    let mut violations = SessionViolations::default();
+    if let Err(placed) = &analysis.causal {
+        violations.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
+    }
+    let mut process = Process::new(analysis);
+    for session in 0..reads_from.sessions() {
+        process.start_session(session);
+        for read in reads_from.session(session).filter(|&op| reads_from.reads(op)) {
+            process.learn_from(read);
+            keep_first(&mut violations, Level::ReadYourWrites, || process.misses_own_write(read));
+            keep_first(&mut violations, Level::MonotonicWrites, || process.skips_write(read));
+            keep_first(&mut violations, Level::MonotonicReads, || {
+                process.reads_older_value(read).or_else(|| process.returns_to_value(read))
+            });
+            keep_first(&mut violations, Level::WritesFollowReads, || process.misses_cause(read));
+            process.remember(read);
+        }
+    }
+    violations
 }
 
-impl ProcessView<'_> {
-    fn reset(&mut self, session: usize) {
-        self.session = session;
-        self.seen.iter_mut().for_each(Vec::clear);
+/// Runs `find` and records its pattern, unless the guarantee is known to be violated already.
+fn keep_first(
+    violations: &mut SessionViolations,
+    guarantee: Level,
+    find: impl FnOnce() -> Option<BadPattern>,
+) {
+    if !violations.contains_key(&guarantee)
+        && let Some(pattern) = find()
+    {
+        violations.insert(guarantee, pattern);
+    }
+}
+
+/// A read by which the process saw more of another session than before.
+#[derive(Clone, Copy)]
+struct Sighting {
+    read: Op,
+    /// How many operations of the other session the process knows from this read on.
+    prefix: u32,
+}
+
+/// An entry of a table of reads that was never set.
+const NO_READ: Op = Op::MAX;
+
+/// The process that is being checked, with what it has read so far.
+///
+/// The three tables of reads are as large as the history, so they are not cleared between sessions.
+/// Instead, [`Process::if_own`] ignores the entries of earlier sessions.
+struct Process<'a> {
+    analysis: &'a Analysis<'a>,
+    reads_from: &'a ReadsFrom,
+    session: usize,
+    /// For each other session, its sightings, ascending in both fields.
+    sightings: Vec<Vec<Sighting>>,
+    /// For each write, its last read.
+    last_read_of_write: Vec<Op>,
+    /// For each key, its last read.
+    last_read_of_key: Vec<Op>,
+    /// For each group (the writes of one session to one key), the read that saw its newest write.
+    newest_read_of_group: Vec<Op>,
+}
+
+// What the process knows.
+impl<'a> Process<'a> {
+    fn new(analysis: &'a Analysis<'a>) -> Process<'a> {
+        let reads_from = analysis.reads_from;
+        Process {
+            analysis,
+            reads_from,
+            session: 0,
+            sightings: vec![Vec::new(); reads_from.sessions()],
+            last_read_of_write: vec![NO_READ; reads_from.len()],
+            last_read_of_key: vec![NO_READ; reads_from.keys()],
+            newest_read_of_group: vec![NO_READ; analysis.key_writes.group_count()],
+        }
     }
 
-    /// How long a prefix of another session was seen; of the own one, what lies before the
-    /// operation.
-    fn prefix(&self, session: usize, read: Op) -> u32 {
+    fn start_session(&mut self, session: usize) {
+        self.session = session;
+        for sightings in &mut self.sightings {
+            sightings.clear();
+        }
+    }
+
+    /// Learns of the read's source, and of all earlier operations in the source's session.
+    fn learn_from(&mut self, read: Op) {
+        let Some(source) = self.reads_from.source_write(read) else { return };
+        let writer = self.reads_from.session_of(source);
+        if writer == self.session {
+            return;
+        }
+        let prefix = self.reads_from.position(source) + 1;
+        let sightings = &mut self.sightings[writer];
+        if sightings.last().is_none_or(|last| last.prefix < prefix) {
+            sightings.push(Sighting { read, prefix });
+        }
+    }
+
+    /// Enters a read into the tables. This comes after the checks, which compare it with earlier
+    /// reads.
+    fn remember(&mut self, read: Op) {
+        let reads_from = self.reads_from;
+        self.last_read_of_key[reads_from.key(read) as usize] = read;
+        let Some(source) = reads_from.source_write(read) else { return };
+        self.last_read_of_write[source as usize] = read;
+
+        let group = self.analysis.key_writes.group_of(reads_from, source);
+        let earlier_read = self.if_own(self.newest_read_of_group[group]);
+        let newest_so_far = earlier_read.and_then(|earlier| reads_from.source_write(earlier));
+        if newest_so_far.is_none_or(|newest| newest < source) {
+            self.newest_read_of_group[group] = read;
+        }
+    }
+
+    /// An entry of a table of reads, if it belongs to this session.
+    fn if_own(&self, entry: Op) -> Option<Op> {
+        let is_own = entry != NO_READ && self.reads_from.session_of(entry) == self.session;
+        is_own.then_some(entry)
+    }
+
+    /// How many operations of `session` the process knows to come before its current `read`.
+    fn known_prefix(&self, session: usize, read: Op) -> u32 {
         if session == self.session {
             self.reads_from.position(read)
         } else {
-            self.seen[session].last().map_or(0, |&(_, prefix)| prefix)
+            self.sightings[session].last().map_or(0, |sighting| sighting.prefix)
         }
     }
 
-    fn see(&mut self, at: Op, write: Op) {
-        let session = self.reads_from.session_of(write);
-        let prefix = self.reads_from.position(write) + 1;
-        if session != self.session
-            && self.seen[session].last().is_none_or(|&(_, known)| known < prefix)
-        {
-            self.seen[session].push((self.reads_from.position(at), prefix));
-        }
-    }
-
-    /// The own operation whose read first showed this write or a later one of its session.
-    fn first_sight(&self, write: Op) -> Option<Op> {
-        let seen = &self.seen[self.reads_from.session_of(write)];
+    /// The first read that saw this write of another session, or a later write of that session.
+    fn first_sighting(&self, write: Op) -> Option<Op> {
+        let sightings = &self.sightings[self.reads_from.session_of(write)];
         let position = self.reads_from.position(write);
-        let found = seen.get(seen.partition_point(|&(_, prefix)| prefix <= position))?;
-        Some(self.reads_from.session(self.session).start + found.0)
+        let too_early = sightings.partition_point(|sighting| sighting.prefix <= position);
+        Some(sightings.get(too_early)?.read)
     }
 
-    /// The way from what was read to a newer write by what this process knows, if there is one.
-    fn newer(&self, source: Source, newer: Op) -> Option<Vec<Step>> {
-        let source = match source {
+    /// The steps by which the process knows that `write` comes after the source of `read`. Returns
+    /// `None` if it does not know that.
+    fn proof_of_newer(&self, read: Op, write: Op) -> Option<Vec<Step>> {
+        let reads_from = self.reads_from;
+        let source = match reads_from.source(read) {
             Source::Initial => return Some(Vec::new()),
             Source::Write(source) => source,
             Source::Nothing | Source::ThinAir => return None,
         };
-        let (of_source, of_newer) =
-            (self.reads_from.session_of(source), self.reads_from.session_of(newer));
-        if of_source == of_newer {
-            return (source < newer)
-                .then(|| vec![Step { before: source, after: newer, why: Why::Session }]);
+        let writer = reads_from.session_of(write);
+        if writer == reads_from.session_of(source) {
+            if source >= write {
+                return None;
+            }
+            return Some(vec![Step { before: source, after: write, why: Why::Session }]);
         }
-        let sight = (of_newer == self.session).then(|| self.first_sight(source)).flatten()?;
-        if sight > newer {
+
+        // Only its own reads lead from one session into another. So the process must have made the
+        // write itself, after it had learned of the source.
+        if writer != self.session {
             return None;
         }
-        let shown = self.reads_from.source_write(sight)?;
-        let mut steps = Vec::new();
-        if shown != source {
-            steps.push(Step { before: source, after: shown, why: Why::Session });
+        let sighting = self.first_sighting(source)?;
+        if sighting > write {
+            return None;
         }
-        steps.push(Step { before: shown, after: sight, why: Why::ReadsFrom });
-        if sight != newer {
-            steps.push(Step { before: sight, after: newer, why: Why::Session });
+        let sighted = reads_from.source_write(sighting)?;
+        let mut steps = Vec::new();
+        if sighted != source {
+            steps.push(Step { before: source, after: sighted, why: Why::Session });
+        }
+        steps.push(Step { before: sighted, after: sighting, why: Why::ReadsFrom });
+        if sighting != write {
+            steps.push(Step { before: sighting, after: write, why: Why::Session });
         }
         Some(steps)
     }
 }
 
-/// Judges all four guarantees.
-pub(super) fn guarantees(analysis: &Analysis) -> Guarantees {
-    let reads_from = analysis.reads_from;
-    let mut out = Guarantees::default();
-    if let Err(placed) = &analysis.causal {
-        out.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
+// The ways in which a read can violate a guarantee.
+impl Process<'_> {
+    /// Read your writes: the process's own last write of the key is newer than what it read.
+    fn misses_own_write(&self, read: Op) -> Option<BadPattern> {
+        let reads_from = self.reads_from;
+        let key_writes = &self.analysis.key_writes;
+        let groups = key_writes.groups(reads_from.key(read));
+        let own =
+            groups.binary_search_by_key(&(self.session as u32), |group| group.session).ok()?;
+        let own_write =
+            key_writes.last_within(reads_from, &groups[own], reads_from.position(read))?;
+        let mut steps = self.proof_of_newer(read, own_write)?;
+        steps.push(Step { before: own_write, after: read, why: Why::Session });
+        let name = "the process does not see its own write";
+        Some(self.close_cycle(name, steps, read, own_write))
     }
-    let mut eyes =
-        ProcessView { reads_from, session: 0, seen: vec![Vec::new(); reads_from.sessions()] };
-    let mut memory = Memory {
-        read_at: vec![NEVER; reads_from.len()],
-        last_read: vec![NEVER; reads_from.keys()],
-        newest_read: vec![NEVER; analysis.key_writes.group_count()],
-    };
-    for session in 0..reads_from.sessions() {
-        eyes.reset(session);
-        for op in reads_from.session(session).filter(|&op| reads_from.reads(op)) {
-            if let Some(source) = reads_from.source_write(op) {
-                eyes.see(op, source);
-            }
-            own_writes(analysis, &eyes, op, &mut out);
-            others_writes(analysis, &eyes, &memory, op, &mut out);
-            own_reads(analysis, &eyes, &mut memory, op, &mut out);
-            by_causality(analysis, &eyes, op, &mut out);
-        }
-    }
-    out
-}
 
-const NEVER: Op = Op::MAX;
-
-/// The reads of the process being checked. Entries of other sessions are recognised by their
-/// operations' session, so that nothing has to be cleared.
-struct Memory {
-    /// For each write, the operation that last read it.
-    read_at: Vec<Op>,
-    /// For each key, the last operation that read it.
-    last_read: Vec<Op>,
-    /// For each session and key, the operation that read the newest write so far.
-    newest_read: Vec<Op>,
-}
-
-impl Memory {
-    /// An entry, if it is of this session.
-    fn own(reads_from: &ReadsFrom, entry: Op, session: usize) -> Option<Op> {
-        (entry != NEVER && reads_from.session_of(entry) == session).then_some(entry)
-    }
-}
-
-fn own_writes(analysis: &Analysis, eyes: &ProcessView, read: Op, out: &mut Guarantees) {
-    let reads_from = analysis.reads_from;
-    if out.contains_key(&Level::ReadYourWrites) {
-        return;
-    }
-    let groups = analysis.key_writes.groups(reads_from.key(read));
-    let Ok(own) = groups.binary_search_by_key(&(eyes.session as u32), |group| group.session) else {
-        return;
-    };
-    let Some(newest) =
-        analysis.key_writes.last_within(reads_from, &groups[own], eyes.prefix(eyes.session, read))
-    else {
-        return;
-    };
-    if let Some(mut steps) = eyes.newer(reads_from.source(read), newest) {
-        steps.push(Step { before: newest, after: read, why: Why::Session });
-        out.insert(
-            Level::ReadYourWrites,
-            close(reads_from, steps, read, newest, "the process does not see its own write"),
-        );
-    }
-}
-
-fn others_writes(
-    analysis: &Analysis,
-    eyes: &ProcessView,
-    memory: &Memory,
-    read: Op,
-    out: &mut Guarantees,
-) {
-    let reads_from = analysis.reads_from;
-    if out.contains_key(&Level::MonotonicWrites) {
-        return;
-    }
-    for group in analysis.key_writes.groups(reads_from.key(read)) {
-        let session = group.session as usize;
-        if session == eyes.session {
-            continue;
-        }
-        let prefix = eyes.prefix(session, read);
-        let Some(newest) = analysis.key_writes.last_within(reads_from, group, prefix) else {
-            continue;
-        };
-        if Memory::own(reads_from, memory.read_at[newest as usize], eyes.session).is_some() {
-            continue;
-        }
-        if let Some(mut steps) = eyes.newer(reads_from.source(read), newest)
-            && reads_from.source_write(read) != Some(newest)
-            && let Some(sight) = eyes.first_sight(newest)
-        {
-            let shown = reads_from.source_write(sight).expect("a sight is a read of a write");
-            steps.push(Step { before: newest, after: shown, why: Why::Session });
-            steps.push(Step { before: shown, after: sight, why: Why::ReadsFrom });
-            steps.push(Step { before: sight, after: read, why: Why::Session });
-            let words =
-                "the process sees a later write of another process, but not the earlier one";
-            out.insert(Level::MonotonicWrites, close(reads_from, steps, read, newest, words));
-            return;
-        }
-    }
-}
-
-fn own_reads(
-    analysis: &Analysis,
-    eyes: &ProcessView,
-    memory: &mut Memory,
-    read: Op,
-    out: &mut Guarantees,
-) {
-    let reads_from = analysis.reads_from;
-    let key = reads_from.key(read) as usize;
-    let source = reads_from.source_write(read);
-    let own = |entry: Op| Memory::own(reads_from, entry, eyes.session);
-    if !out.contains_key(&Level::MonotonicReads) {
-        for group in analysis.key_writes.group_numbers(key as u32) {
-            let Some(earlier) = own(memory.newest_read[group]) else { continue };
-            let newest = reads_from.source_write(earlier).expect("kept for reads of writes");
-            if Some(newest) == source {
+    /// Monotonic writes: the process has seen a write of another process, but misses an earlier
+    /// write of that process.
+    fn skips_write(&self, read: Op) -> Option<BadPattern> {
+        let reads_from = self.reads_from;
+        let key_writes = &self.analysis.key_writes;
+        for group in key_writes.groups(reads_from.key(read)) {
+            let writer = group.session as usize;
+            if writer == self.session {
                 continue;
             }
-            if let Some(mut steps) = eyes.newer(reads_from.source(read), newest) {
-                steps.push(Step { before: newest, after: earlier, why: Why::ReadsFrom });
-                steps.push(Step { before: earlier, after: read, why: Why::Session });
-                let words = "the process sees an older value after a newer one";
-                out.insert(Level::MonotonicReads, close(reads_from, steps, read, newest, words));
-                break;
+            let prefix = self.known_prefix(writer, read);
+            let Some(skipped) = key_writes.last_within(reads_from, group, prefix) else { continue };
+            // To miss a write that it has read before violates monotonic reads instead.
+            let was_read = self.if_own(self.last_read_of_write[skipped as usize]).is_some();
+            if was_read || reads_from.source_write(read) == Some(skipped) {
+                continue;
             }
+            let Some(mut steps) = self.proof_of_newer(read, skipped) else { continue };
+            let Some(sighting) = self.first_sighting(skipped) else { continue };
+            let sighted = reads_from.source_write(sighting).expect("a sight is a read of a write");
+            steps.push(Step { before: skipped, after: sighted, why: Why::Session });
+            steps.push(Step { before: sighted, after: sighting, why: Why::ReadsFrom });
+            steps.push(Step { before: sighting, after: read, why: Why::Session });
+            let name = "the process sees a later write of another process, but not the earlier one";
+            return Some(self.close_cycle(name, steps, read, skipped));
         }
-        if !out.contains_key(&Level::MonotonicReads)
-            && let Some(source) = source
-            && let Some(first) = own(memory.read_at[source as usize])
-            && let Some(between) = own(memory.last_read[key])
-            && reads_from.source_write(between) != Some(source)
-        {
-            let steps = vec![
-                Step { before: first, after: between, why: Why::Session },
-                Step { before: between, after: read, why: Why::Session },
-            ];
-            let mut found = BadPattern::of(
-                "the process reads a value again after it had read another in between",
-                steps,
-            );
-            found.add(&[source]);
-            out.insert(Level::MonotonicReads, found);
-        }
+        None
     }
-    if let Some(source) = source {
-        memory.read_at[source as usize] = read;
-        let group = analysis.key_writes.group_of(reads_from, source);
-        let newest =
-            own(memory.newest_read[group]).and_then(|earlier| reads_from.source_write(earlier));
-        if newest.is_none_or(|newest| newest < source) {
-            memory.newest_read[group] = read;
-        }
-    }
-    memory.last_read[key] = read;
-}
 
-fn by_causality(analysis: &Analysis, eyes: &ProcessView, read: Op, out: &mut Guarantees) {
-    let reads_from = analysis.reads_from;
-    let Ok((clocks, _)) = &analysis.causal else { return };
-    if out.contains_key(&Level::WritesFollowReads) {
-        return;
-    }
-    for found in overwritten(reads_from, &analysis.key_writes, clocks, read) {
-        let newer = found.newer;
-        let known = reads_from.position(newer) < eyes.prefix(reads_from.session_of(newer), read);
-        if known && eyes.newer(reads_from.source(read), newer).is_some() {
-            continue;
+    /// Monotonic reads, first case: the process has read a newer write of the key before.
+    fn reads_older_value(&self, read: Op) -> Option<BadPattern> {
+        let reads_from = self.reads_from;
+        let source = reads_from.source_write(read);
+        for group in self.analysis.key_writes.group_numbers(reads_from.key(read)) {
+            let Some(earlier) = self.if_own(self.newest_read_of_group[group]) else { continue };
+            let newest = reads_from.source_write(earlier).expect("kept for reads of writes");
+            if source == Some(newest) {
+                continue;
+            }
+            let Some(mut steps) = self.proof_of_newer(read, newest) else { continue };
+            steps.push(Step { before: newest, after: earlier, why: Why::ReadsFrom });
+            steps.push(Step { before: earlier, after: read, why: Why::Session });
+            let name = "the process sees an older value after a newer one";
+            return Some(self.close_cycle(name, steps, read, newest));
         }
-        let mut steps = match reads_from.source_write(read) {
-            Some(source) => shortest(reads_from, clocks, source, newer),
-            None => Vec::new(),
-        };
-        steps.extend(shortest(reads_from, clocks, newer, read));
-        let words = "a write is seen, but not the one that its writer had read before";
-        out.insert(Level::WritesFollowReads, close(reads_from, steps, read, newer, words));
-        return;
+        None
     }
-}
 
-fn close(
-    reads_from: &ReadsFrom,
-    mut steps: Vec<Step>,
-    read: Op,
-    newer: Op,
-    words: &'static str,
-) -> BadPattern {
-    steps.push(Step { before: read, after: newer, why: Why::Overwrites });
-    let mut found = BadPattern::of(words, steps);
-    if let Some(source) = reads_from.source_write(read) {
-        found.add(&[source]);
+    /// Monotonic reads, second case: the process reads a, then b, then a again. Whichever write is
+    /// the newer one, some read went backwards.
+    fn returns_to_value(&self, read: Op) -> Option<BadPattern> {
+        let reads_from = self.reads_from;
+        let source = reads_from.source_write(read)?;
+        let first = self.if_own(self.last_read_of_write[source as usize])?;
+        let between = self.if_own(self.last_read_of_key[reads_from.key(read) as usize])?;
+        if reads_from.source_write(between) == Some(source) {
+            return None;
+        }
+        let steps = vec![
+            Step { before: first, after: between, why: Why::Session },
+            Step { before: between, after: read, why: Why::Session },
+        ];
+        let name = "the process reads a value again after it had read another in between";
+        let mut pattern = BadPattern::of(name, steps);
+        pattern.add(&[source]);
+        Some(pattern)
     }
-    found
+
+    /// Writes follow reads: the read is stale in the causal order, but not by what the process
+    /// knows.
+    fn misses_cause(&self, read: Op) -> Option<BadPattern> {
+        let reads_from = self.reads_from;
+        let Ok((clocks, _)) = &self.analysis.causal else { return None };
+        let key_writes = &self.analysis.key_writes;
+        for StaleRead { newer, .. } in overwritten(reads_from, key_writes, clocks, read) {
+            // If the process itself knows better, one of the other three guarantees is violated.
+            let known_prefix = self.known_prefix(reads_from.session_of(newer), read);
+            let knows_write = reads_from.position(newer) < known_prefix;
+            if knows_write && self.proof_of_newer(read, newer).is_some() {
+                continue;
+            }
+            let mut steps = match reads_from.source_write(read) {
+                Some(source) => causal_path(reads_from, clocks, source, newer),
+                None => Vec::new(),
+            };
+            steps.extend(causal_path(reads_from, clocks, newer, read));
+            let name = "a write is seen, but not the one that its writer had read before";
+            return Some(self.close_cycle(name, steps, read, newer));
+        }
+        None
+    }
+
+    /// Completes a pattern whose `steps` lead from the source through `newer` to `read`. The read
+    /// must also come before `newer`, because it did not see that write.
+    fn close_cycle(
+        &self,
+        name: &'static str,
+        mut steps: Vec<Step>,
+        read: Op,
+        newer: Op,
+    ) -> BadPattern {
+        steps.push(Step { before: read, after: newer, why: Why::Overwrites });
+        let mut pattern = BadPattern::of(name, steps);
+        if let Some(source) = self.reads_from.source_write(read) {
+            pattern.add(&[source]);
+        }
+        pattern
+    }
 }

@@ -1,16 +1,19 @@
-//! Unfolds a cycle of derived edges into the operations that force it.
+//! Unfolds the result of a [saturation](super::saturate) into the operations that force it.
 //!
-//! A derived edge `v -> w` holds because of a read of `w` that has `v` in its past. That past may
-//! depend on older derived edges, and so on down to program order and reads-from. For each edge,
-//! unfolding finds a short path that uses older edges only, those that existed when the edge was
-//! derived, so it terminates.
+//! A reader of the verdict cannot verify a derived edge by itself. For example, the edge `v -> w`
+//! between two writes holds because some read returned `w` although it had `v` in its past. The
+//! proof is a path from `v` to that read. The path may use other derived edges, which need proofs
+//! too, and so on down to program order and reads-from.
+//!
+//! The proof of an edge uses only edges that were derived before it, so no proof is circular. Each
+//! path is found by Dijkstra's algorithm, in `O(e log e)` for e edges. This step is our own.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use hashbrown::{HashMap, HashSet};
 
-use crate::causal::order::*;
+use crate::causal::order::{Derived, Extra, Readers, View, edges_of_cycle};
 use crate::causal::saturate::{Ending, Saturation};
 use crate::causal::violation::{BadPattern, Step};
 use crate::reads_from::{Op, ReadsFrom};
@@ -20,17 +23,41 @@ use crate::verdict::Why;
 /// reported without its justification, and shrinking starts from the whole history.
 const VISITS_MAX: usize = 8_000_000;
 
-struct Unfold<'a> {
+// The costs of edges favour paths that are short to explain. Program order is free, because any run
+// within a session becomes one step. A derived edge costs most, because it needs its own proof.
+const READS_FROM_COST: u32 = 2;
+const DERIVED_COST: u32 = 5;
+
+/// The graph of a saturation, and the progress of proving its edges.
+struct Unfolding<'a> {
     reads_from: &'a ReadsFrom,
     readers: &'a Readers,
     extra: &'a Extra,
     view: View<'a>,
+    /// How many operations all searches have visited.
     visits: usize,
-    pending: Vec<usize>,
-    known: HashSet<usize, foldhash::fast::FixedState>,
+    /// The numbers of the derived edges that any step has used.
+    used: HashSet<usize, foldhash::fast::FixedState>,
+    /// Those of `used` that have no proof yet.
+    unproven: Vec<usize>,
 }
 
-/// The pattern that a saturation ended with, with everything that it rests on.
+/// The last edge of the cheapest known path to an operation.
+#[derive(Clone, Copy)]
+struct Arrival {
+    /// The cost of the whole path.
+    cost: u32,
+    previous: Op,
+    /// The number of the edge, if it is a derived one.
+    derived: Option<u32>,
+}
+
+type Arrivals = HashMap<Op, Arrival, foldhash::fast::FixedState>;
+
+/// The pattern that a saturation ended with, and the proofs of its derived edges. Returns `None` if
+/// the ending is consistent.
+///
+/// `names` has the sentences for a cycle and for a late read of the initial value.
 pub(crate) fn unfold(
     saturation: &Saturation,
     readers: &Readers,
@@ -39,146 +66,150 @@ pub(crate) fn unfold(
     ending: &Ending,
     names: [&'static str; 2],
 ) -> Option<BadPattern> {
-    let mut unfold = Unfold {
+    let [cycle_name, late_read_name] = names;
+    let mut unfolding = Unfolding {
         reads_from,
         readers,
         extra: &saturation.extra,
         view,
         visits: 0,
-        pending: Vec::new(),
-        known: HashSet::default(),
+        used: HashSet::default(),
+        unproven: Vec::new(),
     };
-    let all = saturation.extra.edges().len();
-    let mut found = match ending {
+    let mut pattern = match ending {
         Ending::Consistent => return None,
-        Ending::Cycle(around) => {
-            let mut steps = Vec::new();
-            for i in 0..around.len() {
-                steps.extend(unfold.direct(around[i], around[(i + 1) % around.len()]));
-            }
-            BadPattern::of(names[0], steps)
+        Ending::Cycle(cycle) => {
+            let edges = edges_of_cycle(cycle);
+            let steps = edges.filter_map(|(before, after)| unfolding.direct_step(before, after));
+            BadPattern::of(cycle_name, steps.collect())
         }
-        Ending::LateInitialRead { read, write } => {
-            let mut steps = unfold.way(*write, *read, all).unwrap_or_default();
-            steps.push(Step { before: *read, after: *write, why: Why::Overwrites });
-            let mut found = BadPattern::of(names[1], steps);
-            found.add(&[*read, *write]);
-            found
+        &Ending::LateInitialRead { read, write } => {
+            let all_edges = saturation.extra.edges().len();
+            let mut steps = unfolding.path(write, read, all_edges).unwrap_or_default();
+            steps.push(Step { before: read, after: write, why: Why::Overwrites });
+            BadPattern::of(late_read_name, steps)
         }
     };
-    while let Some(number) = unfold.pending.pop() {
-        let edge = saturation.extra.edges()[number];
-        found.add(&[edge.before, edge.after, edge.because]);
-        if edge.before == edge.because {
-            // The second rule: the later write comes after the read's source.
-            if let Some(source) = reads_from.source_write(edge.because) {
-                found.justify(unfold.way(source, edge.after, number).unwrap_or_default());
-            }
-        } else {
-            found.justify(unfold.way(edge.before, edge.because, number).unwrap_or_default());
-            found.justify(vec![Step {
-                before: edge.after,
-                after: edge.because,
-                why: Why::ReadsFrom,
-            }]);
-        }
+    while let Some(number) = unfolding.unproven.pop() {
+        unfolding.prove(number, &mut pattern);
     }
-    Some(found)
+    Some(pattern)
 }
 
-impl Unfold<'_> {
-    fn use_edge(&mut self, number: usize) {
-        if self.known.insert(number) {
-            self.pending.push(number);
+/// Whether an edge leads from a read to a write that overwrites its value. Every other derived edge
+/// orders two writes.
+fn starts_at_its_read(edge: Derived) -> bool {
+    edge.before == edge.because
+}
+
+impl Unfolding<'_> {
+    /// Adds the proof of a derived edge to a pattern.
+    fn prove(&mut self, number: usize, pattern: &mut BadPattern) {
+        let edge = self.extra.edges()[number];
+        let read = edge.because;
+        pattern.add(&[edge.before, edge.after, read]);
+        if starts_at_its_read(edge) {
+            // The write comes after the read's source. For the initial value that needs no proof.
+            if let Some(source) = self.reads_from.source_write(read) {
+                pattern.justify(self.path(source, edge.after, number).unwrap_or_default());
+            }
+        } else {
+            // The read had the first write in its past, and yet returned the second.
+            pattern.justify(self.path(edge.before, read, number).unwrap_or_default());
+            pattern.justify(vec![Step { before: edge.after, after: read, why: Why::ReadsFrom }]);
         }
     }
 
-    /// The step between neighbours of a cycle.
-    fn direct(&mut self, before: Op, after: Op) -> Vec<Step> {
-        let same_session = self.reads_from.session_of(before) == self.reads_from.session_of(after);
-        let why = if self.view.source(self.reads_from, after) == Some(before) {
-            Why::ReadsFrom
-        } else if same_session && before < after {
-            Why::Session
-        } else {
-            let edge = self
-                .extra
-                .after_until(before, usize::MAX)
-                .filter(|(_, edge)| edge.after == after)
-                .last();
-            let Some((number, edge)) = edge else { return Vec::new() };
-            let overwrites = edge.before == edge.because;
-            self.use_edge(number);
-            if overwrites { Why::Overwrites } else { Why::WriteOrder }
-        };
-        vec![Step { before, after, why }]
+    /// Notes that a step uses a derived edge, which must then be proven. Returns the step's reason.
+    fn use_edge(&mut self, number: usize) -> Why {
+        if self.used.insert(number) {
+            self.unproven.push(number);
+        }
+        let edge = self.extra.edges()[number];
+        if starts_at_its_read(edge) { Why::Overwrites } else { Why::WriteOrder }
     }
 
-    /// A way from one operation to another over edges older than `number`, with few changes of
-    /// session and few derived edges.
-    fn way(&mut self, from: Op, to: Op, number: usize) -> Option<Vec<Step>> {
-        const CROSSING: u32 = 2;
-        const DERIVED: u32 = 5;
-        let mut best: HashMap<Op, (u32, Op, usize), foldhash::fast::FixedState> =
-            HashMap::default();
+    /// The step between two neighbours of a cycle. It uses a derived edge only if it must.
+    fn direct_step(&mut self, before: Op, after: Op) -> Option<Step> {
+        let reads_from = self.reads_from;
+        let is_same_session = reads_from.session_of(before) == reads_from.session_of(after);
+        let why = if self.view.source(reads_from, after) == Some(before) {
+            Why::ReadsFrom
+        } else if is_same_session && before < after {
+            Why::Session
+        } else {
+            // Of parallel edges take the oldest, whose proof can depend on the fewest others.
+            let newest_first = self.extra.after_until(before, usize::MAX);
+            let (oldest, _) = newest_first.filter(|(_, edge)| edge.after == after).last()?;
+            self.use_edge(oldest)
+        };
+        Some(Step { before, after, why })
+    }
+
+    /// The cheapest path between two operations that uses only derived edges with numbers below
+    /// `edge_limit`. Returns `None` if there is none, or the visits are used up.
+    fn path(&mut self, from: Op, to: Op, edge_limit: usize) -> Option<Vec<Step>> {
+        let arrivals = self.search(from, to, edge_limit)?;
+        let mut steps: Vec<Step> = Vec::new();
+        let mut at = to;
+        while at != from {
+            let Arrival { previous, derived, .. } = *arrivals.get(&at)?;
+            let why = match derived {
+                Some(number) => self.use_edge(number as usize),
+                None if self.reads_from.next(previous) == Some(at) => Why::Session,
+                None => Why::ReadsFrom,
+            };
+            match steps.last_mut() {
+                // A run within a session becomes one step.
+                Some(last) if why == Why::Session && last.why == Why::Session => {
+                    last.before = previous;
+                }
+                _ => steps.push(Step { before: previous, after: at, why }),
+            }
+            at = previous;
+        }
+        steps.reverse();
+        Some(steps)
+    }
+
+    /// Runs Dijkstra's algorithm until it reaches `to`. Returns `None` if the visits are used up.
+    fn search(&mut self, from: Op, to: Op, edge_limit: usize) -> Option<Arrivals> {
+        let mut arrivals = Arrivals::default();
         let mut queue = BinaryHeap::new();
-        let none = usize::MAX;
-        best.insert(from, (0, from, none));
+        arrivals.insert(from, Arrival { cost: 0, previous: from, derived: None });
         queue.push(Reverse((0, from)));
         while let Some(Reverse((cost, op))) = queue.pop() {
             if op == to {
                 break;
             }
-            if best[&op].0 < cost {
+            let is_superseded = arrivals[&op].cost < cost;
+            if is_superseded {
                 continue;
             }
             self.visits += 1;
             if self.visits > VISITS_MAX {
                 return None;
             }
-            let mut reach = |after: Op, cost: u32, edge: usize| {
-                if self.view.contains(self.reads_from, after)
-                    && best.get(&after).is_none_or(|&(known, ..)| cost < known)
+            let mut relax = |successor: Op, cost: u32, derived: Option<u32>| {
+                if self.view.contains(self.reads_from, successor)
+                    && arrivals.get(&successor).is_none_or(|known| cost < known.cost)
                 {
-                    best.insert(after, (cost, op, edge));
-                    queue.push(Reverse((cost, after)));
+                    arrivals.insert(successor, Arrival { cost, previous: op, derived });
+                    queue.push(Reverse((cost, successor)));
                 }
             };
             if let Some(next) = self.reads_from.next(op) {
-                reach(next, cost, none);
+                relax(next, cost, None);
             }
             for &reader in self.readers.of_write(op) {
                 if self.view.source(self.reads_from, reader).is_some() {
-                    reach(reader, cost + CROSSING, none);
+                    relax(reader, cost + READS_FROM_COST, None);
                 }
             }
-            for (edge_number, edge) in self.extra.after_until(op, number) {
-                reach(edge.after, cost + DERIVED, edge_number);
+            for (number, edge) in self.extra.after_until(op, edge_limit) {
+                relax(edge.after, cost + DERIVED_COST, Some(number as u32));
             }
         }
-        let mut steps: Vec<Step> = Vec::new();
-        let mut at = to;
-        while at != from {
-            let &(_, before, edge) = best.get(&at)?;
-            let why = if edge != none {
-                self.use_edge(edge);
-                let derived = self.extra.edges()[edge];
-                if derived.before == derived.because { Why::Overwrites } else { Why::WriteOrder }
-            } else if self.reads_from.next(before) == Some(at) {
-                Why::Session
-            } else {
-                Why::ReadsFrom
-            };
-            match steps.last_mut() {
-                // Runs within a session are one step.
-                Some(last) if why == Why::Session && last.why == Why::Session => {
-                    last.before = before
-                }
-                _ => steps.push(Step { before, after: at, why }),
-            }
-            at = before;
-        }
-        steps.reverse();
-        Some(steps)
+        Some(arrivals)
     }
 }

@@ -1,55 +1,62 @@
-//! A bad pattern, before it is reduced to the fewest operations.
+//! The form in which the causal and sequential checks report a violation.
+//!
+//! A *bad pattern* is a set of operations that a level forbids, usually a cycle of "must come
+//! before". Operations are numbered as in a [`ReadsFrom`](crate::reads_from::ReadsFrom).
+//! [`shrink`](crate::explain::shrink) reduces a pattern to the fewest operations, and translates it
+//! into evidence about the history.
 
 use crate::reads_from::Op;
 use crate::verdict::Why;
 
-/// "`before` must come before `after`, because `why`", on the compact input's operations.
+/// One step of a contradiction: "`before` must come before `after`, because `why`".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) struct Step {
-    /// The earlier.
     pub(crate) before: Op,
-    /// The later.
     pub(crate) after: Op,
-    /// The reason.
     pub(crate) why: Why,
 }
 
-/// A bad pattern.
+/// An occurrence of a bad pattern in a history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BadPattern {
-    /// Its name in the paper, and what it means in one sentence.
+    /// What is wrong, in one sentence. It starts with the pattern's name, if the paper has one.
     pub(crate) pattern: &'static str,
-    /// The cycle.
+    /// The steps of the contradiction. Empty if one operation is wrong by itself.
     pub(crate) steps: Vec<Step>,
-    /// Why the derived steps of the cycle hold.
+    /// Further steps, which prove those of `steps` that a rule derived.
     pub(crate) justification: Vec<Step>,
-    /// All operations that take part, ascending.
+    /// All operations that take part, ascending and distinct.
     pub(crate) operations: Vec<Op>,
 }
 
 impl BadPattern {
+    /// A pattern that consists of `steps` and the operations at their ends.
     pub(crate) fn of(pattern: &'static str, steps: Vec<Step>) -> BadPattern {
-        let mut found = BadPattern { pattern, ..BadPattern::default() };
-        let ends: Vec<Op> = steps.iter().flat_map(|step| [step.before, step.after]).collect();
-        found.steps = steps;
+        let ends = ends_of(&steps);
+        let mut found = BadPattern { pattern, steps, ..BadPattern::default() };
         found.add(&ends);
         found
     }
 
-    /// A pattern that is one operation.
+    /// A pattern that consists of one operation, such as a read of a value that nobody wrote.
     pub(crate) fn single(pattern: &'static str, op: Op) -> BadPattern {
         BadPattern { pattern, operations: vec![op], ..BadPattern::default() }
     }
 
+    /// Adds operations that the pattern needs, even if no step names them.
     pub(crate) fn add(&mut self, ops: &[Op]) {
         self.operations.extend_from_slice(ops);
         self.operations.sort_unstable();
         self.operations.dedup();
     }
 
+    /// Adds steps to the justification, and their operations to the pattern.
     pub(crate) fn justify(&mut self, steps: Vec<Step>) {
-        let ends: Vec<Op> = steps.iter().flat_map(|step| [step.before, step.after]).collect();
+        self.add(&ends_of(&steps));
         self.justification.extend(steps);
-        self.add(&ends);
     }
+}
+
+fn ends_of(steps: &[Step]) -> Vec<Op> {
+    steps.iter().flat_map(|step| [step.before, step.after]).collect()
 }

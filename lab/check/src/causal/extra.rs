@@ -1,0 +1,107 @@
+//! Stores the edges that rules derive, in addition to program order and reads-from.
+//!
+//! Edges are numbered from 0 in the order in which they are added. The edges that leave an
+//! operation form a linked list through these numbers, newest first, and so do the edges that enter
+//! it. Thus a million operations need five arrays instead of two million vectors.
+
+use crate::reads_from::Op;
+
+/// An edge that a rule derived: `before` must come before `after`, because of the read `because`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Derived {
+    /// The earlier operation.
+    pub before: Op,
+    /// The later operation.
+    pub after: Op,
+    /// The read that forces this order. It is `before` itself if the edge puts a read before a
+    /// write that overwrites its value.
+    pub because: Op,
+}
+
+/// The end of a linked list. No edge has this number, so looking it up yields `None`.
+const END: u32 = u32::MAX;
+
+/// A set of derived edges, which can be looked up by either end.
+#[derive(Clone, Debug, Default)]
+pub struct Extra {
+    edges: Vec<Derived>,
+    /// For each operation, the newest edge that leaves it.
+    out_head: Vec<u32>,
+    /// For each edge, the next older edge that leaves the same operation.
+    out_next: Vec<u32>,
+    /// For each operation, the newest edge that enters it.
+    in_head: Vec<u32>,
+    /// For each edge, the next older edge that enters the same operation.
+    in_next: Vec<u32>,
+}
+
+impl Extra {
+    /// An empty set, for a history with this number of operations.
+    pub fn new(operations: usize) -> Extra {
+        Extra {
+            out_head: vec![END; operations],
+            in_head: vec![END; operations],
+            ..Extra::default()
+        }
+    }
+
+    /// Adds an edge, even if an equal one exists.
+    pub fn push(&mut self, edge: Derived) {
+        let number = self.edges.len() as u32;
+        self.edges.push(edge);
+        self.out_next.push(std::mem::replace(&mut self.out_head[edge.before as usize], number));
+        self.in_next.push(std::mem::replace(&mut self.in_head[edge.after as usize], number));
+    }
+
+    /// All edges, oldest first. An edge's index here is its number.
+    pub fn edges(&self) -> &[Derived] {
+        &self.edges
+    }
+
+    /// Removes all edges, and keeps the memory.
+    pub fn clear(&mut self) {
+        self.edges.clear();
+        self.out_next.clear();
+        self.in_next.clear();
+        self.out_head.fill(END);
+        self.in_head.fill(END);
+    }
+
+    /// The edges that leave an operation, newest first.
+    pub fn after(&self, op: Op) -> impl Iterator<Item = &Derived> {
+        linked_list(&self.edges, &self.out_next, self.out_head[op as usize])
+    }
+
+    /// The edges that leave an operation and are older than the edge `number`, newest first. Each
+    /// comes with its own number.
+    pub fn after_until(&self, op: Op, number: usize) -> impl Iterator<Item = (usize, &Derived)> {
+        let mut at = self.out_head[op as usize];
+        std::iter::from_fn(move || {
+            while at as usize >= number && at != END {
+                at = self.out_next[at as usize];
+            }
+            let current = at as usize;
+            let edge = self.edges.get(current)?;
+            at = self.out_next[current];
+            Some((current, edge))
+        })
+    }
+
+    /// The edges that enter an operation, newest first.
+    pub fn before(&self, op: Op) -> impl Iterator<Item = &Derived> {
+        linked_list(&self.edges, &self.in_next, self.in_head[op as usize])
+    }
+}
+
+fn linked_list<'a>(
+    edges: &'a [Derived],
+    next: &'a [u32],
+    head: u32,
+) -> impl Iterator<Item = &'a Derived> {
+    let mut at = head;
+    std::iter::from_fn(move || {
+        let edge = edges.get(at as usize)?;
+        at = next[at as usize];
+        Some(edge)
+    })
+}
