@@ -1,9 +1,13 @@
-//! Checks linearizability against your own [`Model`], with what the built-in models get: partitions
-//! that are checked one by one, a small counter-example, a sentence and the page.
+//! Checks linearizability against your own [`Model`]. As with the built-in models, a violation
+//! comes with a small counter-example, a sentence and an HTML page.
 //!
-//! - [`Checker`] checks [`Operation`]s, which a [`Recorder`] can collect, and returns a [`Report`]
+//! - [`Checker`] checks [`Operation`]s, which a [`Recorder`] can collect, and returns a [`Report`].
 //! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a
-//!   model
+//!   model.
+//!
+//! The algorithm is the [`search`], whose cost is exponential in the number of concurrent
+//! operations. So if you can, split a history into *partitions*, one for each object: a history is
+//! linearizable exactly when the operations of each object are (Herlihy and Wing, 1990).
 //!
 //! ```
 //! use synod_check::budget::Budget;
@@ -21,7 +25,10 @@
 //!         self.0
 //!     }
 //!     fn step(&self, left: &u32, _: &&'static str, sold: Option<&bool>) -> Option<u32> {
-//!         sold.is_none_or(|sold| *sold == (*left > 0)).then(|| left.saturating_sub(1))
+//!         match sold {
+//!             Some(&sold) if sold != (*left > 0) => None,
+//!             _ => Some(left.saturating_sub(1)),
+//!         }
 //!     }
 //! }
 //!
@@ -32,7 +39,7 @@
 //! ];
 //! let checker = Checker::new(&Seats(1))
 //!     .partition_by(|show| show.to_string())
-//!     .describe_operation(|show, sold| format!("asked for a seat at the {show} and got {sold:?}"))
+//!     .describe_operation(|show, sold| format!("asked for a seat at the {show}: {sold:?}"))
 //!     .describe_state(|left| format!("{left} seats left"));
 //! let report = checker.check(&operations, &Budget::default())?;
 //! assert_eq!(report.linearizable(), Some(false));
@@ -63,6 +70,7 @@ use crate::model::Model;
 use crate::sort;
 use crate::verdict::Exhausted;
 use report::Partition;
+use shrink::{Failure, shrink};
 
 /// The operations of a model's history.
 type Operations<M> = [Operation<<M as Model>::Call, <M as Model>::Reply>];
@@ -74,9 +82,10 @@ type DescribeState<'a, S> = Box<dyn Fn(&S) -> String + 'a>;
 /// A model, with the way to partition and to describe its histories.
 pub struct Checker<'a, M: Model> {
     model: &'a M,
-    partition: Option<PartitionBy<'a, M::Call>>,
-    operation: DescribeOperation<'a, M::Call, M::Reply>,
-    state: DescribeState<'a, M::State>,
+    /// `None` if the whole history is one partition.
+    partition_by: Option<PartitionBy<'a, M::Call>>,
+    describe_operation: DescribeOperation<'a, M::Call, M::Reply>,
+    describe_state: DescribeState<'a, M::State>,
 }
 
 impl<'a, M: Model> Checker<'a, M> {
@@ -92,14 +101,19 @@ impl<'a, M: Model> Checker<'a, M> {
             None => format!("called {call:?}"),
         };
         let state = |state: &M::State| format!("{state:?}");
-        Checker { model, partition: None, operation: Box::new(operation), state: Box::new(state) }
+        Checker {
+            model,
+            partition_by: None,
+            describe_operation: Box::new(operation),
+            describe_state: Box::new(state),
+        }
     }
 
     /// Names the object that a call is about. Each object starts in the model's initial state and
     /// is checked alone, so operations on different objects must not affect each other.
     #[must_use]
     pub fn partition_by(self, object: impl Fn(&M::Call) -> String + 'a) -> Self {
-        Checker { partition: Some(Box::new(object)), ..self }
+        Checker { partition_by: Some(Box::new(object)), ..self }
     }
 
     /// Describes an operation, as the words after "process 3". The reply is `None` if the outcome
@@ -109,13 +123,13 @@ impl<'a, M: Model> Checker<'a, M> {
         self,
         describe: impl Fn(&M::Call, Option<&M::Reply>) -> String + 'a,
     ) -> Self {
-        Checker { operation: Box::new(describe), ..self }
+        Checker { describe_operation: Box::new(describe), ..self }
     }
 
     /// Describes a state, for sentences and for the page.
     #[must_use]
     pub fn describe_state(self, describe: impl Fn(&M::State) -> String + 'a) -> Self {
-        Checker { state: Box::new(describe), ..self }
+        Checker { describe_state: Box::new(describe), ..self }
     }
 
     /// Checks operations, given in any order. The budget's steps and memory apply to each
@@ -131,21 +145,22 @@ impl<'a, M: Model> Checker<'a, M> {
         operation::validate(operations)?;
         let mut counter_example = None;
         let mut partitions = Vec::new();
-        for (name, members) in self.partitions(operations) {
+        for (name, members) in self.split(operations) {
             let entries: Vec<Entry<'_, M>> =
                 members.iter().map(|&i| entry(&operations[i])).collect();
-            let back = |order: Vec<u32>| order.into_iter().map(|i| members[i as usize]).collect();
             let (linearizable, order) = match search(self.model, &entries, budget) {
-                Search::Linearization(order) => (Ok(true), back(order)),
+                Search::Linearization(order) => (Ok(true), indexes_of(&order, &members)),
+                // Shrinking takes many searches, so only the first failing partition is shrunk.
+                Search::None { longest, .. } if counter_example.is_some() => {
+                    (Ok(false), indexes_of(&longest, &members))
+                }
                 Search::None { stuck, longest, .. } => {
-                    let mut longest = back(longest);
-                    if counter_example.is_none() {
-                        let failure = shrink::Failure { accused: members[stuck as usize], longest };
-                        let (example, order) =
-                            shrink::shrink(self.model, operations, &members, failure, budget);
-                        (counter_example, longest) = (Some(example), order);
-                    }
-                    (Ok(false), longest)
+                    let accused = members[stuck as usize];
+                    let failure = Failure { accused, longest: indexes_of(&longest, &members) };
+                    let (example, order) =
+                        shrink(self.model, operations, &members, failure, budget);
+                    counter_example = Some(example);
+                    (Ok(false), order)
                 }
                 Search::Exhausted { limit, passed, all } => {
                     let progress = format!("passed {passed} of {all} completions");
@@ -157,30 +172,39 @@ impl<'a, M: Model> Checker<'a, M> {
         Ok(Report { checker: self, operations, partitions, counter_example })
     }
 
-    /// The name and the operations of each partition, by invocation.
-    fn partitions(&self, operations: &Operations<M>) -> Vec<(Option<String>, Vec<usize>)> {
-        let mut all: Vec<usize> = (0..operations.len()).collect();
-        sort::by_key(&mut all, |&i| operations[i].invoked);
-        let Some(object) = &self.partition else { return vec![(None, all)] };
+    /// The name of each partition, and the indexes of its operations. These are sorted by
+    /// invocation, as the search requires.
+    fn split(&self, operations: &Operations<M>) -> Vec<(Option<String>, Vec<usize>)> {
+        let mut by_invocation: Vec<usize> = (0..operations.len()).collect();
+        sort::by_key(&mut by_invocation, |&i| operations[i].invoked);
+        let Some(object_of) = &self.partition_by else { return vec![(None, by_invocation)] };
+
         let mut partitions: Vec<(Option<String>, Vec<usize>)> = Vec::new();
         let mut numbers: HashMap<String, usize, foldhash::fast::FixedState> = HashMap::default();
-        for i in all {
-            let number = *numbers.entry(object(&operations[i].call)).or_insert_with_key(|name| {
+        for i in by_invocation {
+            let name = object_of(&operations[i].call);
+            let number = *numbers.entry(name).or_insert_with_key(|name| {
                 partitions.push((Some(name.clone()), Vec::new()));
                 partitions.len() - 1
             });
-            partitions[number].1.push(i);
+            let (_, members) = &mut partitions[number];
+            members.push(i);
         }
         partitions
     }
 }
 
+/// Turns an order of a search, which counts within a partition, into indexes of all operations.
+fn indexes_of(order: &[u32], members: &[usize]) -> Vec<usize> {
+    order.iter().map(|&i| members[i as usize]).collect()
+}
+
+/// An operation as the search takes it. An operation without a reply never completes.
 fn entry<M: Model>(operation: &Operation<M::Call, M::Reply>) -> Entry<'_, M> {
-    let (call, invoked) = (&operation.call, operation.invoked);
     Entry {
-        call,
+        call: &operation.call,
         reply: operation.reply(),
-        invoked,
+        invoked: operation.invoked,
         completed: operation.completed().unwrap_or(NEVER),
     }
 }

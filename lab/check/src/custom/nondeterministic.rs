@@ -1,5 +1,11 @@
-//! Models whose steps have several possible outcomes, checked by the power set construction: the
-//! state of the search is the set of all states that the object can be in.
+//! Models whose steps have several possible outcomes.
+//!
+//! The search needs one next state for each step. The *power set construction*, which also makes a
+//! finite automaton deterministic, provides it: the search's state is the set of all states that
+//! the object can be in. Take a counter that may drop an increment. An increment leads from {0} to
+//! {0, 1}, a read of 1 narrows that to {1}, and a read of 2 leaves no state, so it is impossible.
+//!
+//! A step of the set costs one step of the model for each of its states.
 
 use std::fmt;
 use std::hash::{BuildHasher, Hash, Hasher};
@@ -24,25 +30,28 @@ use crate::model::Model;
 ///         vec![0]
 ///     }
 ///     fn step(&self, count: &u32, increment: &bool, reply: Option<&u32>) -> Vec<u32> {
-///         match increment {
-///             true => vec![*count, count + 1],
-///             false => reply.is_none_or(|read| read == count).then_some(*count).into_iter().collect(),
+///         match (increment, reply) {
+///             (true, _) => vec![*count, count + 1],
+///             (false, Some(read)) if read != count => vec![],
+///             (false, _) => vec![*count],
 ///         }
 ///     }
 /// }
 ///
 /// let checker = Checker::new(&PowerSet(Lossy));
 /// for (read, possible) in [(0, true), (1, true), (2, false)] {
-///     let operations = [Operation::answered(0, true, 0, 0, 1), Operation::answered(0, false, read, 2, 3)];
-///     assert_eq!(checker.check(&operations, &Budget::default()).unwrap().linearizable(), Some(possible));
+///     let increment = Operation::answered(0, true, 0, 0, 1);
+///     let operations = [increment, Operation::answered(0, false, read, 2, 3)];
+///     let report = checker.check(&operations, &Budget::default()).unwrap();
+///     assert_eq!(report.linearizable(), Some(possible));
 /// }
 /// ```
 pub trait NondeterministicModel: Sync {
-    /// A request.
+    /// A request of a client, with its arguments.
     type Call: Eq + Hash + Sync;
-    /// A reply.
+    /// The answer that a client receives.
     type Reply: Eq + Hash + Sync;
-    /// The object's state.
+    /// One possible state of the object. Equal states must behave alike.
     type State: Clone + Eq + Hash + Send;
 
     /// The states that the object can start in.
@@ -63,11 +72,12 @@ pub trait NondeterministicModel: Sync {
 /// No operation counts as read-only: a read narrows the set of states.
 pub struct PowerSet<M>(pub M);
 
-/// A set of states.
+/// The states that an object can be in. Equal sets hash alike, in whatever order they were built,
+/// so that the search recognises a set that it has visited.
 #[derive(Clone)]
 pub struct StateSet<S> {
-    /// Distinct states with their hashes, by which they are sorted: states have no order of their
-    /// own.
+    /// Distinct states with their hashes. They are sorted by hash, because states need not be
+    /// `Ord`. States with the same hash are in any order.
     states: Box<[(u64, S)]>,
 }
 
@@ -94,14 +104,14 @@ impl<S: Eq + Hash> FromIterator<S> for StateSet<S> {
     }
 }
 
-fn contains<S: Eq>(sorted: &[(u64, S)], wanted: &(u64, S)) -> bool {
-    let from = sorted.partition_point(|(hash, _)| *hash < wanted.0);
-    sorted[from..]
-        .iter()
-        .take_while(|(hash, _)| *hash == wanted.0)
-        .any(|(_, state)| *state == wanted.1)
+/// Whether a list that is sorted by hash has a state.
+fn contains<S: Eq>(sorted: &[(u64, S)], (wanted_hash, wanted): &(u64, S)) -> bool {
+    let start = sorted.partition_point(|(hash, _)| hash < wanted_hash);
+    let mut same_hash = sorted[start..].iter().take_while(|(hash, _)| hash == wanted_hash);
+    same_hash.any(|(_, state)| state == wanted)
 }
 
+// This is not derived, because equal sets may list the states of one hash in different orders.
 impl<S: Eq> PartialEq for StateSet<S> {
     fn eq(&self, other: &Self) -> bool {
         self.states.len() == other.states.len()
@@ -113,10 +123,13 @@ impl<S: Eq> Eq for StateSet<S> {}
 
 impl<S> Hash for StateSet<S> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
-        self.states.iter().for_each(|(hash, _)| hasher.write_u64(*hash));
+        for (hash, _) in &self.states {
+            hasher.write_u64(*hash);
+        }
     }
 }
 
+// A report shows states in this form by default: "0 or 1".
 impl<S: fmt::Debug> fmt::Debug for StateSet<S> {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let mut states: Vec<String> = self.iter().map(|state| format!("{state:?}")).collect();
@@ -142,7 +155,8 @@ impl<M: NondeterministicModel> Model for PowerSet<M> {
     ) -> Option<Self::State> {
         let next: Self::State =
             state.iter().flat_map(|state| self.0.step(state, call, reply)).collect();
-        (!next.states.is_empty()).then_some(next)
+        // The reply is impossible only if no state allows it.
+        if next.states.is_empty() { None } else { Some(next) }
     }
 
     fn held(state: &Self::State) -> usize {

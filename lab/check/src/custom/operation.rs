@@ -1,5 +1,8 @@
 //! Operations with a user's own calls and replies, and a recorder that collects them from several
 //! threads.
+//!
+//! Times only order the operations: one that completed before another was invoked must take effect
+//! first. So any unit will do, and the recorder just counts events.
 
 use std::sync::{Mutex, MutexGuard, PoisonError};
 
@@ -11,9 +14,9 @@ use crate::history::{NEVER, Time};
 pub struct Operation<C, R> {
     /// The client that called.
     pub process: u64,
-    /// The request.
+    /// The request, as the model's `step` receives it.
     pub call: C,
-    /// When it was called.
+    /// When it was called. All times of a history must come from one monotonic clock.
     pub invoked: Time,
     /// The reply and its time; `None` if the outcome is unknown.
     pub answer: Option<(R, Time)>,
@@ -41,7 +44,7 @@ impl<C, R> Operation<C, R> {
     }
 }
 
-/// An operation with impossible times.
+/// An operation that completes before it is invoked, or at [`NEVER`].
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
     "operation {index} is invoked at {invoked} and completes at {completed}; a completion must be at or after its \
@@ -57,13 +60,16 @@ pub struct InvalidOperation {
     pub completed: Time,
 }
 
+/// Rejects times that the search cannot use. For it, a completion at [`NEVER`] means "no reply".
 pub(super) fn validate<C, R>(operations: &[Operation<C, R>]) -> Result<(), InvalidOperation> {
-    operations.iter().enumerate().try_for_each(|(index, operation)| match operation.completed() {
-        Some(completed) if !(operation.invoked..NEVER).contains(&completed) => {
-            Err(InvalidOperation { index, invoked: operation.invoked, completed })
+    for (index, operation) in operations.iter().enumerate() {
+        let invoked = operation.invoked;
+        let Some(completed) = operation.completed() else { continue };
+        if !(invoked..NEVER).contains(&completed) {
+            return Err(InvalidOperation { index, invoked, completed });
         }
-        _ => Ok(()),
-    })
+    }
+    Ok(())
 }
 
 /// Collects calls and replies in the order in which they happen, so that no clock is needed.
@@ -84,8 +90,10 @@ pub struct Recorder<C, R> {
 }
 
 struct Log<C, R> {
+    /// The number of events so far, which serves as the clock.
     events: Time,
-    /// `None` for a call that failed.
+    /// The operations by invocation. A failed call leaves `None`, so that the indexes of the
+    /// [`Pending`] calls stay valid.
     operations: Vec<Option<Operation<C, R>>>,
 }
 
@@ -102,7 +110,8 @@ impl<C, R> Default for Recorder<C, R> {
 }
 
 impl<C, R> Recorder<C, R> {
-    /// Records a call. Do this before the request is sent.
+    /// Records a call. Do this before the request is sent: otherwise the call may take effect
+    /// before its recorded time, and a correct system would be reported as wrong.
     pub fn invoke(&self, process: u64, call: C) -> Pending<'_, C, R> {
         let mut log = self.next_event();
         let operation = Operation::unanswered(process, call, log.events);
@@ -110,17 +119,14 @@ impl<C, R> Recorder<C, R> {
         Pending { recorder: self, index: log.operations.len() - 1 }
     }
 
-    /// The recorded operations.
+    /// The recorded operations by invocation, without those that failed.
     pub fn finish(self) -> Vec<Operation<C, R>> {
-        self.log
-            .into_inner()
-            .unwrap_or_else(PoisonError::into_inner)
-            .operations
-            .into_iter()
-            .flatten()
-            .collect()
+        let log = self.log.into_inner().unwrap_or_else(PoisonError::into_inner);
+        log.operations.into_iter().flatten().collect()
     }
 
+    /// Locks the log, and advances its clock. A panic of one client must not lose the history, so a
+    /// poisoned lock is used as it is.
     fn next_event(&self) -> MutexGuard<'_, Log<C, R>> {
         let mut log = self.log.lock().unwrap_or_else(PoisonError::into_inner);
         log.events += 1;
@@ -138,8 +144,10 @@ impl<C, R> Pending<'_, C, R> {
         }
     }
 
-    /// Records that the call certainly had no effect.
+    /// Records that the call certainly had no effect, which removes it from the history. After a
+    /// timeout, drop the `Pending` instead.
     pub fn fail(self) {
-        self.recorder.next_event().operations[self.index] = None;
+        let mut log = self.recorder.next_event();
+        log.operations[self.index] = None;
     }
 }

@@ -1,4 +1,7 @@
-//! The result of checking a user's own model: the verdict, its explanation and the page.
+//! The result of checking a user's own model: the verdict, its explanation and the HTML page.
+//!
+//! Each *partition*, the operations of one object, has a verdict of its own. The *worst* partition
+//! decides the history: one violation suffices, even if the budget ran out on other partitions.
 
 use std::fmt::Write as _;
 
@@ -12,15 +15,17 @@ use crate::html::{self, Bar, BarKind, Page, ShownOperations};
 use crate::model::Model;
 use crate::verdict::Exhausted;
 
-/// How many possible states a sentence lists.
+/// How many possible states a sentence lists. The rest are counted.
 const STATES_MAX: usize = 4;
 
-/// How many operations of a counter-example an explanation lists.
+/// How many operations of a counter-example an explanation lists. The rest are counted.
 const LINES_MAX: usize = 24;
 
 /// The result for one object.
 pub(super) struct Partition {
+    /// `None` if the history was not partitioned.
     pub(super) name: Option<String>,
+    /// The indexes of the object's operations, by invocation.
     pub(super) members: Vec<usize>,
     pub(super) linearizable: Result<bool, Exhausted>,
     /// A linearization, or the longest order that was found.
@@ -39,15 +44,18 @@ impl<M: Model> Report<'_, M> {
     /// Whether the history is linearizable; `None` if the budget ran out before any violation was
     /// found.
     pub fn linearizable(&self) -> Option<bool> {
-        self.worst().map_or(Some(true), |partition| partition.linearizable.as_ref().ok().copied())
+        match self.worst() {
+            Some(partition) => partition.linearizable.as_ref().ok().copied(),
+            None => Some(true),
+        }
     }
 
     /// The name and the verdict of each partition. Without [`Checker::partition_by`] there is one,
     /// with an empty name.
     pub fn partitions(&self) -> impl Iterator<Item = (&str, Result<bool, &Exhausted>)> {
-        let partitions = self.partitions.iter();
-        partitions.map(|one| {
-            (one.name.as_deref().unwrap_or_default(), one.linearizable.as_ref().copied())
+        self.partitions.iter().map(|partition| {
+            let name = partition.name.as_deref().unwrap_or_default();
+            (name, partition.linearizable.as_ref().copied())
         })
     }
 
@@ -62,7 +70,8 @@ impl<M: Model> Report<'_, M> {
         if let Some(partition) = self.worst() {
             return partition.order.clone();
         }
-        // Each operation takes effect as early as its call and the order of its partition allow.
+        // Merge the orders of the partitions without violating real time: each operation takes
+        // effect as early as its call and the order of its partition allow.
         let mut moments: Vec<(Time, usize)> = Vec::new();
         for partition in &self.partitions {
             let mut moment = Time::MIN;
@@ -71,6 +80,7 @@ impl<M: Model> Report<'_, M> {
                 moments.push((moment, i));
             }
         }
+        // The sort must be stable, because operations of one partition can share a moment.
         moments.sort_by_key(|(moment, _)| *moment);
         moments.into_iter().map(|(_, i)| i).collect()
     }
@@ -108,54 +118,88 @@ impl<M: Model> Report<'_, M> {
     /// One self-contained HTML page with the history, the counter-example, and the order with its
     /// states.
     pub fn page(&self, name: &str) -> String {
-        let cited = self.counter_example.iter().flat_map(|example| &example.operations);
-        let cited: Vec<u32> = cited.map(|&i| i as u32).collect();
+        let cited: Vec<u32> = match &self.counter_example {
+            Some(example) => example.operations.iter().map(|&i| i as u32).collect(),
+            None => Vec::new(),
+        };
         let shown = ShownOperations::new(self.operations.len(), &cited);
         let mut processes: Vec<u64> =
             self.operations.iter().map(|operation| operation.process).collect();
         processes.sort_unstable();
         processes.dedup();
-        let mut keys = vec![0; self.operations.len()];
-        let mut states: HashMap<usize, String, foldhash::fast::FixedState> = HashMap::default();
-        let model = self.checker.model;
-        for (key, partition) in self.partitions.iter().enumerate() {
-            partition.members.iter().for_each(|&i| keys[i] = key as u32);
-            let after = replay(model, self.operations, model.initial(), &partition.order).skip(1);
-            let on_page = partition.order.iter().zip(after).filter(|(i, _)| shown.has(**i as u32));
-            states.extend(on_page.map(|(&i, state)| (i, (self.checker.state)(&state))));
-        }
-        let bars = shown.positions().map(|i| {
-            let (i, operation) = (i as usize, &self.operations[i as usize]);
-            let reads = model.reads_only(&operation.call, operation.reply());
-            Bar {
-                process: processes.partition_point(|process| *process < operation.process) as u32,
-                key: keys[i],
-                kind: if reads { BarKind::Read } else { BarKind::Other },
-                failed: false,
-                label: (self.checker.operation)(&operation.call, operation.reply()),
-                state: states.remove(&i),
-                invoked: operation.invoked,
-                completed: operation.completed().unwrap_or(NEVER),
-                id: i as u64,
-            }
-        });
-        let verdict = ["unknown", "not linearizable", "linearizable"];
         let page = Page {
             name,
-            verdict: verdict[self.linearizable().map_or(0, |holds| 1 + usize::from(holds))],
+            verdict: match self.linearizable() {
+                Some(true) => "linearizable",
+                Some(false) => "not linearizable",
+                None => "unknown",
+            },
             model: "custom model",
             total: self.operations.len(),
             processes: processes.iter().map(u64::to_string).collect(),
             keys: self.partitions().map(|(name, _)| name.to_string()).collect(),
-            bars: bars.collect(),
+            bars: self.bars(&shown, &processes),
             findings: vec![self.finding(&shown, &cited)],
         };
+        // "shared" tells the page that all processes have one clock.
         html::render(&page, json!({ "shared": true, "warnings": [] }))
     }
 
+    /// A bar on the page's timeline for each shown operation. `processes` are all of the history,
+    /// ascending. The page treats each partition as a key.
+    fn bars(&self, shown: &ShownOperations, processes: &[u64]) -> Vec<Bar> {
+        let mut partition_of = vec![0; self.operations.len()];
+        for (number, partition) in self.partitions.iter().enumerate() {
+            for &i in &partition.members {
+                partition_of[i] = number as u32;
+            }
+        }
+        let mut states = self.states_after(shown);
+        let mut bars = Vec::new();
+        for position in shown.positions() {
+            let i = position as usize;
+            let operation = &self.operations[i];
+            let is_read = self.checker.model.reads_only(&operation.call, operation.reply());
+            bars.push(Bar {
+                process: processes.partition_point(|process| *process < operation.process) as u32,
+                key: partition_of[i],
+                kind: if is_read { BarKind::Read } else { BarKind::Other },
+                failed: false,
+                label: (self.checker.describe_operation)(&operation.call, operation.reply()),
+                state: states.remove(&i),
+                invoked: operation.invoked,
+                completed: operation.completed().unwrap_or(NEVER),
+                id: i as u64,
+            });
+        }
+        bars
+    }
+
+    /// The state after each shown operation, in words, if the order of its partition includes it.
+    fn states_after(
+        &self,
+        shown: &ShownOperations,
+    ) -> HashMap<usize, String, foldhash::fast::FixedState> {
+        let model = self.checker.model;
+        let mut states = HashMap::default();
+        for partition in &self.partitions {
+            let after = replay(model, self.operations, model.initial(), &partition.order).skip(1);
+            for (&i, state) in partition.order.iter().zip(after) {
+                if shown.has(i as u32) {
+                    states.insert(i, (self.checker.describe_state)(&state));
+                }
+            }
+        }
+        states
+    }
+
+    /// The verdict as the page's script expects the finding on a level.
     fn finding(&self, shown: &ShownOperations, cited: &[u32]) -> Json {
-        let verdict =
-            self.linearizable().map_or("unknown", |holds| if holds { "holds" } else { "violated" });
+        let verdict = match self.linearizable() {
+            Some(true) => "holds",
+            Some(false) => "violated",
+            None => "unknown",
+        };
         let order: Vec<u32> = self.order().into_iter().map(|i| i as u32).collect();
         json!({
             "level": "linearizable",
@@ -175,58 +219,58 @@ impl<M: Model> Report<'_, M> {
         failing.or_else(|| self.partitions.iter().find(|partition| partition.linearizable.is_err()))
     }
 
+    /// "process 1 called Get and got 7".
     fn clause(&self, i: usize) -> String {
         let operation = &self.operations[i];
-        let unknown = if operation.answer.is_none() { " (outcome unknown)" } else { "" };
-        let did = (self.checker.operation)(&operation.call, operation.reply());
-        format!("process {} {did}{unknown}", operation.process)
+        let remark = if operation.answer.is_none() { " (outcome unknown)" } else { "" };
+        let did = (self.checker.describe_operation)(&operation.call, operation.reply());
+        format!("process {} {did}{remark}", operation.process)
     }
 
-    /// "3 of 500 operations, from the state 7".
+    /// "3 of 500 operations, from the initial state".
     fn scope(&self, example: &CounterExample<M::State>) -> String {
-        let state = |state| {
-            format!("the state {}, which earlier operations lead to", (self.checker.state)(state))
+        let start = match &example.start {
+            Some(state) => {
+                let state = (self.checker.describe_state)(state);
+                format!("the state {state}, which earlier operations lead to")
+            }
+            None => "the initial state".to_string(),
         };
-        let start = example.start.as_ref().map_or("the initial state".to_string(), state);
-        format!(
-            "{} of {} operations, from {start}",
-            example.operations.len(),
-            self.operations.len()
-        )
+        let cited = example.operations.len();
+        format!("{cited} of {} operations, from {start}", self.operations.len())
     }
 
+    /// Why the history is not linearizable, or why that is unknown. Empty if it is linearizable.
     fn reason(&self) -> String {
         let Some(partition) = self.worst() else { return String::new() };
-        let place = partition
-            .name
-            .as_ref()
-            .map_or(String::new(), |name| format!("in partition {name:?}, "));
-        match (&partition.linearizable, &self.counter_example) {
-            (Err(exhausted), _) => {
-                format!("{place}{} (limit: {})", exhausted.progress, exhausted.limit.name())
-            }
-            (_, Some(example)) if example.states.is_empty() => {
-                format!(
-                    "{place}no order explains all replies; the search stopped where {}",
-                    self.clause(example.accused)
-                )
-            }
-            (_, Some(example)) => {
-                let mut states: Vec<String> =
-                    example.states.iter().map(&self.checker.state).collect();
-                states.sort_unstable();
-                states.dedup();
-                if states.len() > STATES_MAX {
-                    let more = states.drain(STATES_MAX..).count();
-                    states.push(format!("one of {more} more"));
-                }
-                format!(
-                    "{place}{}, but the state was {}",
-                    self.clause(example.accused),
-                    states.join(" or ")
-                )
-            }
-            (_, None) => place,
+        let place = match &partition.name {
+            Some(name) => format!("in partition {name:?}, "),
+            None => String::new(),
+        };
+        if let Err(exhausted) = &partition.linearizable {
+            return format!("{place}{} (limit: {})", exhausted.progress, exhausted.limit.name());
         }
+        let Some(example) = &self.counter_example else { return place };
+        let did = self.clause(example.accused);
+        // Without states, the budget ran out before the wrong reply was found. The operation at
+        // which the search stopped may be correct, so do not accuse it.
+        if example.states.is_empty() {
+            return format!("{place}no order explains all replies; the search stopped where {did}");
+        }
+        format!("{place}{did}, but the state was {}", self.alternatives(&example.states))
+    }
+
+    /// "1 or 2 or 3 or 4 or one of 9 more".
+    fn alternatives(&self, states: &[M::State]) -> String {
+        let mut words: Vec<String> = states.iter().map(&self.checker.describe_state).collect();
+        // Different states can have the same description.
+        words.sort_unstable();
+        words.dedup();
+        if words.len() > STATES_MAX {
+            let more = words.len() - STATES_MAX;
+            words.truncate(STATES_MAX);
+            words.push(format!("one of {more} more"));
+        }
+        words.join(" or ")
     }
 }

@@ -1,13 +1,18 @@
 //! Reduces a history that is not linearizable to a small counter-example, for any model.
 //!
-//! Removing operations at will is misleading: without its write, every read is impossible. So the
-//! accused operation is fixed first: the earliest reply that no order explains. A smaller history
-//! is accepted only if it fails in the same way:
-//! - the same reply is the first impossible one;
-//! - it meets only states that it also meets in the whole history;
-//! - if the reply fitted an earlier state, as a stale read does, it still does.
+//! This is delta debugging (Zeller and Hildebrandt, 2002) with conditions of our own. Removing
+//! operations at will is misleading: without its write, every read is impossible. So the *accused*
+//! operation is fixed first: the earliest reply that no order explains. A smaller history is
+//! accepted only if it *fails alike*:
+//! - the accused reply is still the first impossible one;
+//! - the accused operation meets only states that it also meets in the whole history;
+//! - if its reply fitted an earlier state, as a stale read's does, it still does.
 //!
-//! A long beginning is replaced by the state that it leads to.
+//! For example, `write 1`, `write 2`, `read 1` keeps all three. Without `write 1`, the read would
+//! no longer be stale, but a read of a value that was never written.
+//!
+//! The beginning of a long history is replaced by the state that it leads to. Each *trial* of a
+//! smaller history is a search of its own; two limits bound its steps, and the work of all trials.
 
 use std::sync::{Mutex, PoisonError};
 
@@ -15,16 +20,17 @@ use hashbrown::HashSet;
 
 use super::{Operations, entry};
 use crate::budget::Budget;
-use crate::explain::units::thin;
+use crate::explain::reduce::{WorkLimit, remove_chunks, without};
 use crate::history::Time;
 use crate::linearizable::search::{Entry, Search, search};
 use crate::model::Model;
 use crate::sort;
 
-/// Search steps for each trial with a smaller history.
+/// Search steps for each trial with a smaller history. A trial that needs more is rejected.
 const TRIAL_STEPS_MAX: u64 = 200_000;
 
-/// How many operations all trials together may look at.
+/// How many operations all trials together may look at. It trades the time of shrinking against the
+/// size of the counter-example.
 const WORK_MAX: usize = 4_000_000;
 
 /// The few operations that show why a history is not linearizable. Numbers are indexes of the
@@ -46,19 +52,218 @@ pub struct CounterExample<S> {
     pub states: Vec<S>,
 }
 
-/// Where a search stopped, and the longest order that it found.
+/// The result of a search that found no linearization. Numbers are indexes of the operations given.
 pub(super) struct Failure {
+    /// The operation whose completion the search could not pass.
     pub(super) accused: usize,
+    /// The longest order that it found until then.
     pub(super) longest: Vec<usize>,
 }
 
 type States<S> = HashSet<S, foldhash::fast::FixedState>;
 
+/// Finds a counter-example among `members`, the operations of one partition by invocation. `first`
+/// is how their search failed. Also returns their longest order before the accused operation.
+pub(super) fn shrink<M: Model>(
+    model: &M,
+    all: &Operations<M>,
+    members: &[usize],
+    first: Failure,
+    budget: &Budget<'_>,
+) -> (CounterExample<M::State>, Vec<usize>) {
+    let mut case = Case { model, all, accused: first.accused };
+    let Some((Failure { accused, longest }, states)) = case.settle_accused(members, budget) else {
+        let operations = members.to_vec();
+        let accused = first.accused;
+        let unshrunk = CounterExample { operations, start: None, accused, states: Vec::new() };
+        return (unshrunk, first.longest);
+    };
+
+    // Skip the order up to the last state that allowed the accused reply, because the operations
+    // after it are those that made the reply stale. If no state did, skip the whole order.
+    let last_fit = case.last_fit(&model.initial(), &longest);
+    let skipped = &longest[..last_fit.unwrap_or(longest.len())];
+    let after_skipped =
+        replay(model, all, model.initial(), skipped).last().unwrap_or_else(|| model.initial());
+    let remaining = remaining_operations::<M>(all, members, skipped, accused);
+
+    let mut trials = Trials {
+        case: &case,
+        accused,
+        states: &states,
+        is_stale: last_fit.is_some(),
+        budget: Budget { steps_max: TRIAL_STEPS_MAX.min(budget.steps_max), threads: 1, ..*budget },
+        work: WorkLimit::new(WORK_MAX),
+    };
+    let mut operations = trials.smallest(&after_skipped, remaining);
+    let mut start = None;
+    if after_skipped != model.initial() {
+        // An operation is easier to follow than a state, and often the last change alone leads to
+        // that state, as a write does.
+        let last_change = case.last_change(skipped, &after_skipped);
+        let mut with_change: Vec<usize> =
+            last_change.into_iter().chain(operations.iter().copied()).collect();
+        sort::by_key(&mut with_change, |&i| all[i].invoked);
+        if trials.fails_alike(&model.initial(), &with_change) {
+            operations = trials.smallest(&model.initial(), with_change);
+        } else {
+            start = Some(after_skipped);
+        }
+    }
+    (CounterExample { operations, start, accused, states: states.into_iter().collect() }, longest)
+}
+
+/// The members that are not `skipped`, and were called in time to affect the accused reply.
+fn remaining_operations<M: Model>(
+    all: &Operations<M>,
+    members: &[usize],
+    skipped: &[usize],
+    accused: usize,
+) -> Vec<usize> {
+    let end = all[accused].completed().unwrap_or(Time::MAX);
+    let skipped: HashSet<usize, foldhash::fast::FixedState> = skipped.iter().copied().collect();
+    members.iter().copied().filter(|i| !skipped.contains(i) && all[*i].invoked <= end).collect()
+}
+
+/// The state `start`, and then the state after each operation of an order.
+pub(super) fn replay<'a, M: Model>(
+    model: &'a M,
+    all: &'a Operations<M>,
+    start: M::State,
+    order: &'a [usize],
+) -> impl Iterator<Item = M::State> + use<'a, M> {
+    let mut order = order.iter().map(|&i| &all[i]);
+    std::iter::successors(Some(start), move |state| {
+        let operation = order.next()?;
+        model.step(state, &operation.call, operation.reply())
+    })
+}
+
+/// A history with its model, and the operation that is accused in it.
+struct Case<'a, M: Model> {
+    model: &'a M,
+    all: &'a Operations<M>,
+    accused: usize,
+}
+
+impl<M: Model> Case<'_, M> {
+    /// Probes the whole partition, and corrects the accused operation if necessary. Returns `None`
+    /// if the budget runs out.
+    fn settle_accused(
+        &mut self,
+        members: &[usize],
+        budget: &Budget<'_>,
+    ) -> Option<(Failure, States<M::State>)> {
+        let (failure, states) = self.probe(&self.model.initial(), members, budget)?;
+        if failure.accused == self.accused {
+            return Some((failure, states));
+        }
+        // The model's look-ahead stopped the first search before the impossible reply. So the probe
+        // recorded the states of an innocent operation, and must run again.
+        self.accused = failure.accused;
+        self.probe(&self.model.initial(), members, budget)
+    }
+
+    /// Searches the `kept` operations from the state `start`. Returns how they fail, and the states
+    /// that the accused operation met; `None` if they are linearizable, or the budget runs out.
+    fn probe(
+        &self,
+        start: &M::State,
+        kept: &[usize],
+        budget: &Budget<'_>,
+    ) -> Option<(Failure, States<M::State>)> {
+        let probe =
+            Probe { model: self.model, start: Mutex::new(start.clone()), met: Mutex::default() };
+        let calls: Vec<(&M::Call, bool)> =
+            kept.iter().map(|&i| (&self.all[i].call, i == self.accused)).collect();
+        let mut entries = Vec::with_capacity(kept.len());
+        for (&i, call) in kept.iter().zip(&calls) {
+            let Entry { reply, invoked, completed, .. } = entry::<M>(&self.all[i]);
+            entries.push(Entry { call, reply, invoked, completed });
+        }
+        let Search::None { stuck, longest, .. } = search(&probe, &entries, budget) else {
+            return None;
+        };
+        let longest = longest.into_iter().map(|i| kept[i as usize]).collect();
+        let met = probe.met.into_inner().unwrap_or_else(PoisonError::into_inner);
+        Some((Failure { accused: kept[stuck as usize], longest }, met))
+    }
+
+    /// After how many operations of an order the accused reply was last possible, if it ever was.
+    fn last_fit(&self, start: &M::State, order: &[usize]) -> Option<usize> {
+        let accused = &self.all[self.accused];
+        let mut last_fit = None;
+        for (placed, state) in replay(self.model, self.all, start.clone(), order).enumerate() {
+            if self.model.step(&state, &accused.call, accused.reply()).is_some() {
+                last_fit = Some(placed);
+            }
+        }
+        last_fit
+    }
+
+    /// The last operation that changes the state, in an order from the initial state to `end`.
+    fn last_change(&self, order: &[usize], end: &M::State) -> Option<usize> {
+        let states_before = replay(self.model, self.all, self.model.initial(), order);
+        let mut last_change = None;
+        for (state, &operation) in states_before.zip(order) {
+            if state != *end {
+                last_change = Some(operation);
+            }
+        }
+        last_change
+    }
+}
+
+/// Tries smaller histories against the way in which the whole history fails.
+struct Trials<'a, M: Model> {
+    case: &'a Case<'a, M>,
+    /// The first impossible reply of the whole history.
+    accused: usize,
+    /// The states that the accused operation meets in the whole history.
+    states: &'a States<M::State>,
+    /// Whether the accused reply fitted an earlier state of the whole history.
+    is_stale: bool,
+    /// The budget of each trial.
+    budget: Budget<'a>,
+    work: WorkLimit,
+}
+
+impl<M: Model> Trials<'_, M> {
+    /// Whether the `kept` operations, from the state `start`, fail as the whole history does.
+    fn fails_alike(&mut self, start: &M::State, kept: &[usize]) -> bool {
+        if !self.work.admit(kept.len()) {
+            return false;
+        }
+        let Some((failure, met)) = self.case.probe(start, kept, &self.budget) else { return false };
+        failure.accused == self.accused
+            && met.is_subset(self.states)
+            && (!self.is_stale || self.case.last_fit(start, &failure.longest).is_some())
+    }
+
+    /// Removes operations while the rest fails alike, until no single one can be removed.
+    fn smallest(&mut self, start: &M::State, mut kept: Vec<usize>) -> Vec<usize> {
+        loop {
+            let len_before = kept.len();
+            remove_chunks(&mut kept, |kept, chunk| {
+                let rest = without(kept, chunk);
+                if !self.fails_alike(start, &rest) {
+                    return false;
+                }
+                *kept = rest;
+                true
+            });
+            if kept.len() == len_before {
+                return kept;
+            }
+        }
+    }
+}
+
 /// A model that starts in a given state and records the states in which the accused operation is
 /// tried. It does not look ahead, so the search stops exactly at the first impossible reply.
 struct Probe<'a, M: Model> {
     model: &'a M,
-    /// States need not be `Sync`.
+    /// This never changes. It is locked because a model must be `Sync`, and a state need not be.
     start: Mutex<M::State>,
     met: Mutex<States<M::State>>,
 }
@@ -76,10 +281,10 @@ impl<'a, M: Model> Model for Probe<'a, M> {
     fn step(
         &self,
         state: &M::State,
-        &(call, accused): &Self::Call,
+        &(call, is_accused): &Self::Call,
         reply: Option<&M::Reply>,
     ) -> Option<M::State> {
-        if accused {
+        if is_accused {
             self.met.lock().unwrap_or_else(PoisonError::into_inner).insert(state.clone());
         }
         self.model.step(state, call, reply)
@@ -92,144 +297,4 @@ impl<'a, M: Model> Model for Probe<'a, M> {
     fn reads_only(&self, (call, _): &Self::Call, reply: Option<&M::Reply>) -> bool {
         self.model.reads_only(call, reply)
     }
-}
-
-struct Shrinker<'a, M: Model> {
-    model: &'a M,
-    all: &'a Operations<M>,
-    accused: usize,
-}
-
-/// The counter-example among `members`, which are sorted by invocation, and their longest order.
-pub(super) fn shrink<M: Model>(
-    model: &M,
-    all: &Operations<M>,
-    members: &[usize],
-    first: Failure,
-    budget: &Budget<'_>,
-) -> (CounterExample<M::State>, Vec<usize>) {
-    let mut shrinker = Shrinker { model, all, accused: first.accused };
-    let mut found = shrinker.fail(&model.initial(), members, budget);
-    // The model's look-ahead can stop a search before the impossible reply.
-    if let Some((failure, _)) =
-        found.as_ref().filter(|(failure, _)| failure.accused != first.accused)
-    {
-        shrinker.accused = failure.accused;
-        found = shrinker.fail(&model.initial(), members, budget);
-    }
-    let Some((Failure { accused, longest }, states)) = found else {
-        let (operations, accused) = (members.to_vec(), first.accused);
-        return (
-            CounterExample { operations, start: None, accused, states: Vec::new() },
-            first.longest,
-        );
-    };
-    let end = all[accused].completed().unwrap_or(Time::MAX);
-    let (fitted, skipped) = match shrinker.last_fit(&model.initial(), &longest) {
-        Some(placed) => (true, &longest[..placed]),
-        None => (false, &longest[..]),
-    };
-    let start =
-        replay(model, all, model.initial(), skipped).last().unwrap_or_else(|| model.initial());
-    let gone: HashSet<usize, foldhash::fast::FixedState> = skipped.iter().copied().collect();
-    let kept =
-        members.iter().copied().filter(|i| !gone.contains(i) && all[*i].invoked <= end).collect();
-
-    let budget = Budget { steps_max: TRIAL_STEPS_MAX.min(budget.steps_max), threads: 1, ..*budget };
-    let mut work = 0;
-    let mut fails_alike = |start: &M::State, kept: &[usize]| {
-        work += kept.len() + 8;
-        work <= WORK_MAX
-            && shrinker.fail(start, kept, &budget).is_some_and(|(failure, met)| {
-                failure.accused == accused
-                    && met.is_subset(&states)
-                    && (!fitted || shrinker.last_fit(start, &failure.longest).is_some())
-            })
-    };
-    let mut operations = smallest(kept, &mut |kept| fails_alike(&start, kept));
-    let mut start = Some(start).filter(|start| *start != model.initial());
-    // An operation is easier to follow than a state, and often the last change alone leads to that
-    // state.
-    if let Some(state) = &start {
-        let states: Vec<bool> =
-            replay(model, all, model.initial(), skipped).map(|other| other == *state).collect();
-        let change = states.iter().rposition(|same| !same).map(|at| skipped[at]);
-        let mut with_change: Vec<usize> =
-            change.into_iter().chain(operations.iter().copied()).collect();
-        sort::by_key(&mut with_change, |&i| all[i].invoked);
-        if fails_alike(&model.initial(), &with_change) {
-            (start, operations) =
-                (None, smallest(with_change, &mut |kept| fails_alike(&model.initial(), kept)));
-        }
-    }
-    (CounterExample { operations, start, accused, states: states.into_iter().collect() }, longest)
-}
-
-/// Removes operations until no single one can go.
-fn smallest(mut kept: Vec<usize>, fails: &mut dyn FnMut(&[usize]) -> bool) -> Vec<usize> {
-    loop {
-        let before = kept.len();
-        kept = thin(kept, |kept, some| {
-            let rest = [&kept[..some.start], &kept[some.end..]].concat();
-            let enough = fails(&rest);
-            if enough {
-                *kept = rest;
-            }
-            enough
-        });
-        if kept.len() == before {
-            return kept;
-        }
-    }
-}
-
-impl<M: Model> Shrinker<'_, M> {
-    /// How some operations fail from a state, and the states that the accused one meets; `None` if
-    /// they do not.
-    fn fail(
-        &self,
-        start: &M::State,
-        kept: &[usize],
-        budget: &Budget<'_>,
-    ) -> Option<(Failure, States<M::State>)> {
-        let probe =
-            Probe { model: self.model, start: Mutex::new(start.clone()), met: Mutex::default() };
-        let calls: Vec<(&M::Call, bool)> =
-            kept.iter().map(|&i| (&self.all[i].call, i == self.accused)).collect();
-        let entries = kept.iter().zip(&calls).map(|(&i, call)| {
-            let Entry { reply, invoked, completed, .. } = entry::<M>(&self.all[i]);
-            Entry { call, reply, invoked, completed }
-        });
-        let Search::None { stuck, longest, .. } =
-            search(&probe, &entries.collect::<Vec<_>>(), budget)
-        else {
-            return None;
-        };
-        let longest = longest.into_iter().map(|i| kept[i as usize]).collect();
-        let met = probe.met.into_inner().unwrap_or_else(PoisonError::into_inner);
-        Some((Failure { accused: kept[stuck as usize], longest }, met))
-    }
-
-    /// After how many operations of an order the accused reply was last possible.
-    fn last_fit(&self, start: &M::State, order: &[usize]) -> Option<usize> {
-        let accused = &self.all[self.accused];
-        let fits =
-            |state: &M::State| self.model.step(state, &accused.call, accused.reply()).is_some();
-        let states = replay(self.model, self.all, start.clone(), order);
-        states.enumerate().filter(|(_, state)| fits(state)).map(|(placed, _)| placed).last()
-    }
-}
-
-/// The start, and the state after each operation of an order.
-pub(super) fn replay<'a, M: Model>(
-    model: &'a M,
-    all: &'a Operations<M>,
-    start: M::State,
-    order: &'a [usize],
-) -> impl Iterator<Item = M::State> + use<'a, M> {
-    let mut order = order.iter().map(|&i| &all[i]);
-    std::iter::successors(Some(start), move |state| {
-        let operation = order.next()?;
-        model.step(state, &operation.call, operation.reply())
-    })
 }

@@ -2,180 +2,226 @@
 //! writes.
 //!
 //! These levels ignore real time, so a sentence may claim only what sessions and reads show. An
-//! order that an algorithm inferred is no fact: in a contradiction the opposite order follows as
-//! well.
+//! order that a checker inferred is no fact: in a contradiction, the opposite order follows too.
+//! So this module computes the *causal order* of the cited operations again, from each process's
+//! own order and from the *source* of each read, which is the write that it saw. It then tries a
+//! few patterns of its own on every pair of operations, the easiest to understand first.
 
 use super::{register, words};
 use crate::history::{History, Operation, Value};
 
-/// Among more operations than this no pattern is looked for.
+/// Among more operations than this no pattern is looked for. A set of operations is one `u64`.
 const OPERATIONS_MAX: usize = 64;
 
-/// The cited operations and their causal order. Numbers are positions in `cited`.
-struct Past<'a> {
+/// The cited operations and their causal order. All methods take indexes into `positions`.
+struct Cited<'a> {
     history: &'a History,
-    cited: &'a [u32],
-    /// For each operation, a bit for every one that causally precedes it.
+    /// The positions of the operations in the history.
+    positions: &'a [u32],
+    /// For each operation, a bit for every operation that causally precedes it.
     causes: Vec<u64>,
 }
 
 /// The sentence for the cited operations; `None` if no known pattern fits.
-pub(super) fn describe(history: &History, cited: &[u32]) -> Option<String> {
-    if let [only] = cited {
+pub(super) fn describe(history: &History, positions: &[u32]) -> Option<String> {
+    // An operation can be wrong by itself only if it saw a value that no write explains.
+    if let [only] = positions {
         return register::unwritten(history, *only);
     }
-    if cited.len() > OPERATIONS_MAX {
+    if positions.len() > OPERATIONS_MAX {
         return None;
     }
-    let past = Past::new(history, cited);
-    [
-        Past::after_own_write,
-        Past::after_newer_read,
-        Past::again,
-        Past::after_cause,
-        Past::replaced_twice,
-        Past::own_effect,
-    ]
-    .into_iter()
-    .find_map(|pattern| past.pairs().find_map(|(read, other)| pattern(&past, read, other)))
+    let cited = Cited::new(history, positions);
+    let patterns = [
+        Cited::misses_own_write,
+        Cited::reads_older_value,
+        Cited::returns_to_value,
+        Cited::misses_cause,
+        Cited::replaced_twice,
+        Cited::reads_own_effect,
+    ];
+    let pairs = cited.pairs();
+    for pattern in patterns {
+        for &(read, other) in &pairs {
+            if let Some(sentence) = pattern(&cited, read, other) {
+                return Some(sentence);
+            }
+        }
+    }
+    None
 }
 
-impl<'a> Past<'a> {
-    fn new(history: &'a History, cited: &'a [u32]) -> Past<'a> {
-        let mut past = Past { history, cited, causes: vec![0; cited.len()] };
-        for later in 0..cited.len() {
-            let direct = |&earlier: &usize| {
-                past.in_session(earlier, later) || past.source(later) == Some(earlier)
-            };
-            past.causes[later] =
-                (0..cited.len()).filter(direct).fold(0, |bits, earlier| bits | 1 << earlier);
+impl<'a> Cited<'a> {
+    fn new(history: &'a History, positions: &'a [u32]) -> Cited<'a> {
+        let count = positions.len();
+        let mut cited = Cited { history, positions, causes: vec![0; count] };
+        for later in 0..count {
+            let source = cited.source(later);
+            for earlier in 0..count {
+                if cited.in_session_order(earlier, later) || source == Some(earlier) {
+                    cited.causes[later] |= 1 << earlier;
+                }
+            }
         }
-        for through in 0..cited.len() {
-            let indirect = past.causes[through];
-            past.causes
-                .iter_mut()
-                .filter(|bits| **bits & 1 << through != 0)
-                .for_each(|bits| *bits |= indirect);
+        // The transitive closure, by Warshall's algorithm.
+        for middle in 0..count {
+            let causes_of_middle = cited.causes[middle];
+            for later in 0..count {
+                if cited.precedes(middle, later) {
+                    cited.causes[later] |= causes_of_middle;
+                }
+            }
         }
-        past
+        cited
     }
 
-    fn of(&self, i: usize) -> &Operation {
-        &self.history.operations[self.cited[i] as usize]
+    fn operation(&self, i: usize) -> &Operation {
+        &self.history.operations[self.positions[i] as usize]
     }
 
-    fn did(&self, i: usize) -> String {
-        words::clause(self.history, self.cited[i])
+    /// "process 4 read x=1".
+    fn clause(&self, i: usize) -> String {
+        words::clause(self.history, self.positions[i])
     }
 
-    fn seen(&self, i: usize) -> Option<Value> {
-        register::seen(self.of(i))
+    /// "process 2's write of x=2".
+    fn noun(&self, i: usize) -> String {
+        words::the(self.history, self.operation(i))
+    }
+
+    fn value_seen(&self, i: usize) -> Option<Value> {
+        register::value_seen(self.operation(i))
     }
 
     /// Each operation that saw a value, with each other operation on its key.
-    fn pairs(&self) -> impl Iterator<Item = (usize, usize)> + '_ {
-        let all = || 0..self.cited.len();
-        let pairs = all()
-            .filter(|&read| self.seen(read).is_some())
-            .flat_map(move |read| all().map(move |other| (read, other)));
-        pairs.filter(|&(read, other)| read != other && self.of(read).key == self.of(other).key)
+    fn pairs(&self) -> Vec<(usize, usize)> {
+        let count = self.positions.len();
+        let mut pairs = Vec::new();
+        for read in (0..count).filter(|&read| self.value_seen(read).is_some()) {
+            for other in 0..count {
+                if other != read && self.operation(other).key == self.operation(read).key {
+                    pairs.push((read, other));
+                }
+            }
+        }
+        pairs
     }
 
-    fn in_session(&self, earlier: usize, later: usize) -> bool {
-        self.cited[earlier] < self.cited[later]
-            && self.of(earlier).process == self.of(later).process
+    /// Whether one process called both operations, in this order.
+    fn in_session_order(&self, earlier: usize, later: usize) -> bool {
+        self.positions[earlier] < self.positions[later]
+            && self.operation(earlier).process == self.operation(later).process
     }
 
+    /// Whether `earlier` is causally before `later`.
     fn precedes(&self, earlier: usize, later: usize) -> bool {
-        self.causes[later] & 1 << earlier != 0
+        self.causes[later] & (1 << earlier) != 0
     }
 
+    /// The operations that wrote the value which `read` saw to its key.
     fn writers(&self, read: usize) -> impl Iterator<Item = usize> + '_ {
-        let (key, value) = (self.of(read).key, self.seen(read));
-        (0..self.cited.len()).filter(move |&i| {
-            value.is_some() && (self.of(i).key, self.of(i).value_written()) == (key, value)
+        let key = self.operation(read).key;
+        let value = self.value_seen(read);
+        (0..self.positions.len()).filter(move |&i| {
+            let write = self.operation(i);
+            value.is_some() && write.key == key && write.value_written() == value
         })
     }
 
-    /// The write that an operation saw, if only one can be.
+    /// The write that `read` saw, unless another write or the initial value explains it too.
     fn source(&self, read: usize) -> Option<usize> {
         let mut writers = self.writers(read);
-        writers
-            .next()
-            .filter(|_| writers.next().is_none() && self.seen(read) != Some(self.history.initial))
+        let first = writers.next()?;
+        if writers.next().is_some() || self.value_seen(read) == Some(self.history.initial) {
+            return None;
+        }
+        Some(first)
     }
 
-    /// Whether a write replaced the value that an operation saw.
+    /// Whether `write` certainly comes after the value that `read` saw, and changes that value.
     fn replaces(&self, write: usize, read: usize) -> bool {
-        let initial =
-            || self.seen(read) == Some(self.history.initial) && self.writers(read).next().is_none();
-        write != read
-            && self.of(write).value_written().is_some_and(|value| Some(value) != self.seen(read))
-            && self.source(read).map_or_else(initial, |source| self.precedes(source, write))
+        let seen = self.value_seen(read);
+        let Some(written) = self.operation(write).value_written() else { return false };
+        if write == read || Some(written) == seen {
+            return false;
+        }
+        match self.source(read) {
+            Some(source) => self.precedes(source, write),
+            // Every write comes after the initial value, unless that value is written again.
+            None => seen == Some(self.history.initial) && self.writers(read).next().is_none(),
+        }
     }
 
-    fn after_own_write(&self, read: usize, write: usize) -> Option<String> {
-        (self.in_session(write, read) && self.replaces(write, read)).then(|| {
-            let (the, who) = (
-                words::the(self.history, self.of(write)),
-                words::who(self.history, self.of(write)),
-            );
-            format!("{} after its own {}", self.did(read), &the[who.len() + "'s ".len()..])
-        })
+    /// "process 2 read x=0 after its own write of x=1".
+    fn misses_own_write(&self, read: usize, write: usize) -> Option<String> {
+        if !self.in_session_order(write, read) || !self.replaces(write, read) {
+            return None;
+        }
+        let noun = self.noun(write);
+        let who = words::who(self.history, self.operation(write));
+        let without_owner = &noun[who.len() + "'s ".len()..];
+        Some(format!("{} after its own {without_owner}", self.clause(read)))
     }
 
-    fn after_newer_read(&self, read: usize, earlier: usize) -> Option<String> {
-        let value = self.of(earlier).value_read().filter(|_| self.in_session(earlier, read))?;
-        self.replaces(self.source(earlier)?, read).then(|| {
-            let newer = words::assignment(self.history, self.of(read).key, value);
-            format!("{} after it had read the newer {newer}", self.did(read))
-        })
+    /// "process 4 read x=1 after it had read the newer x=2".
+    fn reads_older_value(&self, read: usize, earlier: usize) -> Option<String> {
+        let value = self.operation(earlier).value_read()?;
+        if !self.in_session_order(earlier, read) || !self.replaces(self.source(earlier)?, read) {
+            return None;
+        }
+        let newer = words::assignment(self.history, self.operation(read).key, value);
+        Some(format!("{} after it had read the newer {newer}", self.clause(read)))
     }
 
-    fn again(&self, read: usize, between: usize) -> Option<String> {
-        let other = self.seen(between).filter(|other| Some(*other) != self.seen(read))?;
-        let is_first = |first: usize| {
-            self.in_session(first, between)
-                && (self.of(first).key, self.seen(first)) == (self.of(read).key, self.seen(read))
-        };
-        (self.of(read).value_read().is_some()
-            && self.in_session(between, read)
-            && (0..self.cited.len()).any(is_first))
-        .then(|| {
-            format!(
-                "{} again after {}",
-                self.did(read),
-                words::assignment(self.history, self.of(read).key, other)
-            )
-        })
+    /// "process 4 read x=1 again after x=2". This does not claim which value is the newer one.
+    fn returns_to_value(&self, read: usize, between: usize) -> Option<String> {
+        let key = self.operation(read).key;
+        let value = self.operation(read).value_read()?;
+        let other_value = self.value_seen(between)?;
+        if other_value == value || !self.in_session_order(between, read) {
+            return None;
+        }
+        let saw_it_before = (0..self.positions.len()).any(|first| {
+            self.in_session_order(first, between)
+                && self.operation(first).key == key
+                && self.value_seen(first) == Some(value)
+        });
+        if !saw_it_before {
+            return None;
+        }
+        let other = words::assignment(self.history, key, other_value);
+        Some(format!("{} again after {other}", self.clause(read)))
     }
 
-    fn after_cause(&self, read: usize, write: usize) -> Option<String> {
-        (self.precedes(write, read) && self.replaces(write, read)).then(|| {
-            format!(
-                "{} although {} must come before that",
-                self.did(read),
-                words::the(self.history, self.of(write))
-            )
-        })
+    /// A read of a value that a write in its causal past had replaced.
+    fn misses_cause(&self, read: usize, write: usize) -> Option<String> {
+        if !self.precedes(write, read) || !self.replaces(write, read) {
+            return None;
+        }
+        Some(format!("{} although {} must come before that", self.clause(read), self.noun(write)))
     }
 
+    /// Two compare-and-sets that both replaced a value which was there only once.
     fn replaced_twice(&self, one: usize, other: usize) -> Option<String> {
-        let value = self.seen(one).filter(|value| Some(*value) == self.seen(other))?;
-        let once = self.writers(one).count() + usize::from(value == self.history.initial) == 1;
-        let replaces = |i: usize| self.of(i).value_written().is_some_and(|new| new != value);
-        (once && replaces(one) && replaces(other)).then(|| {
-            register::both_replaced(self.history, [self.cited[one], self.cited[other]], value)
-        })
+        let value = self.value_seen(one)?;
+        if self.value_seen(other) != Some(value) {
+            return None;
+        }
+        let times_there = self.writers(one).count() + usize::from(value == self.history.initial);
+        let changes_it =
+            |i: usize| self.operation(i).value_written().is_some_and(|new| new != value);
+        if times_there != 1 || !changes_it(one) || !changes_it(other) {
+            return None;
+        }
+        let both = [self.positions[one], self.positions[other]];
+        Some(register::both_replaced(self.history, both, value))
     }
 
-    fn own_effect(&self, read: usize, write: usize) -> Option<String> {
-        (self.source(read) == Some(write) && self.precedes(read, write)).then(|| {
-            format!(
-                "{} although {} must come after that",
-                self.did(read),
-                words::the(self.history, self.of(write))
-            )
-        })
+    /// A read of a write that causally follows the read itself.
+    fn reads_own_effect(&self, read: usize, write: usize) -> Option<String> {
+        if self.source(read) != Some(write) || !self.precedes(read, write) {
+            return None;
+        }
+        Some(format!("{} although {} must come after that", self.clause(read), self.noun(write)))
     }
 }

@@ -1,21 +1,26 @@
-//! Explains why a level fails: the smallest violating part of the history, and a description of it.
+//! Explains why a level fails: finds a small violating part of the history, and describes it.
 //!
-//! - [`shrink`] reduces a history to the few operations that still violate a level; [`piece`] does
-//!   so for linearizability where only a search could decide it
-//! - `sentence`, with `register` and `set`, finds the operation that is not linearizable; `causal`
-//!   does so for weaker levels
-//! - [`words`] names operations; `summary` turns evidence into one sentence, and this file into a
-//!   whole explanation
+//! An explanation has a *headline*, which is one sentence; the *cited* operations, which prove the
+//! violation; and the *steps* of the contradiction, each of which puts one operation before
+//! another. This file lays them out as text. The other modules supply the parts:
+//!
+//! - [`shrink`] finds the operations for causal levels and sequential consistency, and [`piece`]
+//!   for linearizability where only a search could decide it.
+//! - `summary` chooses the headline. For linearizability, `sentence` finds the wrong operation with
+//!   `register` and `set`; for weaker levels, `causal` does.
+//! - [`words`] puts operations, keys and values into words.
 
 mod causal;
 mod description;
+mod needed_writes;
 pub mod piece;
+pub(crate) mod reduce;
 mod register;
 pub(crate) mod sentence;
 mod set;
 pub mod shrink;
 pub(crate) mod summary;
-pub(crate) mod units;
+mod units;
 pub mod words;
 
 use std::fmt::Write as _;
@@ -25,7 +30,8 @@ use crate::history::{Call, History, NEVER, Operation};
 use crate::transactions::{self, is_transactional};
 use crate::verdict::{Edge, Evidence, Finding, Level, Report, Verdict, Why};
 
-/// How many operations and steps are spelt out.
+/// How many operations and steps are spelt out. The rest are counted, so that evidence which could
+/// not be shrunk does not flood the terminal.
 const LINES_MAX: usize = 24;
 
 /// A finding in words: one line if the level holds or is unknown; the contradiction, the operations
@@ -33,25 +39,24 @@ const LINES_MAX: usize = 24;
 ///
 /// ```
 /// use std::time::Duration;
-/// use synod_check::{budget::Budget, explain, generate::Script, sequential, verdict::{Finding, Level}};
+/// use synod_check::{budget::Budget, explain, generate::Script, sequential};
+/// use synod_check::verdict::{Finding, Level};
 ///
-/// let history = Script::new().write("2", "x", 1).write("2", "x", 2).read("4", "x", 2).read("4", "x", 1).history();
+/// let history = Script::new()
+///     .write("2", "x", 1).write("2", "x", 2)
+///     .read("4", "x", 2).read("4", "x", 1)
+///     .history();
 /// let (verdict, algorithm) = sequential::check(&history, &Budget::default());
 /// let finding = Finding { level: Level::Sequential, verdict, algorithm, elapsed: Duration::ZERO };
 /// let text = explain::explain(&history, &finding);
 /// assert!(text.starts_with("Not sequentially consistent: process 4 read x=1"));
 /// ```
 pub fn explain(history: &History, finding: &Finding) -> String {
-    let title = finding.level.title_in(history.model);
+    let title = capitalized(finding.level.title_in(history.model));
     match &finding.verdict {
-        Verdict::Holds(_) => format!("{}: holds ({}).\n", capital(title), finding.algorithm),
+        Verdict::Holds(_) => format!("{title}: holds ({}).\n", finding.algorithm),
         Verdict::Unknown(exhausted) => {
-            format!(
-                "{}: unknown ({}): {}.\n",
-                capital(title),
-                exhausted.limit.name(),
-                exhausted.progress
-            )
+            format!("{title}: unknown ({}): {}.\n", exhausted.limit.name(), exhausted.progress)
         }
         Verdict::Violated(evidence) => {
             let narrowed = piece::narrowed(history, finding.level, evidence);
@@ -70,92 +75,109 @@ pub fn explain(history: &History, finding: &Finding) -> String {
 /// {"process":0,"f":"write","value":2,"start":20,"end":30}
 /// {"process":1,"f":"read","value":1,"start":40,"end":50}
 /// "#;
-/// let history = formats::read_all(text.as_bytes(), "stale", &formats::Options::default()).unwrap().remove(0);
+/// let options = formats::Options::default();
+/// let history = formats::read_all(text.as_bytes(), "stale", &options).unwrap().remove(0);
 /// let report = ladder::check(&history, &Budget::default());
-/// assert_eq!(explain::in_brief(&history, &report), "not linearizable: process 1 read 1 after 2 had replaced it");
+/// let brief = explain::in_brief(&history, &report);
+/// assert_eq!(brief, "not linearizable: process 1 read 1 after 2 had replaced it");
 /// ```
 pub fn in_brief(history: &History, report: &Report) -> String {
     if is_transactional(history.model) {
         return transactions::brief(history, report);
     }
-    let strongest =
-        report.findings.iter().find(|finding| matches!(finding.verdict, Verdict::Holds(_)));
-    match report.findings.iter().find(|finding| matches!(finding.verdict, Verdict::Violated(_))) {
-        Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) => {
-            let narrowed = piece::narrowed(history, *level, evidence);
-            let sentence = headline(history, *level, narrowed.as_ref().unwrap_or(evidence));
-            format!("not {}: {sentence}", level.title())
+    // Findings run from strong to weak, so this names the strongest level that is violated.
+    for finding in &report.findings {
+        if let Verdict::Violated(evidence) = &finding.verdict {
+            let narrowed = piece::narrowed(history, finding.level, evidence);
+            let sentence = headline(history, finding.level, narrowed.as_ref().unwrap_or(evidence));
+            return format!("not {}: {sentence}", finding.level.title());
         }
-        _ => match (strongest, report.findings.first()) {
-            (Some(finding), _) => finding.level.title().to_string(),
-            (None, Some(Finding { level, verdict: Verdict::Unknown(exhausted), .. })) => {
-                format!("whether it is {} is unknown: {}", level.title(), exhausted.progress)
-            }
-            _ => "nothing was judged".to_string(),
-        },
+    }
+    let holds = |finding: &&Finding| matches!(finding.verdict, Verdict::Holds(_));
+    if let Some(strongest) = report.findings.iter().find(holds) {
+        return strongest.level.title().to_string();
+    }
+    match report.findings.first() {
+        Some(Finding { level, verdict: Verdict::Unknown(exhausted), .. }) => {
+            format!("whether it is {} is unknown: {}", level.title(), exhausted.progress)
+        }
+        _ => "nothing was judged".to_string(),
     }
 }
 
-/// The steps of a contradiction so that what was known comes before what was read in spite of it.
+/// The steps of a contradiction, in the order in which to show them.
+///
+/// A step that is inferred from a read ("but p read 1, as if ...") only makes sense after the facts
+/// that it contradicts. A cycle can start anywhere, so such a first step is moved to the end.
 pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
     let mut steps = evidence.cycle.clone();
-    let in_spite = |edge: &Edge| matches!(edge.why, Why::Overwrites | Why::WriteOrder);
-    if steps.len() > 1 && in_spite(&steps[0]) && !steps.iter().all(in_spite) {
-        // A cycle may be told from anywhere.
+    let is_inferred = |edge: &Edge| matches!(edge.why, Why::Overwrites | Why::WriteOrder);
+    if steps.len() > 1 && is_inferred(&steps[0]) && !steps.iter().all(is_inferred) {
         steps.rotate_left(1);
     }
     steps
 }
 
+/// The whole explanation of a violation: headline, operations and steps.
 fn violated(history: &History, level: Level, evidence: &Evidence) -> String {
     let sentence = headline(history, level, evidence);
     let mut out = format!("Not {}: {sentence}.\n", level.title_in(history.model));
+    // The checker's own reason, such as the name of a bad pattern, unless the headline has it.
     if !sentence.contains(&evidence.reason) {
         _ = writeln!(out, "  ({})", evidence.reason);
     }
+    write_operations(&mut out, history, evidence);
+    if !evidence.cycle.is_empty() {
+        write_steps(&mut out, history, evidence);
+    }
+    out
+}
+
+fn write_operations(out: &mut String, history: &History, evidence: &Evidence) {
     let count = evidence.operations.len();
-    let enough =
+    let scope =
         if evidence.sufficient { "these alone show it" } else { "seen in the whole history" };
-    _ = writeln!(out, "  Operations ({count} of {}; {enough}):", history.operations.len());
+    _ = writeln!(out, "  Operations ({count} of {}; {scope}):", history.operations.len());
     for &i in evidence.operations.iter().take(LINES_MAX) {
         if let Some(operation) = history.operations.get(i as usize) {
-            _ = writeln!(out, "    {}", line(history, operation));
+            _ = writeln!(out, "    {}", operation_line(history, operation));
         }
     }
     if count > LINES_MAX {
         _ = writeln!(out, "    and {} more", count - LINES_MAX);
     }
-    if !evidence.cycle.is_empty() {
-        _ = writeln!(out, "  Because:");
-        for edge in in_reading_order(evidence).iter().take(LINES_MAX) {
-            _ = writeln!(out, "    - {}", step(history, edge));
-        }
-        if evidence.cycle.len() > LINES_MAX {
-            _ = writeln!(out, "    - and {} more steps", evidence.cycle.len() - LINES_MAX);
-        }
-    }
-    out
 }
 
-fn line(history: &History, operation: &Operation) -> String {
-    let done = if operation.completed == NEVER {
-        "?".to_string()
-    } else {
-        operation.completed.to_string()
+fn write_steps(out: &mut String, history: &History, evidence: &Evidence) {
+    _ = writeln!(out, "  Because:");
+    for edge in in_reading_order(evidence).iter().take(LINES_MAX) {
+        _ = writeln!(out, "    - {}", step(history, edge));
+    }
+    if evidence.cycle.len() > LINES_MAX {
+        _ = writeln!(out, "    - and {} more steps", evidence.cycle.len() - LINES_MAX);
+    }
+}
+
+/// An operation with its times and its place in the input, such as
+/// `process 1 read 1   [40, 50] (id 2, line 3)`.
+fn operation_line(history: &History, operation: &Operation) -> String {
+    let completed = match operation.completed {
+        NEVER => "?".to_string(),
+        time => time.to_string(),
     };
     let place = match operation.line {
         0 => format!("id {}", operation.id),
         line => format!("id {}, line {line}", operation.id),
     };
     format!(
-        "{} {}   [{}, {done}] ({place})",
+        "{} {}   [{}, {completed}] ({place})",
         words::who(history, operation),
         words::did(history, operation),
         operation.invoked
     )
 }
 
-/// One step of a contradiction in words.
+/// One step of a contradiction in words. Empty if the edge names no operation of the history.
 ///
 /// ```
 /// use synod_check::{explain, generate::Script, verdict::{Edge, Why}};
@@ -168,31 +190,33 @@ pub fn step(history: &History, edge: &Edge) -> String {
     if is_transactional(history.model) {
         return transactions::step(history, edge);
     }
-    let op = |i: u32| history.operations.get(i as usize);
-    let (Some(before), Some(after)) = (op(edge.before), op(edge.after)) else {
-        return String::new();
-    };
-    let sentence = |operation| {
-        format!("{} {}", words::who(history, operation), words::did(history, operation))
-    };
-    let (first, second) = (words::the(history, before), words::the(history, after));
+    let Some(before) = history.operations.get(edge.before as usize) else { return String::new() };
+    let Some(after) = history.operations.get(edge.after as usize) else { return String::new() };
+    let first = words::the(history, before);
+    let second = words::the(history, after);
     match edge.why {
         Why::RealTime => format!("{first} had completed before {second} was called"),
         Why::Session => {
-            format!("{}, and after that {}", sentence(before), words::did(history, after))
+            let earlier = words::clause(history, edge.before);
+            format!("{earlier}, and after that {}", words::did(history, after))
         }
         Why::ReadsFrom => match after.call {
-            Call::Read | Call::Cas { .. } => format!("{} from {first}", sentence(after)),
+            Call::Read | Call::Cas { .. } => {
+                format!("{} from {first}", words::clause(history, edge.after))
+            }
             _ => format!("{second} saw {first}"),
         },
-        Why::Overwrites => format!("but {}, as if {second} came after that", sentence(before)),
+        Why::Overwrites => {
+            format!("but {}, as if {second} came after that", words::clause(history, edge.before))
+        }
         Why::WriteOrder => format!("what was read puts {first} before {second}"),
         Why::Revision => format!("the store's revisions put {first} before {second}"),
         Why::Causality => format!("it follows that {first} comes before {second}"),
     }
 }
 
-fn capital(text: &str) -> String {
+fn capitalized(text: &str) -> String {
     let mut letters = text.chars();
-    letters.next().map_or(String::new(), |first| first.to_uppercase().chain(letters).collect())
+    let Some(first) = letters.next() else { return String::new() };
+    first.to_uppercase().chain(letters).collect()
 }

@@ -1,9 +1,19 @@
-//! Finds the wrong read of a register that is not linearizable, and describes it.
+//! Finds the wrong operation of a register that is not linearizable, and describes it.
 //!
-//! A stale read also contradicts the correct reads after it, so the patterns are tried from the
-//! most to the least certain: a value that no write explains; a value that a completed write had
-//! replaced; a value that only other reads show to be old. In the last case, if real time does not
-//! order the two writes, the side with fewer reads is accused.
+//! The checker supplies *suspects*: a few operations that take part in a contradiction. Not all of
+//! them are wrong, because a stale read also contradicts the correct reads after it. So these
+//! patterns, which are our own, are tried from the most to the least certain:
+//!
+//! 1. A value that no write explains.
+//! 2. A value that a completed write had replaced: `write 1`, `write 2`, `read 1`, in sequence.
+//! 3. A value that only other reads show to be old: as before, but `write 2` timed out, and a
+//!    `read 2` completed before `read 1` was called. If real time does not order the two writes,
+//!    either value may be the old one, and the side with fewer reads is accused.
+//! 4. Three ways in which a compare-and-set can be impossible.
+//!
+//! An *observation* is a read or a successful compare-and-set, and its *sources* are the writes
+//! that it can have seen. Operations are named by their positions in the history. Most patterns
+//! scan the register's operations once for each suspect.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -13,7 +23,8 @@ use crate::history::{Call, History, Operation, Outcome, Reply, Value};
 use crate::sort;
 use crate::verdict::{Edge, Why};
 
-/// How many other values a read is compared with, to find out whether it is stale.
+/// How many other values a read is compared with, to find out whether it is stale. Each takes
+/// further scans of the register's operations.
 const RIVALS_MAX: usize = 8;
 
 /// The operations of one register.
@@ -24,56 +35,76 @@ struct Register<'a> {
 
 /// A read, or a successful compare-and-set, with the writes that can explain it.
 struct Observation {
+    /// The operation that saw the value.
     by: u32,
     value: Value,
-    /// Of the writes that it can have seen, the last to complete.
+    /// The source that completed last. A write that follows it in real time follows all sources.
+    /// `None` if there is no source, or only the initial value.
     source: Option<u32>,
-    /// How many writes it can have seen; the initial value counts as one.
-    sources: usize,
-    /// If there is only one: the first other operation to complete that saw it. This dates a write
-    /// that timed out.
+    /// How many sources there are. The initial value counts as one.
+    source_count: usize,
+    /// If there is only one source: the first other operation to complete that saw it. The source
+    /// had taken effect by then, even if it timed out.
     first_seen: Option<u32>,
 }
 
-/// Another value of the register.
+/// Another value of the register, which may have replaced an observed value.
 struct Rival {
     value: Value,
+    /// The operations that wrote it, or may have.
     writers: Vec<u32>,
-    /// The completed operations that wrote or read it.
+    /// The answered operations that wrote or read it.
     shown_by: Vec<u32>,
+}
+
+/// The two operations, often the same, that prove that a rival had replaced an observed value.
+struct Witnesses {
+    /// Shows the rival's value, and completed before the observation was called.
+    of_presence: u32,
+    /// Shows the rival's value, and comes after the observation's sources.
+    of_order: u32,
+}
+
+/// How doubtful an accusation is. The fields are compared in this order, and the least is chosen.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Doubt {
+    /// How many replies the accusation declares wrong; 0 if the order of the writes is certain.
+    wrong_replies: usize,
+    needs_two_witnesses: bool,
 }
 
 /// Describes the violation that one of `suspects` shows; `part` are all operations of the register.
 pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
     let register = Register { history, part };
     let observations = register.observations(suspects);
-    let unexplained = observations.iter().find(|observation| observation.sources == 0);
-    unexplained
-        .map(|observation| register.unwritten(observation))
-        .or_else(|| register.stale(&observations, suspects))
+    if let Some(unexplained) = observations.iter().find(|one| one.source_count == 0) {
+        return Some(register.unwritten(unexplained));
+    }
+    register
+        .stale(&observations, suspects)
         .or_else(|| observations.iter().find_map(|one| register.replaced_twice(one, &observations)))
-        .or_else(|| {
-            observations.iter().find_map(|observation| register.impossible_source(observation))
-        })
+        .or_else(|| observations.iter().find_map(|one| register.impossible_source(one)))
         .or_else(|| suspects.iter().find_map(|&suspect| register.wrongly_refused(suspect)))
 }
 
-/// The same, for stale reads only.
+/// Works like [`describe`], but looks only for stale reads (patterns 2 and 3).
 pub(super) fn stale_read(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
     let register = Register { history, part };
     let mut observations = register.observations(suspects);
-    observations.retain(|observation| observation.sources > 0);
+    observations.retain(|observation| observation.source_count > 0);
     register.stale(&observations, suspects)
 }
 
-/// The sentence for an operation that saw a value which no write explains.
+/// The sentence for an operation, if it saw a value that no write explains.
 pub(super) fn unwritten(history: &History, operation: u32) -> Option<String> {
     let key = history.operations[operation as usize].key;
     let all = 0..history.operations.len() as u32;
     let part: Vec<u32> = all.filter(|&i| history.operations[i as usize].key == key).collect();
     let register = Register { history, part: &part };
-    let observation =
-        register.observations(&[operation]).pop().filter(|found| found.sources == 0)?;
+    let observation = register.observation(operation)?;
+    if observation.source_count > 0 {
+        return None;
+    }
     Some(register.unwritten(&observation).sentence)
 }
 
@@ -85,7 +116,7 @@ pub(super) fn both_replaced(history: &History, both: [u32; 2], value: Value) -> 
 
 /// The value that an operation certainly saw: a read's result, or what a successful compare-and-set
 /// expected.
-pub(super) fn seen(operation: &Operation) -> Option<Value> {
+pub(super) fn value_seen(operation: &Operation) -> Option<Value> {
     match (&operation.call, &operation.outcome) {
         (Call::Cas { expected, .. }, Outcome::Ok(reply)) if *reply != Reply::Flag(false) => {
             Some(*expected)
@@ -94,23 +125,27 @@ pub(super) fn seen(operation: &Operation) -> Option<Value> {
     }
 }
 
-/// The value that the register certainly held during an operation, after its effect.
-fn shown(operation: &Operation) -> Option<Value> {
-    operation.value_written().filter(|_| operation.is_ok()).or_else(|| operation.value_read())
+/// The value that the register certainly held at some moment during an operation, after its effect.
+fn value_shown(operation: &Operation) -> Option<Value> {
+    if !operation.is_ok() {
+        return None;
+    }
+    operation.value_written().or(operation.value_read())
 }
 
 fn edge(before: u32, after: u32, why: Why) -> Edge {
     Edge { before, after, why }
 }
 
-/// A description that cites the operations of its steps.
-fn of_steps(sentence: String, steps: Vec<Edge>) -> Description {
+/// A description that cites the operations at the ends of its steps.
+fn citing_steps(sentence: String, steps: Vec<Edge>) -> Description {
     let operations: Vec<u32> = steps.iter().flat_map(|step| [step.before, step.after]).collect();
     Description::new(sentence, operations, steps)
 }
 
+// Facts about the register.
 impl Register<'_> {
-    fn of(&self, i: u32) -> &Operation {
+    fn at(&self, i: u32) -> &Operation {
         &self.history.operations[i as usize]
     }
 
@@ -118,189 +153,230 @@ impl Register<'_> {
         self.part.iter().copied()
     }
 
+    /// Whether `one` had completed before `other` was called.
     fn precedes(&self, one: u32, other: u32) -> bool {
-        self.of(one).precedes(self.of(other))
+        self.at(one).precedes(self.at(other))
     }
 
+    /// The operations that wrote a value, or may have.
     fn writers(&self, value: Value) -> impl Iterator<Item = u32> + '_ {
-        self.all().filter(move |&i| self.of(i).value_written() == Some(value))
+        self.all().filter(move |&i| self.at(i).value_written() == Some(value))
     }
 
+    /// The operations that certainly saw a value.
+    fn observers(&self, value: Value) -> impl Iterator<Item = u32> + '_ {
+        self.all().filter(move |&i| value_seen(self.at(i)) == Some(value))
+    }
+
+    /// Whether an operation wrote something other than `value`, or may have.
+    fn writes_other_than(&self, i: u32, value: Value) -> bool {
+        self.at(i).value_written().is_some_and(|written| written != value)
+    }
+
+    /// "x=1", with the key of `operation`.
     fn assignment(&self, operation: u32, value: Value) -> String {
-        words::assignment(self.history, self.of(operation).key, value)
+        words::assignment(self.history, self.at(operation).key, value)
     }
 
-    /// A compare-and-set that found another value, although no write can have replaced the expected
-    /// one.
-    fn wrongly_refused(&self, cas: u32) -> Option<Description> {
-        let (Call::Cas { expected, .. }, Some(Reply::Flag(false))) =
-            (&self.of(cas).call, self.of(cas).reply())
-        else {
-            return None;
-        };
-        let write = self.writers(*expected).filter(|&write| self.precedes(write, cas)).last()?;
-        let mut rivals = self
-            .all()
-            .filter(|&i| self.of(i).value_written().is_some_and(|value| value != *expected));
-        rivals.all(|rival| self.precedes(rival, write) || self.precedes(cas, rival)).then(|| {
-            let [refusal, cause] = [cas, write].map(|i| words::clause(self.history, i));
-            Description::new(
-                format!("{refusal} after {cause}, with no other write in between"),
-                vec![write, cas],
-                Vec::new(),
-            )
-        })
-    }
-
-    /// What the suspects saw, in order of completion.
+    /// What the suspects saw, in order of completion, so that the earliest wrong one is accused.
     fn observations(&self, suspects: &[u32]) -> Vec<Observation> {
-        let observation = |&by: &u32| {
-            let value = seen(self.of(by))?;
-            let (mut source, mut sources) = (None, usize::from(value == self.history.initial));
-            for writer in
-                self.writers(value).filter(|&writer| writer != by && !self.precedes(by, writer))
-            {
-                source = source.max(Some((self.of(writer).completed, writer)));
-                sources += 1;
-            }
-            let seen_by =
-                self.all().filter(|&i| sources == 1 && i != by && seen(self.of(i)) == Some(value));
-            let first_seen = seen_by.min_by_key(|&i| self.of(i).completed);
-            Some(Observation {
-                by,
-                value,
-                source: source.map(|(_, writer)| writer),
-                sources,
-                first_seen,
-            })
-        };
-        let mut observations: Vec<Observation> = suspects.iter().filter_map(observation).collect();
-        sort::by_key(&mut observations, |observation| self.of(observation.by).completed);
+        let mut observations: Vec<Observation> =
+            suspects.iter().filter_map(|&suspect| self.observation(suspect)).collect();
+        sort::by_key(&mut observations, |observation| self.at(observation.by).completed);
         observations
     }
 
-    /// A value that was never written, or only by an operation that failed or was called too late.
-    fn unwritten(&self, &Observation { by, value, .. }: &Observation) -> Description {
-        let did = words::clause(self.history, by);
-        let who = |i: u32| words::who(self.history, self.of(i));
-        if let Some(late) = self.writers(value).find(|&writer| writer != by) {
-            let cycle = vec![edge(by, late, Why::RealTime), edge(late, by, Why::ReadsFrom)];
-            return Description::new(
-                format!("{did} before it was written by {}", who(late)),
-                [by, late],
-                cycle,
-            );
+    fn observation(&self, by: u32) -> Option<Observation> {
+        let value = value_seen(self.at(by))?;
+        let mut source_count = usize::from(value == self.history.initial);
+        let mut last_to_complete = None;
+        for writer in self.writers(value) {
+            // An operation sees neither its own write, nor one that is called after its reply.
+            if writer != by && !self.precedes(by, writer) {
+                source_count += 1;
+                last_to_complete = last_to_complete.max(Some((self.at(writer).completed, writer)));
+            }
         }
-        let failed = self.all().filter(|&i| i != by).find_map(|i| match self.of(i).call {
+        let source = last_to_complete.map(|(_, writer)| writer);
+
+        // With several sources, another observer of the value may have seen a different write.
+        let first_seen = if source_count == 1 {
+            self.observers(value).filter(|&i| i != by).min_by_key(|&i| self.at(i).completed)
+        } else {
+            None
+        };
+        Some(Observation { by, value, source, source_count, first_seen })
+    }
+
+    /// The first few distinct values that the suspects wrote or read.
+    fn rivals(&self, suspects: &[u32]) -> Vec<Rival> {
+        let mut rivals: Vec<Rival> = Vec::new();
+        for &suspect in suspects {
+            let suspect = self.at(suspect);
+            let Some(value) = suspect.value_written().or(suspect.value_read()) else { continue };
+            if rivals.len() >= RIVALS_MAX || rivals.iter().any(|rival| rival.value == value) {
+                continue;
+            }
+            let shown_by = self.all().filter(|&i| value_shown(self.at(i)) == Some(value)).collect();
+            rivals.push(Rival { value, writers: self.writers(value).collect(), shown_by });
+        }
+        rivals
+    }
+
+    /// The steps that prove that `newer` comes after every source of `old`, if that is certain.
+    fn proof_of_newer(&self, old: &Observation, newer: u32) -> Option<SmallVec<[Edge; 2]>> {
+        // Everything comes after the initial value.
+        let Some(source) = old.source else { return Some(SmallVec::new()) };
+        if self.precedes(source, newer) {
+            return Some(smallvec![edge(source, newer, Why::RealTime)]);
+        }
+        // A compare-and-set comes after the only write of the value that it expected.
+        let expects_old_value =
+            matches!(self.at(newer).call, Call::Cas { expected, .. } if expected == old.value);
+        if expects_old_value && old.source_count == 1 && newer != old.by {
+            return Some(smallvec![edge(source, newer, Why::ReadsFrom)]);
+        }
+        // The source had not completed, but another operation had seen it already.
+        let observer = old.first_seen?;
+        if !self.precedes(observer, newer) {
+            return None;
+        }
+        let seen = edge(source, observer, Why::ReadsFrom);
+        Some(smallvec![seen, edge(observer, newer, Why::RealTime)])
+    }
+
+    fn is_newer(&self, old: &Observation, operation: u32) -> bool {
+        self.proof_of_newer(old, operation).is_some()
+    }
+}
+
+// The patterns.
+impl Register<'_> {
+    /// A value that was never written, or only by an operation that failed or was called too late.
+    fn unwritten(&self, observation: &Observation) -> Description {
+        let Observation { by, value, .. } = *observation;
+        let did = words::clause(self.history, by);
+        let who = |i: u32| words::who(self.history, self.at(i));
+        // The observation has no source, so any other writer was called too late.
+        if let Some(late) = self.writers(value).find(|&writer| writer != by) {
+            let sentence = format!("{did} before it was written by {}", who(late));
+            let cycle = vec![edge(by, late, Why::RealTime), edge(late, by, Why::ReadsFrom)];
+            return Description::new(sentence, [by, late], cycle);
+        }
+
+        // No other operation wrote the value, so any that tried has failed.
+        let failed = self.all().filter(|&i| i != by).find_map(|i| match self.at(i).call {
             Call::Write(new) if new == value => Some((i, "write")),
             Call::Cas { new, .. } if new == value => Some((i, "compare-and-set")),
             Call::Delete if value == Value::NIL => Some((i, "deletion")),
             _ => None,
         });
-        let sentence = match (failed, &self.of(by).call) {
-            (Some((i, kind)), Call::Read) => {
-                format!("{did}, which only a failed {kind} of {} wrote", who(i))
+        let sentence = match (&self.at(by).call, failed) {
+            (Call::Read, Some((attempt, kind))) => {
+                format!("{did}, which only a failed {kind} of {} wrote", who(attempt))
             }
-            (None, Call::Read) => format!("{did}, which was never written"),
+            (Call::Read, None) => format!("{did}, which was never written"),
             _ => format!("{did}, but no other operation wrote {}", self.assignment(by, value)),
         };
-        Description::new(sentence, failed.map(|(i, _)| i).into_iter().chain([by]), Vec::new())
+        match failed {
+            Some((attempt, _)) => Description::new(sentence, [attempt, by], Vec::new()),
+            None => Description::new(sentence, [by], Vec::new()),
+        }
     }
 
+    /// An observation of a value that had been replaced, as a write or else other reads show.
     fn stale(&self, observations: &[Observation], suspects: &[u32]) -> Option<Description> {
-        observations.iter().find_map(|observation| self.overwritten(observation)).or_else(|| {
-            let rivals = self.rivals(suspects);
-            let pairs =
-                observations.iter().flat_map(|old| rivals.iter().map(move |rival| (old, rival)));
-            let accusations = pairs.filter_map(|(old, rival)| self.outdated(old, rival));
-            accusations.min_by_key(|(doubt, _)| *doubt).map(|(_, description)| description)
-        })
-    }
-
-    /// The steps by which `newer` comes after every write that an observation can have seen, if it
-    /// does.
-    fn follows_source(&self, old: &Observation, newer: u32) -> Option<SmallVec<[Edge; 2]>> {
-        let Some(source) = old.source else { return Some(SmallVec::new()) };
-        if self.precedes(source, newer) {
-            return Some(smallvec![edge(source, newer, Why::RealTime)]);
+        if let Some(description) = observations.iter().find_map(|old| self.overwritten(old)) {
+            return Some(description);
         }
-        let replaces =
-            matches!(self.of(newer).call, Call::Cas { expected, .. } if expected == old.value);
-        if replaces && old.sources == 1 && newer != old.by {
-            return Some(smallvec![edge(source, newer, Why::ReadsFrom)]);
-        }
-        let seen = old.first_seen.filter(|&seen| self.precedes(seen, newer))?;
-        Some(smallvec![edge(source, seen, Why::ReadsFrom), edge(seen, newer, Why::RealTime)])
-    }
-
-    /// A value that a completed write had replaced before it was seen.
-    fn overwritten(&self, old: &Observation) -> Option<Description> {
-        let replacing = self.all().filter(|&i| self.precedes(i, old.by)).filter_map(|i| {
-            let value = self.of(i).value_written().filter(|value| *value != old.value)?;
-            Some((i, value, self.follows_source(old, i)?))
-        });
-        let (newer, value, mut cycle) = replacing.min_by_key(|&(i, ..)| self.of(i).completed)?;
-        cycle.extend([edge(newer, old.by, Why::RealTime), edge(old.by, newer, Why::Overwrites)]);
-        Some(of_steps(self.replaced(old, value), cycle.into_vec()))
-    }
-
-    fn replaced(&self, old: &Observation, by: Value) -> String {
-        format!(
-            "{} after {} had replaced it",
-            words::clause(self.history, old.by),
-            self.assignment(old.by, by)
-        )
-    }
-
-    /// The values that the suspects read or wrote.
-    fn rivals(&self, suspects: &[u32]) -> Vec<Rival> {
-        let mut rivals: Vec<Rival> = Vec::new();
-        for value in
-            suspects.iter().filter_map(|&i| self.of(i).value_written().or(self.of(i).value_read()))
-        {
-            if rivals.len() < RIVALS_MAX && rivals.iter().all(|rival| rival.value != value) {
-                let shown_by = self.all().filter(|&i| shown(self.of(i)) == Some(value)).collect();
-                rivals.push(Rival { value, writers: self.writers(value).collect(), shown_by });
+        let rivals = self.rivals(suspects);
+        let mut best: Option<(Doubt, Description)> = None;
+        for old in observations {
+            for rival in &rivals {
+                let Some((doubt, description)) = self.outdated(old, rival) else { continue };
+                if best.as_ref().is_none_or(|(least, _)| doubt < *least) {
+                    best = Some((doubt, description));
+                }
             }
         }
-        rivals
+        best.map(|(_, description)| description)
     }
 
-    /// A value that reads of a rival show to have been replaced. The accusation comes with its
-    /// doubt: how many replies it declares wrong if real time does not order the writes, and
-    /// whether it needs two witnesses.
-    fn outdated(&self, old: &Observation, rival: &Rival) -> Option<((usize, bool), Description)> {
+    /// A value that a completed write had replaced before it was seen. The earliest such write is
+    /// cited.
+    fn overwritten(&self, old: &Observation) -> Option<Description> {
+        let newer = self
+            .all()
+            .filter(|&i| self.precedes(i, old.by))
+            .filter(|&i| self.writes_other_than(i, old.value) && self.is_newer(old, i))
+            .min_by_key(|&i| self.at(i).completed)?;
+        let sentence = self.replaced_by(old, self.at(newer).value_written()?);
+        let mut cycle = self.proof_of_newer(old, newer)?;
+        cycle.extend([edge(newer, old.by, Why::RealTime), edge(old.by, newer, Why::Overwrites)]);
+        Some(citing_steps(sentence, cycle.into_vec()))
+    }
+
+    /// "process 1 read 1 after 2 had replaced it".
+    fn replaced_by(&self, old: &Observation, newer: Value) -> String {
+        let did = words::clause(self.history, old.by);
+        format!("{did} after {} had replaced it", self.assignment(old.by, newer))
+    }
+
+    /// A value that a rival had replaced, as the operations that saw the rival show.
+    fn outdated(&self, old: &Observation, rival: &Rival) -> Option<(Doubt, Description)> {
         if rival.value == old.value {
             return None;
         }
-        let earlier = || rival.shown_by.iter().copied().filter(|&i| self.precedes(i, old.by));
-        let first = earlier().min_by_key(|&i| self.of(i).completed)?;
-        let is_newer = |i: &u32| self.follows_source(old, *i).is_some();
-        // `there` shows that the rival was there before the read, and `newer` that it is the newer
-        // value.
-        let (there, newer) = match (earlier().find(is_newer), &rival.writers[..]) {
-            (Some(both), _) => (both, both),
-            (None, [only]) if rival.value != self.history.initial => {
-                (first, [only].into_iter().chain(&rival.shown_by).copied().find(is_newer)?)
-            }
-            _ => return None,
+        let first_shown = self.shown_before(old, rival).min_by_key(|&i| self.at(i).completed)?;
+        let Witnesses { of_presence, of_order } = self.witnesses(old, rival, first_shown)?;
+        // Of the writes that can have put the rival there, cite the last to complete.
+        let writers = rival.writers.iter().copied();
+        let in_time = writers.filter(|&writer| !self.precedes(of_presence, writer));
+        let writer = in_time.max_by_key(|&writer| self.at(writer).completed)?;
+
+        // Unless the rival's writes certainly come later, its reads may be the wrong ones instead.
+        // Then count how many observations this accusation would declare stale.
+        let is_order_certain = rival.writers.iter().all(|&writer| self.is_newer(old, writer));
+        let wrong_replies = if is_order_certain {
+            0
+        } else {
+            self.observers(old.value).filter(|&i| self.precedes(first_shown, i)).count()
         };
-        let writers = rival.writers.iter().copied().filter(|&writer| !self.precedes(there, writer));
-        let writer = writers.max_by_key(|&writer| self.of(writer).completed)?;
-        let doubt = match rival.writers.iter().all(is_newer) {
-            true => 0,
-            false => self
-                .all()
-                .filter(|&i| seen(self.of(i)) == Some(old.value) && self.precedes(first, i))
-                .count(),
-        };
-        let witness = if newer == writer { there } else { newer };
-        let shows = words::the(self.history, self.of(witness));
-        let sentence = format!("{}, as {shows} shows", self.replaced(old, rival.value));
-        let mut cycle = self.follows_source(old, newer)?;
-        cycle.extend((witness != writer).then(|| edge(writer, witness, Why::ReadsFrom)));
-        cycle.extend([edge(there, old.by, Why::RealTime), edge(old.by, writer, Why::Overwrites)]);
-        Some(((doubt, there != newer), of_steps(sentence, cycle.into_vec())))
+        let doubt = Doubt { wrong_replies, needs_two_witnesses: of_presence != of_order };
+
+        // The sentence names the rival's write already, so prefer another operation as its proof.
+        let witness = if of_order == writer { of_presence } else { of_order };
+        let proof = words::the(self.history, self.at(witness));
+        let sentence = format!("{}, as {proof} shows", self.replaced_by(old, rival.value));
+        let mut cycle = self.proof_of_newer(old, of_order)?;
+        if witness != writer {
+            cycle.push(edge(writer, witness, Why::ReadsFrom));
+        }
+        cycle.push(edge(of_presence, old.by, Why::RealTime));
+        cycle.push(edge(old.by, writer, Why::Overwrites));
+        Some((doubt, citing_steps(sentence, cycle.into_vec())))
+    }
+
+    /// The operations that showed a rival, and had completed before `old` was called.
+    fn shown_before(&self, old: &Observation, rival: &Rival) -> impl Iterator<Item = u32> {
+        rival.shown_by.iter().copied().filter(move |&i| self.precedes(i, old.by))
+    }
+
+    /// Finds the proof that a rival lies between the sources of `old` and `old` itself.
+    /// `first_shown` is the first to complete of [`Self::shown_before`].
+    fn witnesses(&self, old: &Observation, rival: &Rival, first_shown: u32) -> Option<Witnesses> {
+        if let Some(both) = self.shown_before(old, rival).find(|&i| self.is_newer(old, i)) {
+            return Some(Witnesses { of_presence: both, of_order: both });
+        }
+        // Two witnesses prove something only if they saw the same write. So the rival must have one
+        // writer, and must not be the initial value.
+        let [only_writer] = rival.writers[..] else { return None };
+        if rival.value == self.history.initial {
+            return None;
+        }
+        let mut candidates = std::iter::once(only_writer).chain(rival.shown_by.iter().copied());
+        let of_order = candidates.find(|&i| self.is_newer(old, i))?;
+        Some(Witnesses { of_presence: first_shown, of_order })
     }
 
     /// Two compare-and-sets that both replaced a value which was there only once.
@@ -309,40 +385,61 @@ impl Register<'_> {
         one: &Observation,
         observations: &[Observation],
     ) -> Option<Description> {
-        let replaces = |found: &Observation| {
-            found.value == one.value
-                && self.of(found.by).value_written().is_some_and(|new| new != one.value)
-        };
-        let other = observations
-            .iter()
-            .find(|other| replaces(one) && other.by != one.by && replaces(other))?;
-        if self.writers(one.value).count() + usize::from(one.value == self.history.initial) > 1 {
+        let value = one.value;
+        if !self.writes_other_than(one.by, value) {
             return None;
         }
-        let sentence = both_replaced(self.history, [one.by, other.by], one.value);
-        Some(Description::new(
-            sentence,
-            one.source.into_iter().chain([one.by, other.by]),
-            Vec::new(),
-        ))
+        let other = observations.iter().find(|other| {
+            other.by != one.by && other.value == value && self.writes_other_than(other.by, value)
+        })?;
+        let times_there = self.writers(value).count() + usize::from(value == self.history.initial);
+        if times_there > 1 {
+            return None;
+        }
+        let both = [one.by, other.by];
+        let sentence = both_replaced(self.history, both, value);
+        Some(Description::new(sentence, one.source.into_iter().chain(both), Vec::new()))
     }
 
-    /// A value that only a compare-and-set can have written, in place of one that did not exist.
+    /// A value whose only source is a compare-and-set that cannot have succeeded in time, because
+    /// the value that it expected had not been written.
     fn impossible_source(&self, observation: &Observation) -> Option<Description> {
-        let (by, source) =
-            (observation.by, observation.source.filter(|_| observation.sources == 1)?);
-        let Call::Cas { expected, .. } = self.of(source).call else { return None };
-        if expected == self.history.initial
-            || self.writers(expected).any(|writer| !self.precedes(by, writer))
-        {
+        if observation.source_count != 1 {
+            return None;
+        }
+        let by = observation.by;
+        let source = observation.source?;
+        let Call::Cas { expected, .. } = self.at(source).call else { return None };
+        let may_have_existed = expected == self.history.initial
+            || self.writers(expected).any(|writer| !self.precedes(by, writer));
+        if may_have_existed {
             return None;
         }
         let sentence = format!(
             "{}, which needs {}, but {} had not been written",
             words::clause(self.history, by),
-            words::the(self.history, self.of(source)),
+            words::the(self.history, self.at(source)),
             self.assignment(by, expected)
         );
         Some(Description::new(sentence, [source, by], vec![edge(source, by, Why::ReadsFrom)]))
+    }
+
+    /// A compare-and-set whose comparison failed, although the expected value had been written and
+    /// no write can have replaced it.
+    fn wrongly_refused(&self, cas: u32) -> Option<Description> {
+        let Call::Cas { expected, .. } = self.at(cas).call else { return None };
+        let Some(Reply::Flag(false)) = self.at(cas).reply() else { return None };
+        let write = self.writers(expected).filter(|&write| self.precedes(write, cas)).last()?;
+        let may_be_replaced = self
+            .all()
+            .filter(|&other| self.writes_other_than(other, expected))
+            .any(|other| !self.precedes(other, write) && !self.precedes(cas, other));
+        if may_be_replaced {
+            return None;
+        }
+        let refusal = words::clause(self.history, cas);
+        let cause = words::clause(self.history, write);
+        let sentence = format!("{refusal} after {cause}, with no other write in between");
+        Some(Description::new(sentence, [write, cas], Vec::new()))
     }
 }

@@ -11,19 +11,25 @@ use super::{register, set, words};
 use crate::history::{Call, History, ModelKind, Operation, Reply, Value};
 use crate::verdict::Evidence;
 
-/// Finds the wrong operation among `suspects`, given all operations `part` of their key. `None` if
-/// no known pattern fits.
+/// Finds the wrong operation among `suspects`, given all operations `part` of their key. Both are
+/// positions in the history. Returns `None` if no known pattern fits.
 pub(crate) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Evidence> {
-    let appends =
-        || part.iter().any(|&i| matches!(history.operations[i as usize].call, Call::Append(_)));
-    let Description { sentence, operations, cycle } = match history.model {
-        ModelKind::Register => register::describe(history, suspects, part),
-        ModelKind::KeyValue if !appends() => register::stale_read(history, suspects, part),
-        ModelKind::Set => set::describe(history, suspects, part),
-        _ => None,
-    }?;
+    let description = match history.model {
+        ModelKind::Register => register::describe(history, suspects, part)?,
+        // An append produces a value that no write contains, so the key is no register then.
+        ModelKind::KeyValue if !has_append(history, part) => {
+            register::stale_read(history, suspects, part)?
+        }
+        ModelKind::Set => set::describe(history, suspects, part)?,
+        _ => return None,
+    };
+    let Description { sentence, operations, cycle } = description;
     let key = operations.first().map(|&i| history.operations[i as usize].key);
     Some(Evidence { operations, cycle, reason: sentence, key, sufficient: true })
+}
+
+fn has_append(history: &History, part: &[u32]) -> bool {
+    part.iter().any(|&i| matches!(history.operations[i as usize].call, Call::Append(_)))
 }
 
 /// The sentence for operations that contradict each other in no known pattern.
@@ -36,30 +42,34 @@ pub(crate) fn first_impossible(history: &History, operation: u32) -> String {
     format!("{}, which no order of the operations allows", words::clause(history, operation))
 }
 
-/// An operation that must precede another one by its result, but was called after that one had
-/// completed.
+/// The sentence for two operations whose results contradict real time. By their results `earlier`
+/// must precede `later`, but it was called after `later` had completed.
 pub(crate) fn of_order(history: &History, earlier: u32, later: u32) -> String {
-    let (late, over) = (&history.operations[earlier as usize], &history.operations[later as usize]);
+    let called_last = &history.operations[earlier as usize];
+    let completed_first = &history.operations[later as usize];
     let did = words::clause(history, earlier);
-    match (&late.call, &over.call) {
+    match (&called_last.call, &completed_first.call) {
+        // A read from the future: "process 1 read 2 before process 0 wrote 2".
         (Call::Write(_) | Call::Cas { .. }, Call::Read)
-            if read_by(history, over) == late.value_written() =>
+            if value_read(history, completed_first) == called_last.value_written() =>
         {
             format!("{} before {did}", words::clause(history, later))
         }
+        // A stale read: "process 1 read 1 after 2 had replaced it".
         (Call::Read, Call::Write(new) | Call::Cas { new, .. })
-            if read_by(history, late) != Some(*new) =>
+            if value_read(history, called_last) != Some(*new) =>
         {
-            format!("{did} after {} had replaced it", words::assignment(history, late.key, *new))
+            let newer = words::assignment(history, called_last.key, *new);
+            format!("{did} after {newer} had replaced it")
         }
-        _ => format!("{did} after {} had completed", words::the(history, over)),
+        _ => format!("{did} after {} had completed", words::the(history, completed_first)),
     }
 }
 
-/// The value that a read returned, also for a versioned register.
-fn read_by(history: &History, read: &Operation) -> Option<Value> {
+/// The value that a read returned. A versioned register replies with `[version value]`.
+fn value_read(history: &History, read: &Operation) -> Option<Value> {
     match read.reply() {
-        Some(Reply::Values(both)) if history.model == ModelKind::Versioned => both.get(1).copied(),
+        Some(Reply::Values(pair)) if history.model == ModelKind::Versioned => pair.get(1).copied(),
         _ => read.value_read(),
     }
 }

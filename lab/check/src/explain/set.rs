@@ -1,7 +1,12 @@
 //! Finds the wrong read of a set that is not linearizable, and the element that makes it wrong.
 //!
-//! A wrong read also contradicts correct ones. So each read is first compared with the additions
-//! and removals, and only then with other reads.
+//! The checker supplies *suspects*: a few operations that take part in a contradiction. A wrong
+//! read also contradicts correct reads. For example, after `add 1` has completed, `read []` is
+//! wrong, and an earlier `read [1]` is innocent. So each read is first compared with the additions
+//! and removals, and only then with other reads. The patterns are our own; each takes at most one
+//! scan of the set's operations for a read, or for a pair of reads.
+//!
+//! Operations are named by their positions in the history.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -10,28 +15,30 @@ use super::words;
 use crate::history::{Call, History, Operation, Outcome, Reply, Value};
 use crate::verdict::{Edge, Why};
 
-/// How many reads are compared with each other.
+/// How many reads are compared with each other. The time for that grows with the square.
 const READS_MAX: usize = 16;
 
-/// The operations on one element that decide when it can be in the set.
+/// The operations on one element that decide when it can be in the set. Only `failed_add` is ever a
+/// failed operation.
 #[derive(Clone, Copy, Default)]
 struct Element {
-    /// The first addition to be called, of those that did not fail.
+    /// The first addition to be called. The element cannot be present before.
     first_add: Option<u32>,
-    /// The last of them to complete.
+    /// The last addition to complete. A removal after it is final.
     last_add: Option<u32>,
-    /// The first acknowledged addition.
-    acknowledged_add: Option<u32>,
+    /// The first addition that failed.
     failed_add: Option<u32>,
-    /// The first removal to be called, of those that did not fail.
+    /// The first removal to be called. The element cannot disappear before.
     first_remove: Option<u32>,
-    /// The last acknowledged removal.
+    /// The last removal to be called, of those that were acknowledged.
     acknowledged_remove: Option<u32>,
 }
 
 /// A read of all members.
 struct Read<'a> {
+    /// The operation that read them.
     by: u32,
+    /// The reply as it was recorded, which may have duplicates.
     members: &'a [Value],
     distinct: HashSet<Value, foldhash::fast::FixedState>,
 }
@@ -44,25 +51,27 @@ struct Set<'a> {
 }
 
 /// Describes the violation that one of `suspects` shows; `part` are all operations of the set,
-/// ascending.
+/// ascending. Returns `None` if no pattern fits.
 pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
-    let read = |&by: &u32| match history.operations[by as usize].reply()? {
-        Reply::Values(members) => {
-            Some(Read { by, members, distinct: members.iter().copied().collect() })
-        }
-        _ => None,
-    };
-    let reads: Vec<Read<'_>> = suspects.iter().filter_map(read).take(READS_MAX).collect();
+    let reads: Vec<Read<'_>> =
+        suspects.iter().filter_map(|&suspect| Read::of(history, suspect)).take(READS_MAX).collect();
     if reads.is_empty() {
         return None;
     }
     let set = Set::new(history, part);
-    let pairs = || reads.iter().flat_map(|one| reads.iter().map(move |other| (one, other)));
-    [Set::not_added, Set::duplicate, Set::missing, Set::removed, Set::reordered]
-        .into_iter()
-        .find_map(|pattern| reads.iter().find_map(|read| pattern(&set, read)))
-        .or_else(|| pairs().find_map(|(earlier, later)| set.vanished(earlier, later)))
-        .or_else(|| pairs().find_map(|(one, other)| set.forked(one, other)))
+    for pattern in [Set::not_added, Set::duplicate, Set::missing, Set::removed, Set::reordered] {
+        if let Some(description) = reads.iter().find_map(|read| pattern(&set, read)) {
+            return Some(description);
+        }
+    }
+    for pattern in [Set::vanished, Set::forked] {
+        for one in &reads {
+            if let Some(description) = reads.iter().find_map(|other| pattern(&set, one, other)) {
+                return Some(description);
+            }
+        }
+    }
+    None
 }
 
 /// The steps for a read that does not reflect an operation which had completed before it.
@@ -73,180 +82,210 @@ fn missed(operation: u32, read: u32) -> Vec<Edge> {
     ]
 }
 
+impl<'a> Read<'a> {
+    fn of(history: &'a History, by: u32) -> Option<Read<'a>> {
+        let Reply::Values(members) = history.operations[by as usize].reply()? else { return None };
+        Some(Read { by, members, distinct: members.iter().copied().collect() })
+    }
+}
+
+impl Element {
+    /// Takes note of an addition or removal. They must come in order of invocation.
+    fn record(&mut self, history: &History, position: u32) {
+        let operation = &history.operations[position as usize];
+        match (&operation.call, &operation.outcome) {
+            (Call::Add(_), Outcome::Failed) => {
+                self.failed_add.get_or_insert(position);
+            }
+            (Call::Add(_), _) => {
+                self.first_add.get_or_insert(position);
+                let completes_last = self.last_add.is_none_or(|last| {
+                    history.operations[last as usize].completed <= operation.completed
+                });
+                if completes_last {
+                    self.last_add = Some(position);
+                }
+            }
+            (Call::Remove(_), Outcome::Ok(_) | Outcome::Unknown) => {
+                self.first_remove.get_or_insert(position);
+                if operation.is_ok() {
+                    self.acknowledged_remove = Some(position);
+                }
+            }
+            _ => {}
+        }
+    }
+}
+
+// Facts about the set.
 impl<'a> Set<'a> {
     fn new(history: &'a History, part: &'a [u32]) -> Set<'a> {
         let mut elements: HashMap<Value, Element, foldhash::fast::FixedState> = HashMap::default();
         for &i in part {
-            let operation = &history.operations[i as usize];
-            let (Call::Add(value) | Call::Remove(value)) = operation.call else { continue };
-            let element = elements.entry(value).or_default();
-            match (&operation.call, &operation.outcome) {
-                (Call::Add(_), Outcome::Failed) => _ = element.failed_add.get_or_insert(i),
-                (_, Outcome::Failed) => {}
-                (Call::Add(_), _) => {
-                    element.first_add.get_or_insert(i);
-                    element.acknowledged_add =
-                        element.acknowledged_add.or(operation.is_ok().then_some(i));
-                    let both = element.last_add.into_iter().chain([i]);
-                    element.last_add =
-                        both.max_by_key(|&add| history.operations[add as usize].completed);
-                }
-                _ => {
-                    element.first_remove.get_or_insert(i);
-                    element.acknowledged_remove =
-                        operation.is_ok().then_some(i).or(element.acknowledged_remove);
-                }
+            if let Call::Add(value) | Call::Remove(value) = history.operations[i as usize].call {
+                elements.entry(value).or_default().record(history, i);
             }
         }
         Set { history, part, elements }
     }
 
-    fn of(&self, i: u32) -> &Operation {
+    fn at(&self, i: u32) -> &Operation {
         &self.history.operations[i as usize]
     }
 
+    /// Whether `one` had completed before `other` was called.
     fn precedes(&self, one: u32, other: u32) -> bool {
-        self.of(one).precedes(self.of(other))
+        self.at(one).precedes(self.at(other))
     }
 
     fn element(&self, value: Value) -> Element {
         self.elements.get(&value).copied().unwrap_or_default()
     }
 
+    /// "process 2".
+    fn who(&self, i: u32) -> String {
+        words::who(self.history, self.at(i))
+    }
+
     /// "process 2 read [1 2] with 1".
-    fn with(&self, read: &Read<'_>, value: Value) -> String {
-        format!(
-            "{} with {}",
-            words::clause(self.history, read.by),
-            words::value(self.history, value)
-        )
+    fn read_with(&self, read: &Read<'_>, value: Value) -> String {
+        let did = words::clause(self.history, read.by);
+        format!("{did} with {}", words::value(self.history, value))
     }
 
     /// "process 2 read [2] without 1".
-    fn without(&self, read: &Read<'_>, value: Value) -> String {
-        format!(
-            "{} without {}",
-            words::clause(self.history, read.by),
-            words::value(self.history, value)
-        )
+    fn read_without(&self, read: &Read<'_>, value: Value) -> String {
+        let did = words::clause(self.history, read.by);
+        format!("{did} without {}", words::value(self.history, value))
     }
 
-    /// Whether a read lacks an element of which no removal was called in time.
+    /// Whether a read lacks an element, and no removal was called in time to explain that.
     fn lacks(&self, read: &Read<'_>, value: Value) -> bool {
         !read.distinct.contains(&value)
             && self.element(value).first_remove.is_none_or(|remove| self.precedes(read.by, remove))
     }
 
-    /// The first acknowledged addition to complete, of the elements that a read lacks.
+    /// Of the acknowledged additions whose element a read [lacks](Self::lacks), the first to
+    /// complete, with that element.
     fn first_lacking(&self, read: &Read<'_>) -> Option<(u32, Value)> {
-        let lacking = self.part.iter().filter_map(|&i| match self.of(i).call {
-            Call::Add(value) if self.of(i).is_ok() && self.lacks(read, value) => Some((i, value)),
+        let lacking = self.part.iter().filter_map(|&i| match self.at(i).call {
+            Call::Add(value) if self.at(i).is_ok() && self.lacks(read, value) => Some((i, value)),
             _ => None,
         });
-        lacking.min_by_key(|&(add, _)| self.of(add).completed)
+        lacking.min_by_key(|&(add, _)| self.at(add).completed)
     }
 
+    /// An element that `one` has and `other` [lacks](Self::lacks), with its first addition.
+    fn only_in(&self, one: &Read<'_>, other: &Read<'_>) -> Option<(Value, u32)> {
+        let value = one.members.iter().copied().find(|&value| self.lacks(other, value))?;
+        Some((value, self.element(value).first_add?))
+    }
+}
+
+// The patterns, in the order in which they are tried.
+impl Set<'_> {
     /// A member that was never added, or only by an operation that failed or was called too late.
     fn not_added(&self, read: &Read<'_>) -> Option<Description> {
-        read.members.iter().find_map(|&value| {
-            let element = self.element(value);
-            let (why, add) = match (element.first_add, element.failed_add) {
-                (Some(add), _) if !self.precedes(read.by, add) => return None,
-                (Some(add), _) => {
-                    (format!(" before {}", words::clause(self.history, add)), Some(add))
+        for &value in read.members {
+            let Element { first_add, failed_add, .. } = self.element(value);
+            let objection = match (first_add, failed_add) {
+                (Some(add), _) if !self.precedes(read.by, add) => continue,
+                (Some(late), _) => format!(" before {}", words::clause(self.history, late)),
+                (None, Some(failed)) => {
+                    format!(", which only a failed operation of {} added", self.who(failed))
                 }
-                (None, Some(add)) => {
-                    let who = words::who(self.history, self.of(add));
-                    (format!(", which only a failed operation of {who} added"), Some(add))
-                }
-                (None, None) => (", which was never added".to_string(), None),
+                (None, None) => ", which was never added".to_string(),
             };
-            Some(Description::new(
-                self.with(read, value) + &why,
-                add.into_iter().chain([read.by]),
-                Vec::new(),
-            ))
-        })
+            let sentence = self.read_with(read, value) + &objection;
+            let operations = first_add.or(failed_add).into_iter().chain([read.by]);
+            return Some(Description::new(sentence, operations, Vec::new()));
+        }
+        None
     }
 
+    /// A member that the read returned twice.
     fn duplicate(&self, read: &Read<'_>) -> Option<Description> {
         if read.distinct.len() == read.members.len() {
             return None;
         }
         let mut unseen = read.distinct.clone();
         let value = read.members.iter().copied().find(|value| !unseen.remove(value))?;
+        let sentence = format!("{} twice", self.read_with(read, value));
         let operations = self.element(value).first_add.into_iter().chain([read.by]);
-        Some(Description::new(format!("{} twice", self.with(read, value)), operations, Vec::new()))
+        Some(Description::new(sentence, operations, Vec::new()))
     }
 
     /// An element that is absent although its addition had completed.
     fn missing(&self, read: &Read<'_>) -> Option<Description> {
-        let (add, value) =
-            self.first_lacking(read).filter(|&(add, _)| self.precedes(add, read.by))?;
-        let who = words::who(self.history, self.of(add));
-        let sentence =
-            format!("{}, which had been added before by {who}", self.without(read, value));
+        let (add, value) = self.first_lacking(read)?;
+        if !self.precedes(add, read.by) {
+            return None;
+        }
+        let did = self.read_without(read, value);
+        let sentence = format!("{did}, which had been added before by {}", self.who(add));
         Some(Description::new(sentence, [add, read.by], missed(add, read.by)))
     }
 
     /// An element that is present although its removal had completed.
     fn removed(&self, read: &Read<'_>) -> Option<Description> {
-        read.members.iter().find_map(|&value| {
+        for &value in read.members {
             let element = self.element(value);
-            let (add, remove) = (element.last_add?, element.acknowledged_remove?);
-            (self.precedes(add, remove) && self.precedes(remove, read.by)).then(|| {
-                let who = words::who(self.history, self.of(remove));
-                let sentence =
-                    format!("{}, which had been removed before by {who}", self.with(read, value));
-                Description::new(sentence, [add, remove, read.by], missed(remove, read.by))
-            })
-        })
+            let Some(add) = element.last_add else { continue };
+            let Some(remove) = element.acknowledged_remove else { continue };
+            // An addition that overlaps or follows the removal could have put the element back.
+            if self.precedes(add, remove) && self.precedes(remove, read.by) {
+                let did = self.read_with(read, value);
+                let who = self.who(remove);
+                let sentence = format!("{did}, which had been removed before by {who}");
+                let cycle = missed(remove, read.by);
+                return Some(Description::new(sentence, [add, remove, read.by], cycle));
+            }
+        }
+        None
     }
 
-    /// A read with one element, but without another one that was added before it.
+    /// A read with one element, but without another that was added before it. The read may overlap
+    /// both additions, but no single moment has the second without the first.
     fn reordered(&self, read: &Read<'_>) -> Option<Description> {
         let (first, lacking) = self.first_lacking(read)?;
-        let (second, present) = read.members.iter().find_map(|&value| {
-            self.element(value)
-                .first_add
-                .filter(|&add| self.precedes(first, add))
-                .map(|add| (add, value))
-        })?;
-        let sentence = format!(
-            "{} but without {}, although {} before {}",
-            self.with(read, present),
-            words::value(self.history, lacking),
-            words::clause(self.history, first),
-            words::clause(self.history, second)
-        );
-        Some(Description::new(sentence, [first, second, read.by], Vec::new()))
-    }
-
-    /// An element that one read has and the other lacks, with its addition.
-    fn only_in(&self, one: &Read<'_>, other: &Read<'_>) -> Option<(Value, u32)> {
-        let value = one.members.iter().copied().find(|&value| self.lacks(other, value))?;
-        Some((value, self.element(value).first_add?))
+        for &present in read.members {
+            let Some(second) = self.element(present).first_add else { continue };
+            if !self.precedes(first, second) {
+                continue;
+            }
+            let sentence = format!(
+                "{} but without {}, although {} before {}",
+                self.read_with(read, present),
+                words::value(self.history, lacking),
+                words::clause(self.history, first),
+                words::clause(self.history, second)
+            );
+            return Some(Description::new(sentence, [first, second, read.by], Vec::new()));
+        }
+        None
     }
 
     /// An element that is absent although an earlier read had it.
     fn vanished(&self, earlier: &Read<'_>, later: &Read<'_>) -> Option<Description> {
-        self.precedes(earlier.by, later.by).then_some(())?;
+        if !self.precedes(earlier.by, later.by) {
+            return None;
+        }
         let (value, add) = self.only_in(earlier, later)?;
-        let who = words::who(self.history, self.of(earlier.by));
-        let sentence =
-            format!("{}, which had been read before by {who}", self.without(later, value));
+        let did = self.read_without(later, value);
+        let sentence = format!("{did}, which had been read before by {}", self.who(earlier.by));
         Some(Description::new(sentence, [add, earlier.by, later.by], missed(earlier.by, later.by)))
     }
 
-    /// Two concurrent reads of which neither can be the earlier one.
+    /// Two concurrent reads of which neither can be the earlier one, because each has an element
+    /// that the other lacks.
     fn forked(&self, one: &Read<'_>, other: &Read<'_>) -> Option<Description> {
-        let ((mine, my_add), (theirs, their_add)) =
-            (self.only_in(one, other)?, self.only_in(other, one)?);
+        let (only_in_one, one_add) = self.only_in(one, other)?;
+        let (only_in_other, other_add) = self.only_in(other, one)?;
         let sentence = format!(
             "{} and {}, but each read has the element that the other lacks",
-            self.without(one, theirs),
-            self.without(other, mine)
+            self.read_without(one, only_in_other),
+            self.read_without(other, only_in_one)
         );
-        Some(Description::new(sentence, [my_add, their_add, one.by, other.by], Vec::new()))
+        Some(Description::new(sentence, [one_add, other_add, one.by, other.by], Vec::new()))
     }
 }

@@ -1,32 +1,41 @@
-//! Reduces a history to the smallest part that still violates a level.
+//! Reduces a history in which each read's write is known to a small part that still violates a
+//! causal level or sequential consistency.
 //!
-//! Removing operations keeps every level that a history satisfies, as long as a read is removed
-//! with the write that it saw: the order that explains the whole explains the rest. So a violating
-//! part proves that the whole violates, and can be reduced freely while it still does. First
-//! everything outside the pattern that the algorithm found is removed; then parts of halving size,
-//! until no single operation can be removed (delta debugging: Zeller and Hildebrandt, 2002).
+//! Removing operations keeps every level that a history satisfies, provided that a write is removed
+//! together with its reads: the order that explains the whole also explains the rest. So a
+//! violating part proves that the whole violates. For example, if q reads x=2 and then the older
+//! x=1, only the two writes and the two reads remain.
+//!
+//! Shrinking starts from the operations of the bad pattern that the checker found. It removes
+//! chunks of halving size, until no single operation can be removed (delta debugging: Zeller and
+//! Hildebrandt, 2002). Each attempt is a *trial*, which checks the remaining operations again. The
+//! cost is bounded by a limit on the operations of all trials together.
 
+use super::reduce::{WorkLimit, minimize, without};
 use crate::causal::order::{Extra, Readers, View, topological};
 use crate::causal::violation::{BadPattern, Step};
 use crate::history::{History, Key};
 use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::{Edge, Evidence};
 
-/// How many operations all the trial checks together may look at.
+/// How many operations all the trial checks together may look at. It trades the time of shrinking
+/// against the size of the result.
 const WORK_MAX: usize = 40_000_000;
 
 /// In a counter-example with more operations, those of unknown outcome get no reader that proves
-/// them.
+/// them. Each such reader takes a scan of the whole history.
 const WITNESSED_MAX: usize = 100;
 
 /// A counter-example with more operations than this is worth a second attempt from another start.
 pub const READABLE_MAX: usize = 10;
 
-/// The smallest piece that could be found: no single operation of it can go.
+/// The smallest violating part that could be found, ascending. Unless the work limit was reached,
+/// no single operation of it can be removed.
 ///
-/// `seed` is where to start, ascending; the whole history is used where the seed does not violate.
+/// `seed` are the operations to start from. If they do not violate, the whole history is used.
 /// ```
-/// use synod_check::{budget::Budget, causal, explain::shrink, generate::Script, reads_from::ReadsFrom, verdict::Level};
+/// use synod_check::{budget::Budget, causal, explain::shrink, generate::Script};
+/// use synod_check::{reads_from::ReadsFrom, verdict::Level};
 ///
 /// let history = Script::new()
 ///     .write("p", "x", 1).write("p", "x", 2).write("p", "y", 1)
@@ -35,7 +44,9 @@ pub const READABLE_MAX: usize = 10;
 /// let reads_from = ReadsFrom::of(&history).unwrap();
 /// let budget = Budget::default();
 /// let all: Vec<u32> = reads_from.ops().collect();
-/// let mut violates = |part: &ReadsFrom| causal::violates(part, Level::Causal, &budget) == Ok(true);
+/// let mut violates = |part: &ReadsFrom| {
+///     causal::violates(part, Level::Causal, &budget) == Ok(true)
+/// };
 /// // y plays no part in it.
 /// assert_eq!(shrink::smallest(&reads_from, &all, &mut violates), vec![0, 1, 3, 5]);
 /// ```
@@ -44,21 +55,18 @@ pub fn smallest(
     seed: &[Op],
     violates: &mut dyn FnMut(&ReadsFrom) -> bool,
 ) -> Vec<Op> {
-    let mut work = 0;
-    let mut trial = |ops: &[Op]| {
-        work += ops.len() + 8;
-        work <= WORK_MAX && violates(&reads_from.restricted(ops))
-    };
-    let start = reads_from.with_sources(seed);
-    let mut best = if trial(&start) {
-        start
-    } else {
-        window(reads_from, reads_from.ops().collect(), &mut trial)
-    };
-    cut(reads_from, &mut best, &mut trial);
+    let mut work = WorkLimit::new(WORK_MAX);
+    let mut trial = |ops: &[Op]| work.admit(ops.len()) && violates(&reads_from.restricted(ops));
+    let mut best = reads_from.with_sources(seed);
+    if !trial(&best) {
+        best = violating_window(reads_from, &mut trial);
+    }
+    remove_unneeded(reads_from, &mut best, &mut trial);
+
+    // That is only a local minimum. The history may have a smaller violation elsewhere.
     if best.len() > READABLE_MAX && best.len() < reads_from.len() {
-        let mut other = window(reads_from, reads_from.ops().collect(), &mut trial);
-        cut(reads_from, &mut other, &mut trial);
+        let mut other = violating_window(reads_from, &mut trial);
+        remove_unneeded(reads_from, &mut other, &mut trial);
         if other.len() < best.len() {
             best = other;
         }
@@ -66,83 +74,90 @@ pub fn smallest(
     best
 }
 
-/// Removes chunks of halving size as long as the rest violates.
-fn cut(reads_from: &ReadsFrom, ops: &mut Vec<Op>, trial: &mut dyn FnMut(&[Op]) -> bool) {
-    let mut chunk = ops.len().div_ceil(2).max(1);
-    loop {
-        let mut at = 0;
-        let mut removed = false;
-        while at < ops.len() {
-            let end = (at + chunk).min(ops.len());
-            let rest: Vec<Op> = ops[..at].iter().chain(&ops[end..]).copied().collect();
-            let rest = reads_from.closed(&rest);
-            if trial(&rest) {
-                *ops = rest;
-                removed = true;
-            } else {
-                at = end;
-            }
+/// Removes operations as long as the rest violates.
+fn remove_unneeded(
+    reads_from: &ReadsFrom,
+    ops: &mut Vec<Op>,
+    trial: &mut dyn FnMut(&[Op]) -> bool,
+) {
+    minimize(ops, |ops, chunk| {
+        // The reads of a removed write go with it, or they would be violations of their own.
+        let rest = reads_from.closed(&without(ops, chunk));
+        if !trial(&rest) {
+            return false;
         }
-        if chunk == 1 {
-            if !removed {
-                return;
-            }
-        } else {
-            chunk = chunk.div_ceil(2);
-        }
-    }
+        *ops = rest;
+        true
+    });
 }
 
-/// The shortest violating prefix of a topological order, without as many of its first operations as
-/// can go.
-fn window(reads_from: &ReadsFrom, all: Vec<Op>, trial: &mut dyn FnMut(&[Op]) -> bool) -> Vec<Op> {
+/// A short range of a topological order that violates: first its earliest end, then its latest
+/// start. More operations never repair a violation, so a binary search finds each.
+///
+/// Returns all operations if causality is cyclic, because there is no such order then.
+fn violating_window(reads_from: &ReadsFrom, trial: &mut dyn FnMut(&[Op]) -> bool) -> Vec<Op> {
     let mut order = Vec::new();
     let readers = Readers::of(reads_from);
-    let none = Extra::new(reads_from.len());
-    if topological(reads_from, &readers, &none, View::Everything, &mut order).is_none() {
-        return all;
+    let no_edges = Extra::new(reads_from.len());
+    if topological(reads_from, &readers, &no_edges, View::Everything, &mut order).is_none() {
+        return reads_from.ops().collect();
     }
-    let sorted = |ops: &[Op]| {
-        let mut ops = ops.to_vec();
+    let window = |start: usize, end: usize| {
+        let mut ops = order[start..end].to_vec();
         ops.sort_unstable();
         reads_from.closed(&ops)
     };
-    // Violating is monotone: more operations never repair anything.
-    let (mut good, mut bad) = (0, order.len());
-    while bad - good > 1 {
-        let middle = good + (bad - good) / 2;
-        if trial(&sorted(&order[..middle])) { bad = middle } else { good = middle }
+
+    let mut too_early = 0;
+    let mut end = order.len();
+    while end - too_early > 1 {
+        let middle = too_early + (end - too_early) / 2;
+        if trial(&window(0, middle)) {
+            end = middle;
+        } else {
+            too_early = middle;
+        }
     }
-    let end = bad;
-    let (mut bad, mut good) = (0, end);
-    while good - bad > 1 {
-        let middle = bad + (good - bad) / 2;
-        if trial(&sorted(&order[middle..end])) { bad = middle } else { good = middle }
+    let mut start = 0;
+    let mut too_late = end;
+    while too_late - start > 1 {
+        let middle = start + (too_late - start) / 2;
+        if trial(&window(middle, end)) {
+            start = middle;
+        } else {
+            too_late = middle;
+        }
     }
-    sorted(&order[bad..end])
+    window(start, end)
 }
 
-/// Adds a reader of each operation of unknown outcome, without which it need not have happened.
+/// Adds a *witness* for each write of unknown outcome: an operation that read its value. Without
+/// one, the write need not have happened, and the counter-example would prove nothing.
 fn with_witnesses(reads_from: &ReadsFrom, history: &History, mut kept: Vec<Op>) -> Vec<Op> {
-    let is_unknown = |op: Op| history.operations[reads_from.origin(op) as usize].is_unknown();
-    let mut pending: Vec<Op> = kept.iter().copied().filter(|&op| is_unknown(op)).collect();
     if kept.len() > WITNESSED_MAX {
         return kept;
     }
-    while let Some(write) = pending.pop() {
-        let reads = |&op: &Op| reads_from.source_write(op) == Some(write);
-        if !kept.iter().any(reads)
-            && let Some(witness) = reads_from.ops().filter(reads).min_by_key(|&op| is_unknown(op))
-        {
-            kept.push(witness);
-            pending.extend(is_unknown(witness).then_some(witness));
+    let is_unknown = |op: Op| history.operations[reads_from.origin(op) as usize].is_unknown();
+    let mut unproven: Vec<Op> = kept.iter().copied().filter(|&op| is_unknown(op)).collect();
+    while let Some(write) = unproven.pop() {
+        let is_witness = |&op: &Op| reads_from.source_write(op) == Some(write);
+        if kept.iter().any(is_witness) {
+            continue;
+        }
+        // Prefer an answered witness. A compare-and-set of unknown outcome needs a witness itself.
+        let witnesses = reads_from.ops().filter(is_witness);
+        let Some(witness) = witnesses.min_by_key(|&op| is_unknown(op)) else { continue };
+        kept.push(witness);
+        if is_unknown(witness) {
+            unproven.push(witness);
         }
     }
     kept.sort_unstable();
     kept
 }
 
-/// Evidence for a pattern: the smallest piece, and the pattern as it shows in that piece.
+/// Shrinks the pattern `found`, and returns evidence with positions in the history. `find` searches
+/// a part for a pattern that violates the same level.
 pub(crate) fn evidence(
     reads_from: &ReadsFrom,
     history: &History,
@@ -152,36 +167,44 @@ pub(crate) fn evidence(
     let kept = smallest(reads_from, &found.operations, &mut |part| find(part).is_some());
     let kept = with_witnesses(reads_from, history, kept);
     let part = reads_from.restricted(&kept);
-    let (part, found, sufficient) = match find(&part) {
-        Some(found) => (part, found, true),
-        None => (reads_from.clone(), found, false),
-    };
-    let origin = |op: Op| part.origin(op);
-    let mut operations: Vec<u32> = if sufficient {
-        part.ops().map(origin).collect()
-    } else {
-        found.operations.iter().map(|&op| origin(op)).collect()
-    };
+    // The steps of the original pattern may name removed operations, so search the part again.
+    match find(&part) {
+        Some(in_part) => {
+            let evidence = cite(&part, history, &in_part, part.ops());
+            Evidence { sufficient: true, ..evidence }
+        }
+        // The budget ran out. The original pattern still holds in the whole history.
+        None => cite(reads_from, history, &found, found.operations.iter().copied()),
+    }
+}
+
+/// Translates a pattern, and the operations to show with it, into positions in the history.
+fn cite(
+    reads_from: &ReadsFrom,
+    history: &History,
+    pattern: &BadPattern,
+    ops: impl Iterator<Item = Op>,
+) -> Evidence {
+    let mut operations: Vec<u32> = ops.map(|op| reads_from.origin(op)).collect();
     operations.sort_unstable();
-    let edge = |step: &Step| Edge {
-        before: origin(step.before),
-        after: origin(step.after),
+    let to_edge = |step: &Step| Edge {
+        before: reads_from.origin(step.before),
+        after: reads_from.origin(step.after),
         why: step.why,
     };
-    let mut cycle: Vec<Edge> = found.steps.iter().map(edge).collect();
-    for step in found.justification.iter().map(edge) {
-        if !cycle.contains(&step) {
-            cycle.push(step);
+    let mut cycle: Vec<Edge> = pattern.steps.iter().map(to_edge).collect();
+    for edge in pattern.justification.iter().map(to_edge) {
+        if !cycle.contains(&edge) {
+            cycle.push(edge);
         }
     }
-    let first_key = operations.first().map(|&op| history.operations[op as usize].key);
-    let one_key =
-        |key: &Key| operations.iter().all(|&op| history.operations[op as usize].key == *key);
-    Evidence {
-        key: first_key.filter(one_key),
-        operations,
-        cycle,
-        reason: found.pattern.to_string(),
-        sufficient,
-    }
+    let key = common_key(history, &operations);
+    Evidence { operations, cycle, reason: pattern.pattern.to_string(), key, sufficient: false }
+}
+
+/// The key of these operations, if all have the same.
+fn common_key(history: &History, operations: &[u32]) -> Option<Key> {
+    let mut keys = operations.iter().map(|&i| history.operations[i as usize].key);
+    let first = keys.next()?;
+    keys.all(|key| key == first).then_some(first)
 }

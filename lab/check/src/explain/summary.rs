@@ -1,11 +1,15 @@
-//! Sums up the evidence of a violation in one sentence.
+//! Chooses the *headline* of a violation: the one sentence that sums up its evidence.
+//!
+//! A good headline says which process did what. Some checkers write such a sentence into the
+//! evidence's `reason`. Others only name a pattern there, such as "WriteCORead", and then the
+//! headline is built from the cited operations.
 
 use super::{causal, sentence, words};
-use crate::history::{History, ModelKind, Operation, is_transactional};
+use crate::history::{History, ModelKind, is_local, is_transactional};
 use crate::transactions::anomaly::Anomaly;
 use crate::verdict::{Edge, Evidence, Level, Why};
 
-/// The contradiction in one sentence.
+/// The contradiction in one sentence, without a capital or a full stop.
 ///
 /// ```
 /// use synod_check::{budget::Budget, causal, explain, generate::Script, verdict::Verdict};
@@ -13,63 +17,79 @@ use crate::verdict::{Edge, Evidence, Level, Why};
 /// let history = Script::new().write("2", "x", 1).read("2", "x", 0).history();
 /// let (level, verdict, _) = causal::check(&history, &Budget::default()).swap_remove(4);
 /// let Verdict::Violated(evidence) = verdict else { unreachable!() };
-/// assert_eq!(explain::headline(&history, level, &evidence), "process 2 read x=0 after its own write of x=1");
+/// let headline = explain::headline(&history, level, &evidence);
+/// assert_eq!(headline, "process 2 read x=0 after its own write of x=1");
 /// ```
 pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String {
-    let names_process = |sentence: &str| {
-        let mut cited = evidence.operations.iter().map(|&i| &history.operations[i as usize]);
-        evidence.operations.is_empty()
-            || cited.any(|operation| sentence.contains(&words::who(history, operation)))
+    if !reason_is_sentence(history, level, evidence)
+        && let Some(sentence) = from_operations(history, level, evidence)
+    {
+        return sentence;
+    }
+    if evidence.reason.is_empty() {
+        return sentence::no_order(history, &evidence.operations);
+    }
+    if reason_names_process(history, evidence) {
+        return evidence.reason.clone();
+    }
+    format!("{} ({})", evidence.reason, words::listed(history, &evidence.operations))
+}
+
+/// Whether the checker wrote its reason for this very violation, instead of naming a pattern.
+fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> bool {
+    if is_transactional(history.model) || Anomaly::of(&evidence.reason).is_some() {
+        return true;
+    }
+    let is_judged_by_object = match level {
+        Level::Linearizable => is_local(history.model),
+        Level::Eventual => matches!(history.model, ModelKind::Set | ModelKind::Counter),
+        _ => false,
     };
-    // Judged object by object, or by transactions, the evidence comes with a sentence made for it.
-    let by_object = (level == Level::Linearizable && crate::linearizable::is_local(history.model))
-        || (level == Level::Eventual
-            && matches!(history.model, ModelKind::Set | ModelKind::Counter));
-    let has_sentence = is_transactional(history.model)
-        || Anomaly::of(&evidence.reason).is_some()
-        || (by_object && (history.model != ModelKind::Register || names_process(&evidence.reason)));
-    let sentence = if has_sentence { None } else { from_steps(history, level, evidence) };
-    match sentence {
-        Some(sentence) => sentence,
-        None if evidence.reason.is_empty() => sentence::no_order(history, &evidence.operations),
-        None if names_process(&evidence.reason) => evidence.reason.clone(),
-        None => format!("{} ({})", evidence.reason, words::listed(history, &evidence.operations)),
-    }
+    // A register's reason may still be a general one, which `from_operations` can improve on.
+    is_judged_by_object
+        && (history.model != ModelKind::Register || reason_names_process(history, evidence))
 }
 
-/// A sentence for evidence whose reason only names a pattern.
-fn from_steps(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
-    let op = |i: u32| &history.operations[i as usize];
-    match (level, &evidence.operations[..]) {
-        (Level::Eventual, [one, other]) => {
-            let last = |op: &Operation| {
-                format!("{} last {}", words::who(history, op), words::did(history, op))
-            };
-            Some(format!(
-                "when all writes had completed, {} and {}",
-                last(op(*one)),
-                last(op(*other))
-            ))
-        }
-        (_, cited) if history.model == ModelKind::Register => Some(
-            causal::describe(history, cited).unwrap_or_else(|| sentence::no_order(history, cited)),
-        ),
-        _ => against_time(history, evidence),
-    }
+/// Whether the reason mentions the process of a cited operation. True if none is cited.
+fn reason_names_process(history: &History, evidence: &Evidence) -> bool {
+    let mut cited = evidence.operations.iter().map(|&i| &history.operations[i as usize]);
+    evidence.operations.is_empty()
+        || cited.any(|operation| evidence.reason.contains(&words::who(history, operation)))
 }
 
-/// An answer that puts an operation before one that had completed before it was called.
-fn against_time(history: &History, evidence: &Evidence) -> Option<String> {
-    let spite = evidence.cycle.iter().find(|edge| {
-        let back = |other: &&Edge| {
-            other.why == Why::RealTime && other.before == edge.after && other.after == edge.before
-        };
-        edge.why != Why::RealTime && evidence.cycle.iter().any(|other| back(&other))
-    })?;
-    let (late, early) = (
-        history.operations.get(spite.before as usize)?,
-        history.operations.get(spite.after as usize)?,
-    );
+/// Builds a sentence from the cited operations and steps, if they have a known shape.
+fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
+    let cited = &evidence.operations[..];
+    // Eventual consistency cites two final reads that disagree.
+    if level == Level::Eventual
+        && let &[one, other] = cited
+    {
+        let one = final_read(history, one);
+        let other = final_read(history, other);
+        return Some(format!("when all writes had completed, {one} and {other}"));
+    }
+    if history.model == ModelKind::Register {
+        let described = causal::describe(history, cited);
+        return Some(described.unwrap_or_else(|| sentence::no_order(history, cited)));
+    }
+    against_real_time(history, evidence)
+}
+
+/// "process 1 last read x=2".
+fn final_read(history: &History, position: u32) -> String {
+    let read = &history.operations[position as usize];
+    format!("{} last {}", words::who(history, read), words::did(history, read))
+}
+
+/// The sentence for two operations that their replies order one way, and real time the other way.
+fn against_real_time(history: &History, evidence: &Evidence) -> Option<String> {
+    let is_reversed_in_time = |edge: &Edge| {
+        let reverse = Edge { before: edge.after, after: edge.before, why: Why::RealTime };
+        edge.why != Why::RealTime && evidence.cycle.contains(&reverse)
+    };
+    let edge = evidence.cycle.iter().find(|edge| is_reversed_in_time(edge))?;
+    let late = history.operations.get(edge.before as usize)?;
+    let early = history.operations.get(edge.after as usize)?;
     let did = format!("{} {}", words::who(history, late), words::did(history, late));
     Some(format!("{did} after {} had completed", words::the(history, early)))
 }

@@ -1,28 +1,32 @@
-//! The groups of operations that can be removed from the history of a container, set, counter or
-//! bank without making a possible history impossible.
+//! Groups the operations of a history into *units* that shrinking may remove.
 //!
-//! A read, or a take that found nothing, can always be removed. An element can be removed with all
-//! its operations, because a queue, stack or priority queue is the same without it; in a set only
-//! if no remaining read contains it. Operations of unknown outcome that could have taken any
-//! element stay. For a counter or bank only reads can be removed.
-
-use std::ops::Range;
+//! A removal must not turn a possible history into an impossible one, or the smaller history would
+//! prove nothing. For example, without `enqueue 1`, a correct `dequeue 1` looks wrong. So these are
+//! the units, for the models that [`piece`](super::piece) does not treat as registers:
+//!
+//! - A read, or a dequeue that found nothing, is a unit by itself: it changes nothing.
+//! - In a queue, bag, stack or priority queue, all operations on one element are a unit, because
+//!   the other elements behave the same without it.
+//! - In a set that is true only of an element that no remaining read contains.
+//!
+//! All other operations stay: a dequeue of unknown outcome, which could have taken any element, and
+//! every change of a counter, bank, key-value store or versioned register.
 
 use hashbrown::{HashMap, HashSet};
 
+use super::reduce::remove_chunks;
 use crate::history::{Call, History, ModelKind, Operation, Outcome, Reply, Value};
 
-/// Groups of operations, by position in the history, that can be removed together.
+/// Groups of operations, by position in the history, that can only be removed as a whole.
 pub(super) struct Units {
     groups: Vec<Vec<u32>>,
 }
 
 impl Units {
-    /// The groups of these operations; `None` for models whose operations depend on one another in
+    /// The units among `kept`. Returns `None` for a model whose operations depend on one another in
     /// other ways.
     pub(super) fn of(history: &History, kept: &[u32]) -> Option<Units> {
-        let of = |i: u32| &history.operations[i as usize];
-        let elements = match history.model {
+        let has_elements = match history.model {
             ModelKind::Queue
             | ModelKind::Bag
             | ModelKind::Stack
@@ -33,72 +37,66 @@ impl Units {
             }
             _ => return None,
         };
-        let shown: HashSet<Value, foldhash::fast::FixedState> = match history.model {
-            ModelKind::Set => {
-                kept.iter().filter_map(|&i| of(i).reply()).flat_map(members).copied().collect()
-            }
-            _ => HashSet::default(),
-        };
+        let members_read = set_members_read(history, kept);
         let mut groups: Vec<Vec<u32>> = Vec::new();
-        let mut by_element: HashMap<Value, usize, foldhash::fast::FixedState> = HashMap::default();
+        let mut group_of: HashMap<Value, usize, foldhash::fast::FixedState> = HashMap::default();
         for &i in kept {
-            let operation = of(i);
-            if is_look(operation) {
+            let operation = &history.operations[i as usize];
+            if only_observes(operation) {
                 groups.push(vec![i]);
-            } else if let Some(element) =
-                element(operation).filter(|element| elements && !shown.contains(element))
-            {
-                let group = *by_element.entry(element).or_insert_with(|| {
-                    groups.push(Vec::new());
-                    groups.len() - 1
-                });
-                groups[group].push(i);
+                continue;
             }
+            let Some(element) = element_of(operation) else { continue };
+            if !has_elements || members_read.contains(&element) {
+                continue;
+            }
+            let group = *group_of.entry(element).or_insert(groups.len());
+            if group == groups.len() {
+                groups.push(Vec::new());
+            }
+            groups[group].push(i);
         }
         Some(Units { groups })
     }
 
-    /// Leaves out as many groups as the rest can do without and still violate. Whether any went.
-    pub(super) fn shrink(self, kept: &mut Vec<u32>, trial: &mut dyn FnMut(&[u32]) -> bool) -> bool {
-        let before = kept.len();
-        thin(self.groups, |groups, some| {
-            let gone: HashSet<u32, foldhash::fast::FixedState> =
-                groups[some.clone()].iter().flatten().copied().collect();
-            let rest: Vec<u32> = kept.iter().copied().filter(|i| !gone.contains(i)).collect();
+    /// Removes units from `kept` as long as `trial` finds that the rest still violates. Returns
+    /// whether any was removed.
+    pub(super) fn shrink(
+        mut self,
+        kept: &mut Vec<u32>,
+        trial: &mut dyn FnMut(&[u32]) -> bool,
+    ) -> bool {
+        let len_before = kept.len();
+        remove_chunks(&mut self.groups, |groups, chunk| {
+            let removed: HashSet<u32, foldhash::fast::FixedState> =
+                groups[chunk.clone()].iter().flatten().copied().collect();
+            let rest: Vec<u32> = kept.iter().copied().filter(|i| !removed.contains(i)).collect();
             if !trial(&rest) {
                 return false;
             }
             *kept = rest;
-            groups.drain(some);
+            groups.drain(chunk);
             true
         });
-        kept.len() < before
+        kept.len() < len_before
     }
 }
 
-/// Tries to do without parts of a list, from halves down to single elements; `spare` takes a part
-/// out, or says that it cannot.
-pub(crate) fn thin<T>(
-    mut list: Vec<T>,
-    mut spare: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
-) -> Vec<T> {
-    let mut chunk = list.len().div_ceil(2).max(1);
-    loop {
-        let mut at = 0;
-        while at < list.len() {
-            let end = (at + chunk).min(list.len());
-            if !spare(&mut list, at..end) {
-                at = end;
-            }
-        }
-        if chunk == 1 {
-            return list;
-        }
-        chunk = chunk.div_ceil(2);
+/// The elements that any of the `kept` reads of a set contains. Empty for other models.
+fn set_members_read(history: &History, kept: &[u32]) -> HashSet<Value, foldhash::fast::FixedState> {
+    let mut all = HashSet::default();
+    if history.model != ModelKind::Set {
+        return all;
     }
+    for &i in kept {
+        if let Some(Reply::Values(members)) = history.operations[i as usize].reply() {
+            all.extend(members.iter().copied());
+        }
+    }
+    all
 }
 
-fn is_look(operation: &Operation) -> bool {
+fn only_observes(operation: &Operation) -> bool {
     match operation.call {
         Call::Read => true,
         Call::Dequeue => operation.outcome == Outcome::Ok(Reply::Value(Value::NIL)),
@@ -106,18 +104,11 @@ fn is_look(operation: &Operation) -> bool {
     }
 }
 
-/// The element that an operation is about.
-fn element(operation: &Operation) -> Option<Value> {
+/// The element that an operation puts in or takes out, if that is known.
+fn element_of(operation: &Operation) -> Option<Value> {
     match (&operation.call, operation.reply()) {
         (Call::Enqueue(value) | Call::Add(value) | Call::Remove(value), _) => Some(*value),
         (Call::Dequeue, Some(Reply::Value(value))) => Some(*value),
         _ => None,
-    }
-}
-
-fn members(reply: &Reply) -> &[Value] {
-    match reply {
-        Reply::Values(members) => members,
-        _ => &[],
     }
 }

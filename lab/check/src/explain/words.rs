@@ -1,5 +1,10 @@
-//! Names of operations: "process 4 read x=1", "process 2's write of x=2".
+//! Puts operations, keys and values into words, so that all checkers name them alike.
+//!
+//! An operation has two forms. As a *clause* it is [`who`] and [`did`]: "process 4 read x=1". As a
+//! *noun* it is [`the`]: "process 2's write of x=2". Long values and lists are shortened, so that a
+//! sentence stays readable. If a history has only one, unnamed object, its key is left out.
 
+use crate::etcd::{ReplyBody, Request};
 use crate::history::{
     Access, AccessKind, Call, Datum, History, Key, ModelKind, Operation, Outcome, Reply, Value,
 };
@@ -9,6 +14,9 @@ const VALUE_CHARACTERS_MAX: usize = 40;
 
 /// How many operations one sentence lists.
 const LISTED_MAX: usize = 6;
+
+/// How many members or balances of a reply are spelt out.
+const MEMBERS_SHOWN: usize = 8;
 
 /// Who did an operation: "process 4".
 pub fn who(history: &History, operation: &Operation) -> String {
@@ -28,10 +36,11 @@ pub(crate) fn listed(history: &History, positions: &[u32]) -> String {
     if positions.len() > LISTED_MAX {
         clauses.push(format!("{} more", positions.len() - LISTED_MAX));
     }
-    match &clauses[..] {
-        [others @ .., last] if !others.is_empty() => format!("{} and {last}", others.join(", ")),
-        _ => clauses.concat(),
+    let Some(last) = clauses.pop() else { return String::new() };
+    if clauses.is_empty() {
+        return last;
     }
+    format!("{} and {last}", clauses.join(", "))
 }
 
 /// The verbs for putting an element into a container and for taking one out, in the past tense.
@@ -53,87 +62,151 @@ pub(crate) fn container_verbs(history: &History) -> (&'static str, &'static str)
 /// assert_eq!(words::did(&history, &history.operations[1]), "replaced x=1 by 2");
 /// ```
 pub fn did(history: &History, operation: &Operation) -> String {
-    let value = |value: &Value| short(history.value(*value));
-    let is = |value: String| of_key(history, operation.key, &value);
-    let key = |mark: &str| {
-        named(history, operation.key).map_or(String::new(), |key| format!(" {mark}{key}"))
-    };
-    let (put, take) = container_verbs(history);
-    let puts = match history.model {
-        ModelKind::Stack => "on ",
-        ModelKind::PriorityQueue => "into ",
-        _ => "in ",
-    };
-    let what = match (&operation.call, operation.reply()) {
-        (Call::Read, Some(Reply::Values(read))) if history.model == ModelKind::Versioned => {
-            match read[..] {
-                [version, read] => {
-                    format!("read {} (version {})", is(value(&read)), value(&version))
-                }
-                _ => "read".to_string(),
-            }
-        }
-        (Call::Read, Some(reply)) => format!("read {}", is(answer(history, reply))),
-        (Call::Read, None) => format!("called read{}", key("")),
-        (Call::Write(new), Some(Reply::Number(version))) => {
-            format!("wrote {} (version {version})", is(value(new)))
-        }
-        (Call::Write(new), _) => format!("wrote {}", is(value(new))),
-        (Call::Cas { expected, new }, Some(Reply::Flag(false))) => {
-            format!("failed to replace {} by {}", is(value(expected)), value(new))
-        }
-        (Call::Cas { expected, new }, _) => {
-            format!("replaced {} by {}", is(value(expected)), value(new))
-        }
-        (Call::Delete, _) => {
-            format!("deleted{}", named(history, operation.key).map_or(" it".into(), |_| key("")))
-        }
-        (Call::Append(new), _) => format!("appended {}{}", value(new), key("to ")),
-        (Call::Add(new), _) => format!("added {}{}", value(new), key("to ")),
-        (Call::Remove(old), _) => format!("removed {}{}", value(old), key("from ")),
-        (Call::Increment(by), _) => format!("incremented{} by {by}", key("")),
-        (Call::Enqueue(new), _) => format!("{put} {}{}", value(new), key(puts)),
-        (Call::Dequeue, Some(Reply::Value(Value::NIL))) => format!("found nothing{}", key("in ")),
-        (Call::Dequeue, Some(reply)) => {
-            format!("{take} {}{}", answer(history, reply), key("from "))
-        }
-        (Call::Dequeue, None) => format!("called to take an element{}", key("from ")),
-        (Call::Acquire, Some(Reply::Flag(false))) => format!("found{} taken", key("")),
-        (Call::Acquire, Some(reply @ Reply::Number(_))) => {
-            format!("acquired{} with token {}", key(""), answer(history, reply))
-        }
-        (Call::Acquire, _) => {
-            format!("acquired {}", named(history, operation.key).unwrap_or("the lock".into()))
-        }
-        (Call::Release, _) => {
-            format!("released {}", named(history, operation.key).unwrap_or("the lock".into()))
-        }
-        (Call::Transfer(transfer), _) => format!(
-            "transferred {} from {} to {}",
-            transfer.amount,
-            history.key(transfer.from),
-            history.key(transfer.to)
-        ),
-        (Call::Txn(_), Some(Reply::Txn(accesses))) => {
-            format!("did {}", accesses_of(history, accesses))
-        }
-        (Call::Txn(accesses), _) => format!("did {}", accesses_of(history, accesses)),
-        (Call::Etcd(request), reply) => clip(&spell_etcd(history, request, reply)),
-    };
+    let action = Phrase { history, operation }.action();
     match operation.outcome {
-        Outcome::Ok(_) => what,
-        Outcome::Failed => format!("{what} (failed)"),
-        Outcome::Unknown => format!("{what} (outcome unknown)"),
+        Outcome::Ok(_) => action,
+        Outcome::Failed => format!("{action} (failed)"),
+        Outcome::Unknown => format!("{action} (outcome unknown)"),
+    }
+}
+
+/// An operation that is being put into words.
+struct Phrase<'a> {
+    history: &'a History,
+    operation: &'a Operation,
+}
+
+impl Phrase<'_> {
+    /// The verb and its objects, without a remark on the outcome.
+    fn action(&self) -> String {
+        let history = self.history;
+        match (&self.operation.call, self.operation.reply()) {
+            (Call::Read, _) => self.read(),
+            (Call::Write(new), Some(Reply::Number(version))) => {
+                format!("wrote {} (version {version})", self.assignment(*new))
+            }
+            (Call::Write(new), _) => format!("wrote {}", self.assignment(*new)),
+            (Call::Cas { expected, new }, Some(Reply::Flag(false))) => {
+                format!("failed to replace {} by {}", self.assignment(*expected), self.value(*new))
+            }
+            (Call::Cas { expected, new }, _) => {
+                format!("replaced {} by {}", self.assignment(*expected), self.value(*new))
+            }
+            (Call::Delete, _) => format!("deleted {}", self.key_or("it")),
+            (Call::Append(new), _) => format!("appended {}{}", self.value(*new), self.key("to ")),
+            (Call::Add(new), _) => format!("added {}{}", self.value(*new), self.key("to ")),
+            (Call::Remove(old), _) => format!("removed {}{}", self.value(*old), self.key("from ")),
+            (Call::Increment(by), _) => format!("incremented{} by {by}", self.key("")),
+            (Call::Enqueue(new), _) => self.enqueue(*new),
+            (Call::Dequeue, _) => self.dequeue(),
+            (Call::Acquire, Some(Reply::Flag(false))) => format!("found{} taken", self.key("")),
+            (Call::Acquire, Some(Reply::Number(token))) => {
+                format!("acquired{} with token {token}", self.key(""))
+            }
+            (Call::Acquire, _) => format!("acquired {}", self.key_or("the lock")),
+            (Call::Release, _) => format!("released {}", self.key_or("the lock")),
+            (Call::Transfer(transfer), _) => format!(
+                "transferred {} from {} to {}",
+                transfer.amount,
+                history.key(transfer.from),
+                history.key(transfer.to)
+            ),
+            // Prefer the accesses of the reply, whose reads have their values.
+            (Call::Txn(_), Some(Reply::Txn(accesses))) | (Call::Txn(accesses), _) => {
+                format!("did {}", spell_accesses(history, accesses))
+            }
+            (Call::Etcd(request), reply) => clip(&spell_etcd(history, request, reply)),
+        }
+    }
+
+    fn read(&self) -> String {
+        match self.operation.reply() {
+            Some(Reply::Values(pair)) if self.history.model == ModelKind::Versioned => {
+                let [version, value] = pair[..] else { return "read".to_string() };
+                format!("read {} (version {})", self.assignment(value), self.value(version))
+            }
+            Some(reply) => format!("read {}", self.result(reply)),
+            None => format!("called read{}", self.key("")),
+        }
+    }
+
+    fn enqueue(&self, element: Value) -> String {
+        let (put, _) = container_verbs(self.history);
+        let preposition = match self.history.model {
+            ModelKind::Stack => "on ",
+            ModelKind::PriorityQueue => "into ",
+            _ => "in ",
+        };
+        format!("{put} {}{}", self.value(element), self.key(preposition))
+    }
+
+    fn dequeue(&self) -> String {
+        let (_, took) = container_verbs(self.history);
+        match self.operation.reply() {
+            Some(Reply::Value(Value::NIL)) => format!("found nothing{}", self.key("in ")),
+            Some(reply) => {
+                format!("{took} {}{}", spell_reply(self.history, reply), self.key("from "))
+            }
+            None => format!("called to take an element{}", self.key("from ")),
+        }
+    }
+
+    /// "write of x=2".
+    fn noun(&self) -> String {
+        match (&self.operation.call, self.operation.reply()) {
+            (Call::Read, Some(reply)) if self.history.model != ModelKind::Versioned => {
+                format!("read of {}", self.result(reply))
+            }
+            (Call::Write(new), _) => format!("write of {}", self.assignment(*new)),
+            (Call::Delete, _) => format!("deletion{}", self.key("of ")),
+            (Call::Cas { expected, new }, _) => {
+                format!("replacing {} by {}", self.assignment(*expected), self.value(*new))
+            }
+            (Call::Append(new), _) => format!("append of {}", self.assignment(*new)),
+            (Call::Add(new), _) => format!("addition of {}", self.assignment(*new)),
+            (Call::Remove(old), _) => format!("removal of {}", self.assignment(*old)),
+            _ => format!("operation ({})", did(self.history, self.operation)),
+        }
+    }
+
+    fn value(&self, value: Value) -> String {
+        short(self.history.value(value))
+    }
+
+    /// A value with the operation's key: "x=1".
+    fn assignment(&self, value: Value) -> String {
+        assignment(self.history, self.operation.key, value)
+    }
+
+    /// A reply with the operation's key: "x=[1 2]".
+    fn result(&self, reply: &Reply) -> String {
+        of_key(self.history, self.operation.key, &spell_reply(self.history, reply))
+    }
+
+    /// The operation's key after a space and a preposition: " to x". Empty if it has no name.
+    fn key(&self, preposition: &str) -> String {
+        match named(self.history, self.operation.key) {
+            Some(key) => format!(" {preposition}{key}"),
+            None => String::new(),
+        }
+    }
+
+    /// The name of the operation's key, or `fallback` if it has none.
+    fn key_or(&self, fallback: &str) -> String {
+        named(self.history, self.operation.key).unwrap_or_else(|| fallback.to_string())
     }
 }
 
 /// The name of a key; `None` for the only object of a history that names none.
 pub(crate) fn named(history: &History, key: Key) -> Option<String> {
-    let name = history.key(key);
     // The other keys of a bank are its accounts.
     let is_one_object = history.keys.len() == 1 || history.model == ModelKind::Bank;
-    let only = is_one_object && matches!(name, Datum::Text(text) if &**text == "register");
-    (!only).then(|| self::key(history, key))
+    // Operations without a key are imported with the key "register".
+    let is_placeholder = matches!(history.key(key), Datum::Text(text) if &**text == "register");
+    if is_one_object && is_placeholder {
+        return None;
+    }
+    Some(self::key(history, key))
 }
 
 /// A key as sentences show it. Text is quoted only if it could be mistaken for something else, such
@@ -171,105 +244,83 @@ pub(crate) fn assignment(history: &History, key: Key, value: Value) -> String {
     of_key(history, key, &self::value(history, value))
 }
 
-/// A value of a key: "x=1", or "1" where there is but one object.
+/// Works like [`assignment`], for a value that is in words already.
 pub(crate) fn of_key(history: &History, key: Key, value: &str) -> String {
-    named(history, key).map_or_else(|| value.to_string(), |key| format!("{key}={value}"))
-}
-
-/// The operation as a thing: "process 2's write of x=2".
-pub fn the(history: &History, operation: &Operation) -> String {
-    let whose = format!("{}'s", who(history, operation));
-    let is = |value: String| of_key(history, operation.key, &value);
-    let value = |value: &Value| short(history.value(*value));
-    match (&operation.call, operation.reply()) {
-        (Call::Read, Some(reply)) if history.model != ModelKind::Versioned => {
-            format!("{whose} read of {}", is(answer(history, reply)))
-        }
-        (Call::Write(new), _) => format!("{whose} write of {}", is(value(new))),
-        (Call::Delete, _) => {
-            let key =
-                named(history, operation.key).map_or(String::new(), |key| format!(" of {key}"));
-            format!("{whose} deletion{key}")
-        }
-        (Call::Cas { expected, new }, _) => {
-            format!("{whose} replacing {} by {}", is(value(expected)), value(new))
-        }
-        (Call::Append(new), _) => format!("{whose} append of {}", is(value(new))),
-        (Call::Add(new), _) => format!("{whose} addition of {}", is(value(new))),
-        (Call::Remove(old), _) => format!("{whose} removal of {}", is(value(old))),
-        _ => format!("{whose} operation ({})", did(history, operation)),
+    match named(history, key) {
+        Some(key) => format!("{key}={value}"),
+        None => value.to_string(),
     }
 }
 
-fn answer(history: &History, reply: &Reply) -> String {
-    let listed = |values: &[Value]| {
-        let values: Vec<String> =
-            values.iter().take(8).map(|value| short(history.value(*value))).collect();
-        values.join(" ")
-    };
+/// The operation as a noun: "process 2's write of x=2".
+pub fn the(history: &History, operation: &Operation) -> String {
+    let noun = Phrase { history, operation }.noun();
+    format!("{}'s {noun}", who(history, operation))
+}
+
+fn spell_reply(history: &History, reply: &Reply) -> String {
     match reply {
         Reply::Done => "done".to_string(),
-        Reply::Value(value) => short(history.value(*value)),
+        Reply::Value(read) => value(history, *read),
         Reply::Flag(flag) => flag.to_string(),
         Reply::Number(number) => number.to_string(),
-        Reply::Values(values) if values.len() > 8 => {
-            format!("[{} and {} more]", listed(values), values.len() - 8)
+        Reply::Values(members) => {
+            let shown: Vec<String> =
+                members.iter().take(MEMBERS_SHOWN).map(|&member| value(history, member)).collect();
+            match members.len() - shown.len() {
+                0 => format!("[{}]", shown.join(" ")),
+                more => format!("[{} and {more} more]", shown.join(" ")),
+            }
         }
-        Reply::Values(values) => format!("[{}]", listed(values)),
         Reply::Balances(balances) => {
-            let balances: Vec<String> = balances
+            let shown: Vec<String> = balances
                 .iter()
-                .take(8)
-                .map(|(key, amount)| format!("{}: {amount}", history.key(*key)))
+                .take(MEMBERS_SHOWN)
+                .map(|(account, amount)| format!("{}: {amount}", history.key(*account)))
                 .collect();
-            clip(&format!("{{{}}}", balances.join(", ")))
+            clip(&format!("{{{}}}", shown.join(", ")))
         }
-        Reply::Txn(accesses) => accesses_of(history, accesses),
+        Reply::Txn(accesses) => spell_accesses(history, accesses),
         Reply::Etcd(_) => "an answer".to_string(),
     }
 }
 
-fn accesses_of(history: &History, accesses: &[Access]) -> String {
-    let one = |access: &Access| {
-        let key = key(history, access.key);
-        match &access.kind {
-            AccessKind::Read(None) | AccessKind::ReadList(None) => format!("read {key}"),
-            AccessKind::Read(Some(value)) => format!("read {key}={}", short(history.value(*value))),
-            AccessKind::Write(value) => format!("write {key}={}", short(history.value(*value))),
-            AccessKind::Append(value) => {
-                format!("append {} to {key}", short(history.value(*value)))
-            }
-            AccessKind::ReadList(Some(values)) => {
-                let values: Vec<String> =
-                    values.iter().map(|value| quoted(history.value(*value))).collect();
-                format!("read {key}=[{}]", clip(&values.join(" ")))
-            }
-        }
-    };
-    accesses.iter().map(one).collect::<Vec<String>>().join(", ")
+/// The accesses of a transaction: "read x=1, append 2 to y".
+fn spell_accesses(history: &History, accesses: &[Access]) -> String {
+    let spelt: Vec<String> = accesses.iter().map(|access| spell_access(history, access)).collect();
+    spelt.join(", ")
 }
 
-/// Requests of etcd's store: the kind, the keys that are named, and the revision that was answered.
-fn spell_etcd(history: &History, request: &crate::etcd::Request, reply: Option<&Reply>) -> String {
-    use crate::etcd::{ReplyBody, Request};
-    let key = |key| history.key(key);
-    let what = match request {
-        Request::Range(range) => {
-            let found = match reply {
-                Some(Reply::Etcd(reply)) => match &reply.body {
-                    ReplyBody::Range(found) => match &*found.pairs {
-                        [] => " (nothing there)".to_string(),
-                        [pair] => format!("={}", short(history.value(pair.value))),
-                        pairs => format!(" ({} pairs)", pairs.len()),
-                    },
-                    _ => String::new(),
-                },
-                _ => String::new(),
-            };
-            format!("read {}{found}", key(range.key))
+fn spell_access(history: &History, access: &Access) -> String {
+    let key = key(history, access.key);
+    match &access.kind {
+        AccessKind::Read(None) | AccessKind::ReadList(None) => format!("read {key}"),
+        AccessKind::Read(Some(read)) => format!("read {key}={}", value(history, *read)),
+        AccessKind::Write(new) => format!("write {key}={}", value(history, *new)),
+        AccessKind::Append(new) => format!("append {} to {key}", value(history, *new)),
+        AccessKind::ReadList(Some(list)) => {
+            let elements: Vec<String> =
+                list.iter().map(|element| quoted(history.value(*element))).collect();
+            format!("read {key}=[{}]", clip(&elements.join(" ")))
         }
-        Request::Put(put) => format!("wrote {}={}", key(put.key), short(history.value(put.value))),
-        Request::Delete(delete) => format!("deleted {}", key(delete.key)),
+    }
+}
+
+/// A request to etcd's store, with the revision of its reply: "wrote x=1 at revision 7".
+fn spell_etcd(history: &History, request: &Request, reply: Option<&Reply>) -> String {
+    let reply = match reply {
+        Some(Reply::Etcd(reply)) => Some(&**reply),
+        _ => None,
+    };
+    let action = match request {
+        Request::Range(range) => {
+            let found = reply.map(|reply| spell_range_result(history, &reply.body));
+            format!("read {}{}", history.key(range.key), found.unwrap_or_default())
+        }
+        Request::Put(put) => {
+            format!("wrote {}={}", history.key(put.key), value(history, put.value))
+        }
+        Request::Delete(delete) => format!("deleted {}", history.key(delete.key)),
         Request::Txn(txn) => {
             format!("did a transaction of {} operations", txn.then.len() + txn.otherwise.len())
         }
@@ -277,13 +328,22 @@ fn spell_etcd(history: &History, request: &crate::etcd::Request, reply: Option<&
         Request::LeaseRevoke { id } => format!("revoked lease {id}"),
         Request::LeaseKeepAlive { id } => format!("kept lease {id} alive"),
         Request::Compact { revision } => format!("compacted up to revision {revision}"),
-        _ => "made another request".to_string(),
+        Request::Other => "made another request".to_string(),
     };
     match reply {
-        Some(Reply::Etcd(reply)) if reply.revision > 0 => {
-            format!("{what} at revision {}", reply.revision)
-        }
-        _ => what,
+        // The revision is 0 if it was not recorded.
+        Some(reply) if reply.revision > 0 => format!("{action} at revision {}", reply.revision),
+        _ => action,
+    }
+}
+
+/// What a range request found, as the text that follows its key.
+fn spell_range_result(history: &History, body: &ReplyBody) -> String {
+    let ReplyBody::Range(found) = body else { return String::new() };
+    match &*found.pairs {
+        [] => " (nothing there)".to_string(),
+        [pair] => format!("={}", value(history, pair.value)),
+        pairs => format!(" ({} pairs)", pairs.len()),
     }
 }
 
@@ -295,7 +355,7 @@ pub(crate) fn quoted(datum: &Datum) -> String {
     }
 }
 
-/// The same, shortened if it is long.
+/// A value with strings quoted, and shortened if it is long.
 pub(crate) fn short(datum: &Datum) -> String {
     match datum {
         Datum::Text(text) if is_string(text) => format!("{:?}", clip(text)),
@@ -303,35 +363,43 @@ pub(crate) fn short(datum: &Datum) -> String {
     }
 }
 
-/// Whether a text is a string. Collections, and numbers that are not 64-bit integers, are stored as
-/// text too.
+/// Whether a text is to be quoted as a string. Collections, and numbers that are not 64-bit
+/// integers, are stored as text too, and are shown as they are.
 fn is_string(text: &str) -> bool {
-    let collection = [("[", ']'), ("{", '}'), ("#{", '}')]
+    // Quoting escapes control characters, which would otherwise reach the terminal.
+    if text.contains(char::is_control) {
+        return true;
+    }
+    let is_collection = [("[", ']'), ("{", '}'), ("#{", '}')]
         .iter()
         .any(|(open, close)| text.starts_with(open) && text.ends_with(*close));
-    let number = text.ends_with(|last: char| last.is_ascii_digit())
+    // The last digit rules out "inf" and "NaN". A real integer would not be stored as text.
+    let is_other_number = text.ends_with(|last: char| last.is_ascii_digit())
         && text.parse::<f64>().is_ok()
         && text.parse::<i64>().is_err();
-    !(collection || number) || text.contains(char::is_control)
+    !is_collection && !is_other_number
 }
 
 /// Several things, one after another: "3, then 4, then 5".
 pub(crate) fn in_turn(things: &[String]) -> String {
+    /// How many things are spelt out.
     const SAID_MAX: usize = 5;
-    let mut said = things.iter().take(SAID_MAX).cloned().collect::<Vec<String>>().join(", then ");
-    if things.len() > SAID_MAX {
-        said += &format!(", and so on with {} more", things.len() - SAID_MAX);
+    if things.len() <= SAID_MAX {
+        return things.join(", then ");
     }
-    said
+    let said = things[..SAID_MAX].join(", then ");
+    format!("{said}, and so on with {} more", things.len() - SAID_MAX)
 }
 
+/// Shortens a long text by replacing its middle with "…". The last third is taken from the end of
+/// the text, because long values mostly differ there.
 fn clip(text: &str) -> String {
     if text.chars().count() <= VALUE_CHARACTERS_MAX {
         return text.to_string();
     }
-    // Long values mostly differ at the end.
-    let tail = VALUE_CHARACTERS_MAX / 3;
-    let head: String = text.chars().take(VALUE_CHARACTERS_MAX - tail - 1).collect();
-    let rest = text.char_indices().rev().nth(tail - 1).map_or("", |(at, _)| &text[at..]);
-    format!("{head}…{rest}")
+    let tail_length = VALUE_CHARACTERS_MAX / 3;
+    let head_length = VALUE_CHARACTERS_MAX - tail_length - 1;
+    let head: String = text.chars().take(head_length).collect();
+    let tail = text.char_indices().rev().nth(tail_length - 1).map_or("", |(at, _)| &text[at..]);
+    format!("{head}…{tail}")
 }

@@ -1,0 +1,121 @@
+//! Finds the writes that must stay when [`piece`](super::piece) shrinks a history of registers.
+//!
+//! A part of a history proves a violation only if every linearization of the whole would also be
+//! one of the part. Without its write, a correct read would look wrong. So:
+//! - a read, or a compare-and-set that may have succeeded, needs each write that it can have seen;
+//! - a failed comparison needs all writes of its key, since any of them may have made it fail.
+//!
+//! A read cannot have seen a write that was certainly overwritten before the read was called. If
+//! `write 1`, `write 2`, `write 1` and `read 1` follow one another, it needs only the last write.
+
+use hashbrown::{HashMap, HashSet};
+
+use crate::history::{Call, History, Key, Operation, Outcome, Reply, Time, Value};
+
+type Map<K, V> = HashMap<K, V, foldhash::fast::FixedState>;
+
+/// The `wanted` operations and all writes among the `present` ones that they need, ascending. All
+/// are positions in the history.
+pub(super) fn with_needed_writes(history: &History, present: &[u32], wanted: Vec<u32>) -> Vec<u32> {
+    let writes = Writes::among(history, present);
+    let mut kept: HashSet<u32, foldhash::fast::FixedState> = wanted.iter().copied().collect();
+    // A needed write may be a compare-and-set, which needs further writes.
+    let mut pending = wanted;
+    while let Some(i) = pending.pop() {
+        for write in writes.needed_by(&history.operations[i as usize]) {
+            if kept.insert(write) {
+                pending.push(write);
+            }
+        }
+    }
+    let mut kept: Vec<u32> = kept.into_iter().collect();
+    kept.sort_unstable();
+    kept
+}
+
+/// The value that a read saw, or that a compare-and-set must have seen if it took effect.
+pub(super) fn needed_value(operation: &Operation) -> Option<Value> {
+    match &operation.call {
+        Call::Read => operation.value_read(),
+        Call::Cas { expected, .. } if operation.value_written().is_some() => Some(*expected),
+        _ => None,
+    }
+}
+
+/// An index of the writes that took effect or may have.
+struct Writes<'a> {
+    history: &'a History,
+    by_key: Map<Key, Vec<u32>>,
+    by_value: Map<(Key, Value), Vec<u32>>,
+    /// For each key, one entry for each acknowledged write, ascending.
+    barriers: Map<Key, Vec<Barrier>>,
+}
+
+/// From the time `completed` on, every write that completed before `latest_call` is overwritten.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Barrier {
+    /// When an acknowledged write completed.
+    completed: Time,
+    /// The latest invocation among the acknowledged writes that had completed by then.
+    latest_call: Time,
+}
+
+impl<'a> Writes<'a> {
+    fn among(history: &'a History, present: &[u32]) -> Writes<'a> {
+        let mut writes = Writes {
+            history,
+            by_key: Map::default(),
+            by_value: Map::default(),
+            barriers: Map::default(),
+        };
+        for &i in present {
+            let write = &history.operations[i as usize];
+            let Some(value) = write.value_written() else { continue };
+            writes.by_key.entry(write.key).or_default().push(i);
+            writes.by_value.entry((write.key, value)).or_default().push(i);
+            // A write of unknown outcome may never have happened, so it overwrites nothing.
+            if write.is_ok() {
+                let barrier = Barrier { completed: write.completed, latest_call: write.invoked };
+                writes.barriers.entry(write.key).or_default().push(barrier);
+            }
+        }
+        for barriers in writes.barriers.values_mut() {
+            barriers.sort_unstable();
+            let mut latest_call = Time::MIN;
+            for barrier in barriers {
+                latest_call = latest_call.max(barrier.latest_call);
+                barrier.latest_call = latest_call;
+            }
+        }
+        writes
+    }
+
+    fn needed_by(&self, operation: &Operation) -> Vec<u32> {
+        let is_failed_comparison = matches!(operation.outcome, Outcome::Ok(Reply::Flag(false)));
+        if is_failed_comparison {
+            return self.by_key.get(&operation.key).cloned().unwrap_or_default();
+        }
+        let Some(value) = needed_value(operation) else { return Vec::new() };
+        let Some(writers) = self.by_value.get(&(operation.key, value)) else { return Vec::new() };
+
+        let at = |write: u32| &self.history.operations[write as usize];
+        let called_in_time =
+            writers.iter().copied().filter(|&write| at(write).invoked <= operation.completed);
+        let cutoff = self.overwritten_before(operation);
+        let readable: Vec<u32> =
+            called_in_time.clone().filter(|&write| at(write).completed >= cutoff).collect();
+        if !readable.is_empty() {
+            return readable;
+        }
+        // All were overwritten. Keep the last, or a stale value would look as if never written.
+        let last = called_in_time.max_by_key(|&write| at(write).completed);
+        last.into_iter().collect()
+    }
+
+    /// A write that completed before this time had been overwritten when `read` was called.
+    fn overwritten_before(&self, read: &Operation) -> Time {
+        let Some(barriers) = self.barriers.get(&read.key) else { return Time::MIN };
+        let passed = barriers.partition_point(|barrier| barrier.completed < read.invoked);
+        barriers[..passed].last().map_or(Time::MIN, |barrier| barrier.latest_call)
+    }
+}

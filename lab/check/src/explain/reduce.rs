@@ -1,0 +1,88 @@
+//! The loop that all shrinkers share: removes chunks of a list while the rest still fails.
+//!
+//! This is a simple form of delta debugging (Zeller and Hildebrandt, 2002). Of eight operations, it
+//! tries to remove each half, then each pair, then each single operation. Every attempt is a
+//! *trial*: a whole check of the remaining operations. A list of n items needs about 2n trials if
+//! nothing can be removed, and far fewer if large chunks can.
+
+use std::ops::Range;
+
+/// The work that each trial counts for in addition to its operations, so that trials of tiny
+/// histories also use up the limit.
+const TRIAL_OVERHEAD: usize = 8;
+
+/// A limit on the operations that all trials together may look at. Once it is reached, every trial
+/// is refused: the result is then larger than necessary, but still fails.
+pub(crate) struct WorkLimit {
+    used: usize,
+    limit: usize,
+}
+
+impl WorkLimit {
+    pub(crate) fn new(limit: usize) -> WorkLimit {
+        WorkLimit { used: 0, limit }
+    }
+
+    /// Counts a trial with this number of operations, and returns whether it may run.
+    pub(crate) fn admit(&mut self, operations: usize) -> bool {
+        self.used += operations + TRIAL_OVERHEAD;
+        self.used <= self.limit
+    }
+}
+
+/// Tries to remove chunks of halving size, from halves down to single items.
+///
+/// `try_remove` either shortens the list and returns true, or leaves it as it is and returns false.
+pub(crate) fn remove_chunks<T>(
+    list: &mut Vec<T>,
+    mut try_remove: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
+) {
+    sweep_large_chunks(list, &mut try_remove);
+    sweep(list, 1, &mut try_remove);
+}
+
+/// Works like [`remove_chunks`], but retries single items until none can be removed. The removal of
+/// one item may free another that was needed before.
+pub(super) fn minimize<T>(
+    list: &mut Vec<T>,
+    mut try_remove: impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
+) {
+    sweep_large_chunks(list, &mut try_remove);
+    while sweep(list, 1, &mut try_remove) {}
+}
+
+/// A copy of a list without one chunk.
+pub(crate) fn without<T: Copy>(list: &[T], chunk: Range<usize>) -> Vec<T> {
+    [&list[..chunk.start], &list[chunk.end..]].concat()
+}
+
+fn sweep_large_chunks<T>(
+    list: &mut Vec<T>,
+    try_remove: &mut impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
+) {
+    let mut size = list.len().div_ceil(2);
+    while size > 1 {
+        sweep(list, size, try_remove);
+        size = size.div_ceil(2);
+    }
+}
+
+/// Tries each chunk of one size, from left to right. Returns whether any was removed.
+fn sweep<T>(
+    list: &mut Vec<T>,
+    size: usize,
+    try_remove: &mut impl FnMut(&mut Vec<T>, Range<usize>) -> bool,
+) -> bool {
+    let mut has_removed = false;
+    let mut start = 0;
+    while start < list.len() {
+        let end = (start + size).min(list.len());
+        if try_remove(list, start..end) {
+            // The following items have moved up to `start`.
+            has_removed = true;
+        } else {
+            start = end;
+        }
+    }
+    has_removed
+}
