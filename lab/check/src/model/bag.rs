@@ -1,47 +1,55 @@
 //! An unordered queue: each element comes out once, in any order (RabbitMQ, for one, requeues
 //! unacknowledged elements).
+//!
+//! A dequeue of unknown outcome may have taken any element. Instead of a state for each choice, the
+//! model keeps all elements and only counts such dequeues. The count is needed when a later dequeue
+//! finds the queue empty: `enqueue 1`, a dequeue that times out, and `dequeue nil` are possible.
 
-use super::{Model, is_read};
+use super::Model;
 use crate::history::{Call, Reply, Value};
 
 /// An unordered queue, initially empty.
 pub struct Bag;
 
 impl Model for Bag {
-    // Ascending, and how many takes of unknown outcome may have taken any of them: which ones shows
-    // when something is missing.
-    super::of_calls!((Box<[Value]>, u32));
+    type Call = Call;
+    type Reply = Reply;
+    /// The elements that may be inside, ascending; and how many dequeues of unknown outcome may
+    /// have taken one of them.
+    type State = (Box<[Value]>, u32);
 
     fn initial(&self) -> Self::State {
-        Default::default()
+        (Box::default(), 0)
     }
 
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
-        let (inside, loose) = state;
+        let (inside, unknown_dequeues) = state;
         match (call, reply) {
             (Call::Enqueue(value), _) => {
                 let at = inside.partition_point(|other| other < value);
-                Some(([&inside[..at], &[*value], &inside[at..]].concat().into(), *loose))
+                Some(([&inside[..at], &[*value], &inside[at..]].concat().into(), *unknown_dequeues))
             }
+            // The queue was empty, so each element must have gone to a dequeue of unknown outcome.
             (Call::Dequeue, Some(Reply::Value(Value::NIL))) => {
-                let gone = inside.len() as u32;
-                (gone <= *loose).then(|| (Box::default(), loose - gone))
+                let unused = unknown_dequeues.checked_sub(inside.len() as u32)?;
+                Some((Box::default(), unused))
             }
             (Call::Dequeue, Some(Reply::Value(taken))) => {
                 let at = inside.binary_search(taken).ok()?;
-                Some(([&inside[..at], &inside[at + 1..]].concat().into(), *loose))
+                Some(([&inside[..at], &inside[at + 1..]].concat().into(), *unknown_dequeues))
             }
-            (Call::Dequeue, _) => Some((inside.clone(), loose + 1)),
+            (Call::Dequeue, _) => Some((inside.clone(), unknown_dequeues + 1)),
+            // The result of a read is not checked.
             (Call::Read, _) => Some(state.clone()),
             _ => None,
         }
     }
 
-    fn held(state: &Self::State) -> usize {
-        size_of_val(&*state.0)
+    fn held((inside, _): &Self::State) -> usize {
+        size_of_val(&**inside)
     }
 
-    fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
-        is_read(call, reply)
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
     }
 }

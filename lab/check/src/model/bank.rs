@@ -1,39 +1,74 @@
-//! A bank: transfers between accounts, and reads of all balances. A transfer that would overdraw is
-//! refused by some banks and allowed by others; [`Overdraft`] says which.
+//! A bank: transfers between accounts, and reads of all balances.
+//!
+//! Jepsen's bank workload does not record the initial balances. So the model accepts whatever the
+//! first read shows, and checks all later reads against that and the transfers since. A transfer
+//! that would overdraw is refused by some banks and allowed by others; [`Overdraft`] says which.
 
 use super::Model;
 use crate::guarantees::balances;
-use crate::history::{Call, History, Key, Reply};
+use crate::history::{Call, History, Key, Reply, Transfer};
 use crate::verdict::Evidence;
 
-/// The accounts. Jepsen's bank does not record the initial balances: the first read shows them.
+/// A bank with a fixed set of accounts, whose balances are unknown until the first read.
 pub struct Bank {
-    /// The accounts, ascending.
+    /// The accounts, ascending. An operation on any other account is impossible.
     pub accounts: Box<[Key]>,
     /// Whether balances may be negative.
     pub overdraft: Overdraft,
 }
 
-/// What the accounts hold, in the order of the accounts.
+/// The state of a bank: a number for each account, in the order of [`Bank::accounts`].
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Balances {
-    /// Not known yet; by how much they have changed.
+    /// Before the first read: by how much each balance has changed.
     Changed(Box<[i64]>),
-    /// Known since a read.
+    /// From the first read on: the balances.
     Known(Box<[i64]>),
 }
 
 /// Whether an account may be overdrawn.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Overdraft {
-    /// It may.
+    /// A balance may become negative.
     Allowed,
-    /// A transfer that would make it owe does not take effect.
+    /// A transfer that would make a balance negative does not take effect.
     Refused,
 }
 
+impl Bank {
+    fn read(&self, state: &Balances, reply: &[(Key, i64)]) -> Option<Balances> {
+        // An account that the read leaves out is empty: some banks delete such accounts.
+        let mut balances: Box<[i64]> = vec![0; self.accounts.len()].into();
+        for (account, balance) in reply {
+            let index = self.accounts.binary_search(account).ok()?;
+            balances[index] = *balance;
+        }
+        match state {
+            Balances::Known(known) if *known != balances => None,
+            _ => Some(Balances::Known(balances)),
+        }
+    }
+
+    fn transfer(&self, state: &Balances, transfer: &Transfer) -> Option<Balances> {
+        let from = self.accounts.binary_search(&transfer.from).ok()?;
+        let to = self.accounts.binary_search(&transfer.to).ok()?;
+        let mut after = state.clone();
+        let (Balances::Changed(balances) | Balances::Known(balances)) = &mut after;
+        balances[from] = balances[from].checked_sub(transfer.amount)?;
+        // Before the first read, a negative number only means that the balance has fallen.
+        let is_overdrawn = matches!(state, Balances::Known(_)) && balances[from] < 0;
+        if is_overdrawn && self.overdraft == Overdraft::Refused {
+            return None;
+        }
+        balances[to] = balances[to].checked_add(transfer.amount)?;
+        Some(after)
+    }
+}
+
 impl Model for Bank {
-    super::of_calls!(Balances);
+    type Call = Call;
+    type Reply = Reply;
+    type State = Balances;
 
     fn initial(&self) -> Balances {
         Balances::Changed(vec![0; self.accounts.len()].into())
@@ -41,34 +76,9 @@ impl Model for Bank {
 
     fn step(&self, state: &Balances, call: &Call, reply: Option<&Reply>) -> Option<Balances> {
         match (call, reply) {
-            (Call::Read, Some(Reply::Balances(read))) => {
-                // An account that the read leaves out is empty: some banks delete such accounts.
-                let mut all: Box<[i64]> = vec![0; self.accounts.len()].into();
-                for (account, balance) in read {
-                    all[self.accounts.binary_search(account).ok()?] = *balance;
-                }
-                let read = all;
-                match state {
-                    Balances::Changed(_) => Some(Balances::Known(read)),
-                    Balances::Known(known) => (read == *known).then(|| state.clone()),
-                }
-            }
+            (Call::Read, Some(Reply::Balances(balances))) => self.read(state, balances),
             (Call::Read, _) => Some(state.clone()),
-            (Call::Transfer(transfer), _) => {
-                let from = self.accounts.binary_search(&transfer.from).ok()?;
-                let to = self.accounts.binary_search(&transfer.to).ok()?;
-                let mut after = state.clone();
-                let (balances, known) = match &mut after {
-                    Balances::Changed(balances) => (balances, false),
-                    Balances::Known(balances) => (balances, true),
-                };
-                balances[from] = balances[from].checked_sub(transfer.amount)?;
-                if known && balances[from] < 0 && self.overdraft == Overdraft::Refused {
-                    return None;
-                }
-                balances[to] = balances[to].checked_add(transfer.amount)?;
-                Some(after)
-            }
+            (Call::Transfer(transfer), _) => self.transfer(state, transfer),
             _ => None,
         }
     }
@@ -80,33 +90,31 @@ impl Model for Bank {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        // The first read makes the balances known, but a read that agrees with the state leaves it:
-        // that is what is asked.
+        // The first read does change the state, by making the balances known. That is harmless,
+        // because the search places a read at once only if the step leaves the state as it is.
         matches!(call, Call::Read)
     }
 }
 
 /// The bank of a history: its accounts are those of all reads and transfers.
 ///
-/// Two reads with different totals are a violation by themselves.
+/// Fails if the reads disagree on the total, which is a violation in any order of the transfers.
 pub fn bank_of(history: &History) -> Result<Bank, Evidence> {
     if let Some(evidence) = balances::wrong_total(history) {
         return Err(evidence);
     }
     let mut is_account = vec![false; history.keys.len()];
-    let mut add = |account: Key| is_account[account.0 as usize] = true;
     for operation in &history.operations {
-        match (&operation.call, operation.reply()) {
-            (Call::Transfer(transfer), _) => {
-                [transfer.from, transfer.to].into_iter().for_each(&mut add)
+        if let Call::Transfer(transfer) = &operation.call {
+            is_account[transfer.from.0 as usize] = true;
+            is_account[transfer.to.0 as usize] = true;
+        } else if let Some(Reply::Balances(balances)) = operation.reply() {
+            for (account, _) in balances {
+                is_account[account.0 as usize] = true;
             }
-            (_, Some(Reply::Balances(balances))) => {
-                balances.iter().for_each(|(account, _)| add(*account))
-            }
-            _ => {}
         }
     }
-    let accounts =
-        (0..).map(Key).zip(is_account).filter(|(_, is_account)| *is_account).map(|(key, _)| key);
-    Ok(Bank { accounts: accounts.collect(), overdraft: Overdraft::Allowed })
+    let keys = (0..history.keys.len() as u32).map(Key);
+    let accounts = keys.filter(|key| is_account[key.0 as usize]).collect();
+    Ok(Bank { accounts, overdraft: Overdraft::Allowed })
 }

@@ -1,16 +1,25 @@
-//! A counter: increments, which may answer the number after them, and reads.
+//! A counter, with increments and reads.
+//!
+//! A reply that has a number must be the count after the operation. Any other reply is accepted. An
+//! increment that overflows an `i64` is impossible.
 
-use super::{Model, is_read};
+use super::Model;
 use crate::history::{Call, Reply};
 
-/// One counter.
+/// One counter. Its state is the count.
 pub struct Counter {
-    /// The number before anything happened.
+    /// The count before the first operation.
     pub initial: i64,
 }
 
 impl Model for Counter {
-    super::of_value!(i64);
+    type Call = Call;
+    type Reply = Reply;
+    type State = i64;
+
+    fn initial(&self) -> i64 {
+        self.initial
+    }
 
     fn step(&self, state: &i64, call: &Call, reply: Option<&Reply>) -> Option<i64> {
         let after = match call {
@@ -19,12 +28,12 @@ impl Model for Counter {
             _ => return None,
         };
         match reply {
-            Some(Reply::Number(said)) => (*said == after).then_some(after),
+            Some(Reply::Number(reported)) if *reported != after => None,
             _ => Some(after),
         }
     }
 
-    fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
-        is_read(call, reply)
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
     }
 }

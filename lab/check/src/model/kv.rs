@@ -1,15 +1,18 @@
-//! A key of a key-value store whose values are texts: get, put, append. Absent is the empty text,
-//! as in Porcupine's model.
+//! One key of a key-value store whose values are texts: get, put, append, delete, compare-and-set.
+//!
+//! An absent key is the empty text, as in Porcupine's model. The state is a text instead of an
+//! interned [`Value`], because appends produce texts that occur nowhere in the history.
 
-use super::{Model, is_read};
+use super::Model;
 use crate::history::{Call, Datum, History, Reply, Value};
 
-/// One key. The texts are the history's.
+/// One key. Its state is its text, which starts as the history's initial value.
 pub struct KeyValue<'a> {
-    /// Where values are spelt out.
+    /// The history whose table has the text of each [`Value`].
     pub history: &'a History,
 }
 
+// `starts_with` and `equals` do not use `text`, so that the search compares without allocating.
 impl KeyValue<'_> {
     fn text(&self, value: Value) -> String {
         match self.history.value(value) {
@@ -18,15 +21,15 @@ impl KeyValue<'_> {
         }
     }
 
-    fn begins_with(&self, value: Value, start: &str) -> bool {
+    fn starts_with(&self, value: Value, prefix: &str) -> bool {
         match self.history.value(value) {
-            Datum::Nil => start.is_empty(),
-            Datum::Text(text) => text.starts_with(start),
-            other => other.to_string().starts_with(start),
+            Datum::Nil => prefix.is_empty(),
+            Datum::Text(text) => text.starts_with(prefix),
+            other => other.to_string().starts_with(prefix),
         }
     }
 
-    fn is(&self, value: Value, state: &str) -> bool {
+    fn equals(&self, value: Value, state: &str) -> bool {
         match self.history.value(value) {
             Datum::Nil => state.is_empty(),
             Datum::Text(text) => **text == *state,
@@ -36,7 +39,9 @@ impl KeyValue<'_> {
 }
 
 impl Model for KeyValue<'_> {
-    super::of_calls!(Box<str>);
+    type Call = Call;
+    type Reply = Reply;
+    type State = Box<str>;
 
     fn initial(&self) -> Box<str> {
         self.text(self.history.initial).into()
@@ -44,35 +49,37 @@ impl Model for KeyValue<'_> {
 
     fn step(&self, state: &Box<str>, call: &Call, reply: Option<&Reply>) -> Option<Box<str>> {
         match (call, reply) {
-            (Call::Read, Some(Reply::Value(read))) => self.is(*read, state).then(|| state.clone()),
+            (Call::Read, Some(Reply::Value(read))) if !self.equals(*read, state) => None,
             (Call::Read, _) => Some(state.clone()),
             (Call::Write(value), _) => Some(self.text(*value).into()),
             (Call::Append(value), _) => Some((state.to_string() + &self.text(*value)).into()),
             (Call::Delete, _) => Some("".into()),
-            (Call::Cas { expected, new }, reply) => match (self.is(*expected, state), reply) {
-                (true, Some(Reply::Flag(false))) => None,
-                (true, _) => Some(self.text(*new).into()),
-                (false, None | Some(Reply::Flag(false))) => Some(state.clone()),
-                (false, Some(_)) => None,
+            (Call::Cas { expected, new }, _) if self.equals(*expected, state) => match reply {
+                Some(Reply::Flag(false)) => None,
+                _ => Some(self.text(*new).into()),
             },
+            // The comparison fails, so any reply but "false" is wrong.
+            (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(state.clone()),
             _ => None,
         }
     }
 
+    /// Appends only lengthen the text, so it must be a prefix of the text that was read.
     fn can_lead_to(&self, state: &Box<str>, _: &Call, reply: &Reply) -> bool {
         match reply {
-            // What is there can only grow, unless something replaces it.
-            Reply::Value(read) => self.begins_with(*read, state),
+            Reply::Value(read) => self.starts_with(*read, state),
             _ => true,
         }
     }
 
+    /// A call resets the text if it replaces it with a prefix of the text that was read.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {
-                self.begins_with(*read, &self.text(*value))
+                self.starts_with(*read, &self.text(*value))
             }
             (Call::Read | Call::Append(_), _) => false,
+            // A deletion leaves the empty text, which is a prefix of every text.
             _ => true,
         }
     }
@@ -81,7 +88,7 @@ impl Model for KeyValue<'_> {
         state.len()
     }
 
-    fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
-        is_read(call, reply)
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
     }
 }

@@ -7,85 +7,106 @@
 use super::Model;
 use crate::history::{Access, AccessKind, Call, Key, Reply, Value};
 
-/// All keys together.
+/// A store of registers and lists. A transaction can span keys, so the state holds all of them.
 pub struct Transactions {
-    /// What every register holds at first.
+    /// The value of a register that was never written. Such a register may also be read as nil.
     pub initial: Value,
 }
 
 /// What one key holds.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub enum Content {
-    /// A register.
+    /// The value that was written last.
     Register(Value),
-    /// A list.
+    /// The elements that were appended, oldest first.
     List(Box<[Value]>),
 }
 
+/// An estimate of what the allocator needs for each list, in addition to its elements.
+const ALLOCATION_OVERHEAD_BYTES: usize = 16;
+
 impl Transactions {
-    fn access(&self, state: &mut Vec<(Key, Content)>, access: &Access) -> bool {
-        let at = state.binary_search_by_key(&access.key, |(key, _)| *key);
-        let content = at.ok().map(|at| &state[at].1);
-        let next = match (&access.kind, content) {
-            (AccessKind::Read(None) | AccessKind::ReadList(None), _) => return true,
-            (AccessKind::Read(Some(read)), Some(Content::Register(value))) => return read == value,
-            (AccessKind::Read(Some(read)), None) => {
-                return *read == self.initial || *read == Value::NIL;
-            }
-            (AccessKind::ReadList(Some(read)), Some(Content::List(list))) => return read == list,
-            (AccessKind::ReadList(Some(read)), None) => return read.is_empty(),
-            (AccessKind::Write(value), _) => Content::Register(*value),
-            (AccessKind::Append(value), Some(Content::List(list))) => {
-                Content::List([&list[..], &[*value]].concat().into())
-            }
-            (AccessKind::Append(value), None) => Content::List(Box::new([*value])),
-            // A key is either a register or a list.
-            (AccessKind::Read(Some(_)), Some(Content::List(_)))
-            | (AccessKind::ReadList(Some(_)) | AccessKind::Append(_), Some(Content::Register(_))) =>
-            {
-                return false;
+    /// Applies one access to the state, and returns whether it is possible there. A key is either a
+    /// register or a list, so reading it as the other kind, or appending to a register, is not.
+    fn apply(&self, state: &mut Vec<(Key, Content)>, access: &Access) -> bool {
+        let place = state.binary_search_by_key(&access.key, |(key, _)| *key);
+        let content = place.ok().map(|index| &state[index].1);
+        let written = match &access.kind {
+            // The result of the read was not recorded.
+            AccessKind::Read(None) | AccessKind::ReadList(None) => return true,
+            AccessKind::Read(Some(read)) => return self.is_register_with(content, *read),
+            AccessKind::ReadList(Some(read)) => return as_list(content) == Some(&read[..]),
+            AccessKind::Write(value) => Content::Register(*value),
+            AccessKind::Append(value) => {
+                let Some(list) = as_list(content) else { return false };
+                Content::List([list, &[*value]].concat().into())
             }
         };
-        match at {
-            Ok(at) => state[at].1 = next,
-            Err(at) => state.insert(at, (access.key, next)),
+        match place {
+            Ok(index) => state[index].1 = written,
+            Err(index) => state.insert(index, (access.key, written)),
         }
         true
+    }
+
+    fn is_register_with(&self, content: Option<&Content>, read: Value) -> bool {
+        match content {
+            Some(Content::Register(value)) => read == *value,
+            Some(Content::List(_)) => false,
+            None => read == self.initial || read == Value::NIL,
+        }
+    }
+}
+
+/// The elements of a key, unless it is a register. A key that was never written is an empty list.
+fn as_list(content: Option<&Content>) -> Option<&[Value]> {
+    match content {
+        Some(Content::List(list)) => Some(list),
+        Some(Content::Register(_)) => None,
+        None => Some(&[]),
     }
 }
 
 impl Model for Transactions {
-    // Ascending by key; unwritten keys are absent.
-    super::of_calls!(Vec<(Key, Content)>);
+    type Call = Call;
+    type Reply = Reply;
+    /// The keys that were written, ascending.
+    type State = Vec<(Key, Content)>;
 
     fn initial(&self) -> Self::State {
         Vec::new()
     }
 
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
+        // The reply repeats the accesses of the call, with the results of the reads.
         let accesses = match (call, reply) {
             (_, Some(Reply::Txn(accesses))) => accesses,
             (Call::Txn(accesses), _) => accesses,
             _ => return None,
         };
         let mut after = state.clone();
-        accesses.iter().all(|access| self.access(&mut after, access)).then_some(after)
+        for access in accesses {
+            if !self.apply(&mut after, access) {
+                return None;
+            }
+        }
+        Some(after)
     }
 
     fn held(state: &Self::State) -> usize {
-        let lists = state.iter().map(|(_, content)| match content {
-            Content::Register(_) => 0,
-            Content::List(list) => size_of_val(&**list) + 16,
-        });
-        state.capacity() * size_of::<(Key, Content)>() + lists.sum::<usize>()
+        let mut bytes = state.capacity() * size_of::<(Key, Content)>();
+        for (_, content) in state {
+            if let Content::List(list) = content {
+                bytes += size_of_val(&**list) + ALLOCATION_OVERHEAD_BYTES;
+            }
+        }
+        bytes
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
-        match call {
-            Call::Txn(accesses) => accesses
-                .iter()
-                .all(|access| matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_))),
-            _ => false,
-        }
+        let Call::Txn(accesses) = call else { return false };
+        accesses
+            .iter()
+            .all(|access| matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_)))
     }
 }

@@ -1,11 +1,14 @@
-//! Models: what each operation may answer in each state, one operation at a time.
+//! Models: the sequential specifications against which histories are checked.
 //!
-//! A model is a sequential specification: a first state, and a step from a state over a call to the
-//! next state, or nowhere when the answer is not one that the object could give. The trait asks for
-//! as little as Porcupine's; a Rust user who adds one gives it to a
-//! [`Checker`](crate::custom::Checker), with calls and replies of their own, or for the verdict
-//! alone to [`search`](crate::linearizable::search::search). The models here speak [`Call`] and
-//! [`Reply`].
+//! A model says how an object behaves when operations run one at a time. It has an initial state,
+//! and a *step* that leads from a state, by a call and its reply, to the next state. If the object
+//! could not have given that reply, there is no next state. As in Porcupine, that is all a model
+//! must define; the other methods of [`Model`] help the search to save time and memory.
+//!
+//! The built-in models use the history's [`Call`](crate::history::Call) and
+//! [`Reply`](crate::history::Reply). Your own can have any types. Give it to a
+//! [`Checker`](crate::custom::Checker), or for the verdict alone to
+//! [`search`](crate::linearizable::search::search):
 //!
 //! ```
 //! use synod_check::budget::Budget;
@@ -35,7 +38,8 @@
 //!     Entry { call: &false, reply: Some(&false), invoked: 6, completed: 8 },
 //! ];
 //! assert!(matches!(search(&Latch, &entries, &Budget::default()), Search::None { .. }));
-//! assert_eq!(search(&Latch, &entries[..2], &Budget::default()), Search::Linearization(vec![0, 1]));
+//! let without_last = search(&Latch, &entries[..2], &Budget::default());
+//! assert_eq!(without_last, Search::Linearization(vec![0, 1]));
 //! ```
 
 mod bag;
@@ -67,15 +71,14 @@ pub use set::Set;
 pub use stack::Stack;
 pub use versioned::Versioned;
 
-use crate::history::{Call, Reply, Value};
-
 /// A sequential specification. Several threads may search it at once.
 pub trait Model: Sync {
-    /// What can be asked.
+    /// A request of a client, with its arguments.
     type Call: Eq + Hash + Sync;
-    /// What can be answered.
+    /// The answer that a client receives.
     type Reply: Eq + Hash + Sync;
-    /// The object's state.
+    /// The object's state. The search explores equal states only once, so give each state a single
+    /// representation: keep a set sorted, for example.
     type State: Clone + Eq + Hash + Send;
 
     /// The state before anything happened.
@@ -90,96 +93,36 @@ pub trait Model: Sync {
         reply: Option<&Self::Reply>,
     ) -> Option<Self::State>;
 
-    /// Whether `state` can still come to agree with the answered `read` by steps that are not
-    /// resets in the sense of [`Model::resets_to`]. Saying yes too often costs time; saying no
-    /// wrongly costs a right verdict.
+    /// Lets the search look ahead: whether `read` can still get `reply` after `state`, without a
+    /// *reset* ([`Model::resets_to`]). For example, appends can turn "a" into "ab", but not into
+    /// "b". If this returns false and no reset is left, the search abandons the state.
+    ///
+    /// A needless `true` only costs time. A wrong `false` reports a violation that does not exist.
     fn can_lead_to(&self, state: &Self::State, read: &Self::Call, reply: &Self::Reply) -> bool {
         let _ = (state, read, reply);
         true
     }
 
-    /// Whether `call`, from any state, can lead to one from which the answered `read` can be
-    /// reached.
+    /// Whether `call` is a *reset* for `read`: it can make `reply` reachable from a state for which
+    /// [`Model::can_lead_to`] is false. For example, a write of "b" is a reset for a read of "bc".
+    ///
+    /// Here too, `true` is always safe.
     fn resets_to(&self, call: &Self::Call, read: &Self::Call, reply: &Self::Reply) -> bool {
         let _ = (call, read, reply);
         true
     }
 
-    /// The memory that a state owns indirectly, such as in boxes. The search adds it up to stay
-    /// within its limit.
+    /// The bytes that a state owns on the heap, such as in boxes. The search adds them up to stay
+    /// within its memory limit.
     fn held(state: &Self::State) -> usize {
         let _ = state;
         0
     }
 
-    /// Whether the call leaves every state in which it can be answered so as it was.
+    /// Whether a call with this reply never changes the state. The search places such an operation
+    /// as soon as the state allows its reply, and tries no other position. `false` is always safe.
     fn reads_only(&self, call: &Self::Call, reply: Option<&Self::Reply>) -> bool {
         let _ = (call, reply);
         false
-    }
-}
-
-/// Whether a read of something that is not there is asked for: helper of the models over [`Call`].
-fn is_read(call: &Call, _: Option<&Reply>) -> bool {
-    matches!(call, Call::Read)
-}
-
-/// The types of a model over [`Call`] and [`Reply`], with this state.
-macro_rules! of_calls {
-    ($state:ty) => {
-        type Call = Call;
-        type Reply = Reply;
-        type State = $state;
-    };
-}
-
-/// The same for an object whose state is one value, which is given at first.
-macro_rules! of_value {
-    ($state:ty) => {
-        super::of_calls!($state);
-
-        fn initial(&self) -> $state {
-            self.initial
-        }
-    };
-}
-
-/// The same for a collection, whose state is its elements, and which is empty at first.
-macro_rules! of_elements {
-    () => {
-        super::of_calls!(Box<[Value]>);
-
-        fn initial(&self) -> Box<[Value]> {
-            Box::default()
-        }
-
-        fn held(state: &Box<[Value]>) -> usize {
-            size_of_val(&**state)
-        }
-
-        fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
-            super::is_read(call, reply)
-        }
-    };
-}
-
-use {of_calls, of_elements, of_value};
-
-/// A collection whose next element is the last one: after a removal, or a look at that element.
-fn step_at_end(state: &[Value], call: &Call, reply: Option<&Reply>) -> Option<Box<[Value]>> {
-    match (call, reply) {
-        (Call::Dequeue, Some(Reply::Value(taken))) => match state.split_last() {
-            Some((next, rest)) if next == taken => Some(rest.into()),
-            None if *taken == Value::NIL => Some(Box::default()),
-            _ => None,
-        },
-        (Call::Dequeue, _) => {
-            Some(state.split_last().map_or_else(Box::default, |(_, rest)| rest.into()))
-        }
-        (Call::Read, Some(Reply::Value(seen))) => {
-            (state.last().copied().unwrap_or(Value::NIL) == *seen).then(|| state.into())
-        }
-        (Call::Read, _) => Some(state.into()),
-        _ => None,
     }
 }

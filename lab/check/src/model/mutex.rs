@@ -1,7 +1,9 @@
-//! A mutex with fencing: acquire may answer a token, and tokens grow with every acquisition.
+//! A mutex with *fencing tokens*: the reply to an acquisition may have a number, which must be
+//! greater than all earlier ones. A resource can then reject the requests of a former holder.
 //!
-//! Any client may release it: a lock that allows this still guarantees mutual exclusion. A release
-//! of a free mutex is refused by the model.
+//! Any client may release the mutex, because the model does not know who calls. That still checks
+//! mutual exclusion: two acquisitions need a release in between. A release of a free mutex is
+//! impossible.
 
 use super::Model;
 use crate::history::{Call, Reply};
@@ -9,34 +11,36 @@ use crate::history::{Call, Reply};
 /// One mutex, free at first.
 pub struct Mutex;
 
-/// Free or held, with the last token.
+/// The state of a mutex. The number is the last token, or `i64::MIN` before the first.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lock {
-    /// The mutex is free.
+    /// An acquisition must succeed.
     Free(i64),
-    /// The mutex is held.
+    /// An acquisition must be refused.
     Held(i64),
 }
 
 impl Model for Mutex {
-    super::of_calls!(Lock);
+    type Call = Call;
+    type Reply = Reply;
+    type State = Lock;
 
     fn initial(&self) -> Lock {
         Lock::Free(i64::MIN)
     }
 
     fn step(&self, state: &Lock, call: &Call, reply: Option<&Reply>) -> Option<Lock> {
-        match (state, call) {
+        let is_refused = matches!(reply, Some(Reply::Flag(false)));
+        match (*state, call) {
+            (Lock::Free(_), Call::Acquire) if is_refused => None,
             (Lock::Free(last), Call::Acquire) => match reply {
-                Some(Reply::Number(token)) => (token > last).then_some(Lock::Held(*token)),
-                Some(Reply::Flag(false)) => None,
-                _ => Some(Lock::Held(*last)),
+                Some(Reply::Number(token)) if *token <= last => None,
+                Some(Reply::Number(token)) => Some(Lock::Held(*token)),
+                // The token is unknown, so later tokens are compared with the last known one.
+                _ => Some(Lock::Held(last)),
             },
-            // Tried and told that it is taken.
-            (Lock::Held(_), Call::Acquire) => {
-                (reply == Some(&Reply::Flag(false))).then_some(*state)
-            }
-            (Lock::Held(last), Call::Release) => Some(Lock::Free(*last)),
+            (Lock::Held(_), Call::Acquire) if is_refused => Some(*state),
+            (Lock::Held(last), Call::Release) => Some(Lock::Free(last)),
             // A read of a lock has no checked result.
             (_, Call::Read) => Some(*state),
             _ => None,

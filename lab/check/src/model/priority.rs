@@ -1,25 +1,28 @@
 //! A priority queue: insert ([`Call::Enqueue`]) and take the least element ([`Call::Dequeue`], nil
-//! from an empty one).
+//! from an empty queue). A read looks at the least element.
 //!
-//! Numbers come before texts, each in their own order.
+//! Numbers come before texts, each in their own order. A [`Value`] is only an index into the
+//! history's table, and says nothing about that order. So all values are ranked once, in advance.
 
 use super::Model;
+use super::stack::pop_or_peek;
 use crate::history::{Call, History, Reply, Value};
 
-/// One priority queue, empty at first. The state has the least last.
+/// One priority queue, empty at first.
 pub struct PriorityQueue {
-    /// For each value its place among all.
+    /// For each [`Value`], its position among all values in ascending order. A value beyond the end
+    /// of this table is ranked by its own number.
     pub rank: Box<[u32]>,
 }
 
 impl PriorityQueue {
-    /// With the order that the history's values have.
+    /// A queue that ranks the values of this history.
     pub fn new(history: &History) -> PriorityQueue {
-        let mut order: Vec<u32> = (0..history.values.len() as u32).collect();
-        order.sort_by(|one, other| history.values.get(*one).cmp(history.values.get(*other)));
-        let mut rank = vec![0; order.len()];
-        for (place, value) in order.into_iter().enumerate() {
-            rank[value as usize] = place as u32;
+        let mut ascending: Vec<u32> = (0..history.values.len() as u32).collect();
+        ascending.sort_by(|one, other| history.values.get(*one).cmp(history.values.get(*other)));
+        let mut rank = vec![0; ascending.len()];
+        for (position, value) in ascending.into_iter().enumerate() {
+            rank[value as usize] = position as u32;
         }
         PriorityQueue { rank: rank.into() }
     }
@@ -30,20 +33,30 @@ impl PriorityQueue {
 }
 
 impl Model for PriorityQueue {
-    super::of_elements!();
+    type Call = Call;
+    type Reply = Reply;
+    /// The elements in descending order, so that the least is taken from the end, as from a stack.
+    type State = Box<[Value]>;
 
-    fn step(
-        &self,
-        state: &Box<[Value]>,
-        call: &Call,
-        reply: Option<&Reply>,
-    ) -> Option<Box<[Value]>> {
-        match (call, reply) {
-            (Call::Enqueue(value), _) => {
+    fn initial(&self) -> Self::State {
+        Box::default()
+    }
+
+    fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
+        match call {
+            Call::Enqueue(value) => {
                 let at = state.partition_point(|&other| self.rank(other) > self.rank(*value));
                 Some([&state[..at], &[*value], &state[at..]].concat().into())
             }
-            _ => super::step_at_end(state, call, reply),
+            _ => pop_or_peek(state, call, reply),
         }
+    }
+
+    fn held(state: &Self::State) -> usize {
+        size_of_val(&**state)
+    }
+
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
     }
 }

@@ -1,5 +1,8 @@
-//! A first-in-first-out queue: enqueue, dequeue (nil from an empty one), a drain that takes all at
-//! once, and a look at the head or at all of it.
+//! A first-in-first-out queue.
+//!
+//! A dequeue returns the *head*, which is the oldest element, or nil if the queue is empty. A
+//! dequeue that returns a list is a *drain*, which takes all elements at once. A read returns the
+//! head or all elements, and takes nothing.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
@@ -8,31 +11,38 @@ use crate::history::{Call, Reply, Value};
 pub struct Queue;
 
 impl Model for Queue {
-    super::of_elements!();
+    type Call = Call;
+    type Reply = Reply;
+    /// The elements, oldest first.
+    type State = Box<[Value]>;
 
-    fn step(
-        &self,
-        state: &Box<[Value]>,
-        call: &Call,
-        reply: Option<&Reply>,
-    ) -> Option<Box<[Value]>> {
+    fn initial(&self) -> Self::State {
+        Box::default()
+    }
+
+    fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
+        let (head, rest) = match state.split_first() {
+            Some((head, rest)) => (*head, rest),
+            None => (Value::NIL, &[][..]),
+        };
         match (call, reply) {
             (Call::Enqueue(value), _) => Some([&state[..], &[*value]].concat().into()),
-            (Call::Dequeue, Some(Reply::Value(taken))) => match state.split_first() {
-                Some((head, rest)) if head == taken => Some(rest.into()),
-                None if *taken == Value::NIL => Some(Box::default()),
-                _ => None,
-            },
-            (Call::Dequeue, Some(Reply::Values(taken))) => (**taken == **state).then(Box::default),
-            (Call::Dequeue, _) => {
-                Some(state.split_first().map_or_else(Box::default, |(_, rest)| rest.into()))
-            }
-            (Call::Read, Some(Reply::Value(seen))) => {
-                (state.first().copied().unwrap_or(Value::NIL) == *seen).then(|| state.clone())
-            }
-            (Call::Read, Some(Reply::Values(seen))) => (**seen == **state).then(|| state.clone()),
+            // A dequeue or read is impossible if its reply is neither the head nor the whole queue.
+            (Call::Dequeue | Call::Read, Some(Reply::Value(one))) if *one != head => None,
+            (Call::Dequeue | Call::Read, Some(Reply::Values(all))) if all != state => None,
+            (Call::Dequeue, Some(Reply::Values(_))) => Some(Box::default()),
+            // A dequeue of unknown outcome also takes the head, if it takes effect at all.
+            (Call::Dequeue, _) => Some(rest.into()),
             (Call::Read, _) => Some(state.clone()),
             _ => None,
         }
+    }
+
+    fn held(state: &Self::State) -> usize {
+        size_of_val(&**state)
+    }
+
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
     }
 }

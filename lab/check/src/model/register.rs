@@ -1,41 +1,52 @@
 //! A register: read, write, compare-and-set, delete (which writes nil).
 //!
-//! A failed comparison that was *answered* (`Flag(false)`) says that the value was another one; a
-//! failed operation is not in the history at all. A read that was answered without a value says
-//! nothing.
+//! A compare-and-set that is answered with `Flag(false)` is an observation: the register held
+//! another value than the expected one. An operation that *failed* is different: it did not happen,
+//! and never reaches the model. A read without a value in its reply agrees with every state.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
 
-/// One register with this initial value.
+/// One register. Its state is its value.
 pub struct Register {
     /// The value before anything happened.
     pub initial: Value,
 }
 
 impl Model for Register {
-    super::of_value!(Value);
+    type Call = Call;
+    type Reply = Reply;
+    type State = Value;
+
+    fn initial(&self) -> Value {
+        self.initial
+    }
 
     fn step(&self, state: &Value, call: &Call, reply: Option<&Reply>) -> Option<Value> {
         match (call, reply) {
-            (Call::Read, Some(Reply::Value(read))) => (read == state).then_some(*state),
+            (Call::Read, Some(Reply::Value(read))) if read != state => None,
             (Call::Read, _) => Some(*state),
             (Call::Write(value), _) => Some(*value),
             (Call::Delete, _) => Some(Value::NIL),
-            (Call::Cas { expected, new }, reply) => match (expected == state, reply) {
-                (true, Some(Reply::Flag(false))) => None,
-                (true, _) => Some(*new),
-                (false, None | Some(Reply::Flag(false))) => Some(*state),
-                (false, Some(_)) => None,
+            (Call::Cas { expected, new }, _) if expected == state => match reply {
+                Some(Reply::Flag(false)) => None,
+                _ => Some(*new),
             },
+            // The comparison fails, so any reply but "false" is wrong.
+            (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(*state),
             _ => None,
         }
     }
 
+    /// Every change replaces the whole value. So without a reset, the value must be right already.
     fn can_lead_to(&self, state: &Value, _: &Call, reply: &Reply) -> bool {
-        !matches!(reply, Reply::Value(read) if read != state)
+        match reply {
+            Reply::Value(read) => read == state,
+            _ => true,
+        }
     }
 
+    /// A call is a reset for a read if it writes the value that was read.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {

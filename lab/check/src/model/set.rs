@@ -1,42 +1,60 @@
 //! A set: add, remove, and a read of all members in any order.
+//!
+//! To add a member again, or to remove an absent element, is allowed and changes nothing. Some sets
+//! reply with a flag that says whether the operation changed the set; that flag is then checked.
 
 use super::Model;
 use crate::history::{Call, Reply, Value};
 
-/// One set, empty at first. The state has ascending elements.
+/// One set, empty at first.
 pub struct Set;
 
 impl Model for Set {
-    super::of_elements!();
+    type Call = Call;
+    type Reply = Reply;
+    /// The members, ascending, so that equal sets are equal states.
+    type State = Box<[Value]>;
 
-    fn step(
-        &self,
-        state: &Box<[Value]>,
-        call: &Call,
-        reply: Option<&Reply>,
-    ) -> Option<Box<[Value]>> {
+    fn initial(&self) -> Self::State {
+        Box::default()
+    }
+
+    fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match (call, reply) {
             (Call::Read, Some(Reply::Values(read))) => {
-                let mut read = read.to_vec();
-                read.sort_unstable();
-                (*read == **state).then(|| state.clone())
+                // Duplicates are kept, so a read that returns a member twice is impossible.
+                let mut members = read.to_vec();
+                members.sort_unstable();
+                if *members == **state { Some(state.clone()) } else { None }
             }
             (Call::Read, _) => Some(state.clone()),
-            (Call::Add(value) | Call::Remove(value), reply) => {
-                let at = state.binary_search(value);
-                let changes = at.is_ok() == matches!(call, Call::Remove(_));
-                // A set that answers whether the element was new, or was there, says so with a
-                // flag.
-                if matches!(reply, Some(Reply::Flag(said)) if *said != changes) {
+            (Call::Add(value) | Call::Remove(value), _) => {
+                let place = state.binary_search(value);
+                let is_member = place.is_ok();
+                let changes_set = if matches!(call, Call::Add(_)) { !is_member } else { is_member };
+                if let Some(Reply::Flag(reported)) = reply
+                    && *reported != changes_set
+                {
                     return None;
                 }
-                Some(match at {
-                    _ if !changes => state.clone(),
-                    Ok(at) => [&state[..at], &state[at + 1..]].concat().into(),
-                    Err(at) => [&state[..at], &[*value], &state[at..]].concat().into(),
-                })
+                if !changes_set {
+                    return Some(state.clone());
+                }
+                let after = match place {
+                    Ok(at) => [&state[..at], &state[at + 1..]].concat(),
+                    Err(at) => [&state[..at], &[*value], &state[at..]].concat(),
+                };
+                Some(after.into())
             }
             _ => None,
         }
+    }
+
+    fn held(state: &Self::State) -> usize {
+        size_of_val(&**state)
+    }
+
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
     }
 }

@@ -1,27 +1,54 @@
 //! A last-in-first-out stack: push ([`Call::Enqueue`]) and pop ([`Call::Dequeue`], nil from an
-//! empty one).
+//! empty stack). A read returns the top element, or all elements from the bottom up.
 
-use super::{Model, Queue};
+use super::Model;
 use crate::history::{Call, Reply, Value};
 
-/// One stack, empty at first. The state has the top last.
+/// One stack, empty at first.
 pub struct Stack;
 
 impl Model for Stack {
-    super::of_elements!();
+    type Call = Call;
+    type Reply = Reply;
+    /// The elements, with the top last.
+    type State = Box<[Value]>;
 
-    fn step(
-        &self,
-        state: &Box<[Value]>,
-        call: &Call,
-        reply: Option<&Reply>,
-    ) -> Option<Box<[Value]>> {
+    fn initial(&self) -> Self::State {
+        Box::default()
+    }
+
+    fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         match (call, reply) {
-            // It differs from a queue only in where elements are taken.
-            (Call::Enqueue(_), _) | (Call::Read, Some(Reply::Values(_))) => {
-                Queue.step(state, call, reply)
-            }
-            _ => super::step_at_end(state, call, reply),
+            (Call::Enqueue(value), _) => Some([&state[..], &[*value]].concat().into()),
+            (Call::Read, Some(Reply::Values(all))) if all != state => None,
+            _ => pop_or_peek(state, call, reply),
         }
+    }
+
+    fn held(state: &Self::State) -> usize {
+        size_of_val(&**state)
+    }
+
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
+    }
+}
+
+/// The step for a dequeue or a read, in a collection that gives out its last element next.
+pub(super) fn pop_or_peek(
+    state: &[Value],
+    call: &Call,
+    reply: Option<&Reply>,
+) -> Option<Box<[Value]>> {
+    let (top, rest) = match state.split_last() {
+        Some((top, rest)) => (*top, rest),
+        None => (Value::NIL, &[][..]),
+    };
+    match (call, reply) {
+        (Call::Dequeue | Call::Read, Some(Reply::Value(returned))) if *returned != top => None,
+        // A dequeue of unknown outcome also takes the top, if it takes effect at all.
+        (Call::Dequeue, _) => Some(rest.into()),
+        (Call::Read, _) => Some(state.into()),
+        _ => None,
     }
 }

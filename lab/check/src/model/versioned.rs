@@ -1,20 +1,21 @@
 //! A versioned register, which counts its writes: each reply contains the version that it wrote or
 //! read, as in Jepsen's tests of etcd.
 //!
-//! The reply to a write or compare-and-set is [`Reply::Number`], its own version; that to a read is
-//! `[version value]`. A version of nil is unknown. A deletion resets the version, as in etcd.
+//! A write or compare-and-set is answered with [`Reply::Number`], the version that it created. A
+//! read is answered with the list `[version value]`, in which a version of nil is unknown. A
+//! deletion resets the version to 0, as in etcd.
 
-use super::{Model, is_read};
+use super::Model;
 use crate::history::{Call, Datum, History, Reply, Value};
 
-/// One such register, at version 0 and without a value at first.
+/// One versioned register, at version 0 and without a value at first.
 pub struct Versioned<'a> {
-    /// Whose values it speaks of.
+    /// The history whose table has the versions that reads returned.
     pub history: &'a History,
 }
 
 impl Versioned<'_> {
-    /// The number that a version is, if it is known.
+    /// The version in a read's reply as a number; `None` if it is nil, or anything but an integer.
     pub fn number(&self, version: Value) -> Option<i64> {
         match self.history.value(version) {
             Datum::Int(number) => Some(*number),
@@ -24,50 +25,46 @@ impl Versioned<'_> {
 }
 
 impl Model for Versioned<'_> {
-    super::of_calls!((i64, Value));
+    type Call = Call;
+    type Reply = Reply;
+    /// The version and the value.
+    type State = (i64, Value);
 
     fn initial(&self) -> (i64, Value) {
         (0, Value::NIL)
     }
 
-    fn step(
-        &self,
-        state: &(i64, Value),
-        call: &Call,
-        reply: Option<&Reply>,
-    ) -> Option<(i64, Value)> {
+    fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
         let (version, value) = *state;
-        let written = |new: Value| match reply {
-            Some(Reply::Number(said)) if *said != version + 1 => None,
-            _ => Some((version + 1, new)),
-        };
         match (call, reply) {
-            (Call::Read, Some(Reply::Values(read))) => {
-                let [of, read] = read[..] else { return None };
-                let right = self.number(of).is_none_or(|of| of == version) && read == value;
-                right.then_some(*state)
+            (Call::Read, Some(Reply::Values(pair))) => {
+                let [version_read, value_read] = pair[..] else { return None };
+                let version_agrees = self.number(version_read).is_none_or(|read| read == version);
+                if version_agrees && value_read == value { Some(*state) } else { None }
             }
             (Call::Read, _) => Some(*state),
-            (Call::Write(new), _) => written(*new),
-            (Call::Cas { expected, .. }, Some(Reply::Flag(false))) => {
-                (*expected != value).then_some(*state)
-            }
-            (Call::Cas { expected, new }, Some(_)) => {
-                (*expected == value).then(|| written(*new)).flatten()
-            }
-            (Call::Cas { expected, new }, None) => {
-                if *expected == value {
-                    written(*new)
-                } else {
-                    Some(*state)
-                }
-            }
+            (Call::Write(new), _) => after_write(version, *new, reply),
+            (Call::Cas { expected, new }, _) if *expected == value => match reply {
+                Some(Reply::Flag(false)) => None,
+                _ => after_write(version, *new, reply),
+            },
+            // The comparison fails, so any reply but "false" is wrong.
+            (Call::Cas { .. }, None | Some(Reply::Flag(false))) => Some(*state),
             (Call::Delete, _) => Some((0, Value::NIL)),
             _ => None,
         }
     }
 
-    fn reads_only(&self, call: &Call, reply: Option<&Reply>) -> bool {
-        is_read(call, reply)
+    fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        matches!(call, Call::Read)
+    }
+}
+
+/// The state after `new` is written on top of `version`, unless the reply names another version.
+fn after_write(version: i64, new: Value, reply: Option<&Reply>) -> Option<(i64, Value)> {
+    let next = version + 1;
+    match reply {
+        Some(Reply::Number(reported)) if *reported != next => None,
+        _ => Some((next, new)),
     }
 }

@@ -1,0 +1,144 @@
+//! One key of etcd's store: what it holds, and how replies and transactions are compared with it.
+//!
+//! A history may begin when the store has contents already, and may not record every field of a
+//! reply. So a whole key can be [`Slot::Unknown`], and each of its numbers can be [`UNRECORDED`].
+//! What is not known agrees with everything; otherwise a correct store would be reported as wrong.
+
+use crate::etcd::{Compare, CompareResult, CompareTarget, KeyValue, Put, UNRECORDED};
+use crate::history::Value;
+
+/// What a key holds.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub enum Slot {
+    /// The key was neither read nor written in this history, and may have existed before.
+    Unknown,
+    /// The key does not exist.
+    Absent,
+    /// The key exists.
+    Present(Entry),
+}
+
+/// A key's value and metadata. A revision or version that is not known is [`UNRECORDED`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
+pub struct Entry {
+    /// The value that was written last.
+    pub value: Value,
+    /// The revision that created the key.
+    pub create: i64,
+    /// The revision that last wrote the key.
+    pub modified: i64,
+    /// How often the key was written, starting at 1 with its creation.
+    pub version: i64,
+    /// The ID of the key's lease, or 0 if it has none.
+    pub lease: i64,
+}
+
+/// A reply that the store cannot have given. The text says how it differs from the right one.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Mismatch(pub String);
+
+impl Slot {
+    /// The slot of an unknown key, after a read has returned it. A lease that was not recorded
+    /// counts as none.
+    pub(super) fn learned_from(pair: &KeyValue) -> Slot {
+        Slot::Present(Entry {
+            value: pair.value,
+            create: pair.create,
+            modified: pair.modified,
+            version: pair.version,
+            lease: pair.lease.max(0),
+        })
+    }
+
+    /// The slot after a put that takes effect at `revision`.
+    pub(super) fn after_put(&self, put: &Put, revision: i64) -> Slot {
+        let (create, version) = match self {
+            Slot::Absent => (revision, 1),
+            Slot::Present(entry) if entry.version > 0 => (entry.create, entry.version + 1),
+            Slot::Present(entry) => (entry.create, UNRECORDED),
+            // The put may have created the key, or overwritten it.
+            Slot::Unknown => (UNRECORDED, UNRECORDED),
+        };
+        Slot::Present(Entry {
+            value: put.value,
+            create,
+            modified: revision,
+            version,
+            lease: put.lease,
+        })
+    }
+
+    /// The lease that the key is known to be attached to.
+    pub(super) fn lease(&self) -> Option<i64> {
+        match self {
+            Slot::Present(entry) if entry.lease != 0 => Some(entry.lease),
+            _ => None,
+        }
+    }
+
+    /// Whether a transaction's comparison holds for this key; `None` if that is not known.
+    pub(super) fn satisfies(&self, compare: &Compare) -> Option<bool> {
+        let (actual, operand) = match compare.target {
+            CompareTarget::Version(operand) => (self.number(|entry| entry.version)?, operand),
+            CompareTarget::Create(operand) => (self.number(|entry| entry.create)?, operand),
+            CompareTarget::Mod(operand) => (self.number(|entry| entry.modified)?, operand),
+            CompareTarget::Lease(operand) => (self.number(|entry| entry.lease)?, operand),
+            CompareTarget::Value(operand) => return self.compare_value(compare.result, operand),
+        };
+        Some(match compare.result {
+            CompareResult::Equal => actual == operand,
+            CompareResult::NotEqual => actual != operand,
+            CompareResult::Greater => actual > operand,
+            CompareResult::Less => actual < operand,
+        })
+    }
+
+    /// One of the key's numbers, if it is known. In etcd, all numbers of an absent key are 0.
+    fn number(&self, field: fn(&Entry) -> i64) -> Option<i64> {
+        match self {
+            Slot::Unknown => None,
+            Slot::Absent => Some(0),
+            Slot::Present(entry) => Some(field(entry)).filter(|number| *number != UNRECORDED),
+        }
+    }
+
+    fn compare_value(&self, relation: CompareResult, operand: Value) -> Option<bool> {
+        match (self, relation) {
+            (Slot::Unknown, _) => None,
+            // In etcd, every comparison with the value of an absent key fails, even "not equal".
+            (Slot::Absent, _) => Some(false),
+            (Slot::Present(entry), CompareResult::Equal) => Some(entry.value == operand),
+            (Slot::Present(entry), CompareResult::NotEqual) => Some(entry.value != operand),
+            // Interned values do not show the order of their texts.
+            (Slot::Present(_), CompareResult::Greater | CompareResult::Less) => None,
+        }
+    }
+}
+
+/// Checks a pair from a reply against the store's entry. A number is compared only if both have it.
+pub fn agrees(entry: &Entry, pair: &KeyValue) -> Result<(), Mismatch> {
+    let differs = |actual: i64, reported: i64| {
+        actual != UNRECORDED && reported != UNRECORDED && actual != reported
+    };
+    let problem = if entry.value != pair.value {
+        let reported = match pair.modified {
+            UNRECORDED => "unknown number".to_string(),
+            revision => revision.to_string(),
+        };
+        format!(
+            "it answers a value of revision {reported}, but the key was last written at {}",
+            entry.modified
+        )
+    } else if differs(entry.modified, pair.modified) {
+        format!("it says modified at {}, but that was at {}", pair.modified, entry.modified)
+    } else if differs(entry.create, pair.create) {
+        format!("it says created at {}, but that was at {}", pair.create, entry.create)
+    } else if differs(entry.version, pair.version) {
+        format!("it says version {}, but it was {}", pair.version, entry.version)
+    } else if differs(entry.lease, pair.lease) {
+        format!("it says lease {}, but it was {}", pair.lease, entry.lease)
+    } else {
+        return Ok(());
+    };
+    Err(Mismatch(problem))
+}
