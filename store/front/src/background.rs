@@ -31,8 +31,12 @@ const NICENESS: i32 = 5;
 /// busy member continues to free disk space.
 const UPKEEP_NICENESS: i32 = 10;
 
-/// The size of the pool for small pieces of work.
-const THREADS_MAX: usize = 4;
+/// The size of the pool for small pieces of work, on a machine with that many cores. One event loop
+/// cannot keep more threads busy.
+const THREADS_MAX: usize = 16;
+
+/// The pool is backlogged if more pieces of work than this wait for a thread.
+const BACKLOG: usize = 4;
 
 /// The number of threads for work that may wait for the disk.
 const READERS: usize = 16;
@@ -109,7 +113,12 @@ pub fn has_short_work() -> bool {
 
 /// Whether a new piece of work for [`run_short`] would wait behind several others.
 pub(crate) fn is_backlogged() -> bool {
-    POOL.queue().work.len() > THREADS_MAX
+    POOL.queue().work.len() > BACKLOG
+}
+
+/// Whether background work can run at the same time as the event loop.
+pub(crate) fn has_second_core() -> bool {
+    *CORES > 1
 }
 
 /// The number of pieces of work that all pools have accepted and not finished.

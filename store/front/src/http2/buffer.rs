@@ -1,7 +1,7 @@
 //! Frames that wait for the socket, and writing them.
 //!
-//! A write of a megabyte takes the kernel over half a millisecond, and TLS longer. So long writes
-//! happen on a background thread, and the event loop serves other clients meanwhile.
+//! [Some writes](super::offload) happen on a background thread, and the event loop serves other
+//! clients meanwhile.
 
 use std::collections::VecDeque;
 use std::io::{self, IoSlice};
@@ -13,8 +13,6 @@ use tokio::io::AsyncWrite;
 
 use crate::background;
 
-/// From this length on, a write is worth waking another thread.
-const LONG_WRITE_BYTES: usize = 512 * 1024;
 /// The number of parts in one write: two megabytes in frames of the usual size, each with its head.
 const PARTS_MAX: usize = 257;
 
@@ -46,12 +44,6 @@ impl Buffer {
     /// Whether the socket did not take everything at the last attempt.
     pub(super) fn is_stuck(&self) -> bool {
         self.is_stuck
-    }
-
-    /// Whether the next write should be [`Buffer::write_in_background`]. That is not worthwhile if
-    /// the socket was full at the last attempt, because it then takes little at a time.
-    pub(super) fn is_long(&self) -> bool {
-        !self.is_stuck && self.len() >= LONG_WRITE_BYTES
     }
 
     /// Writes what the socket takes without waiting, on a background thread; returns the socket.
@@ -142,7 +134,6 @@ mod tests {
     fn long() -> (Buffer, Vec<u8>) {
         let (mut buffer, mut all) = (Buffer::default(), Vec::new());
         for number in 0..=PARTS_MAX {
-            assert_eq!(buffer.is_long(), all.len() >= LONG_WRITE_BYTES);
             let (data, between) = (vec![number as u8; 8192], number.to_be_bytes());
             all.extend(data.iter().chain(&between));
             buffer.push_long(data.into());
@@ -151,8 +142,7 @@ mod tests {
         (buffer, all)
     }
 
-    /// What the socket does not take in the background follows in order, and is not handed over
-    /// again.
+    /// What the socket does not take in the background follows in order.
     #[tokio::test]
     async fn a_long_write_goes_on_where_the_socket_was_full() {
         for room in [1000, 1 << 20, 4 << 20] {
@@ -160,7 +150,7 @@ mod tests {
             let (near, mut far) = tokio::io::duplex(room);
             let mut near = buffer.write_in_background(near).await.unwrap();
             assert_eq!(buffer.len(), all.len().saturating_sub(room));
-            assert_eq!((buffer.is_stuck(), buffer.is_long()), (room < all.len(), false));
+            assert_eq!(buffer.is_stuck(), room < all.len());
             let writing = async {
                 poll_fn(|context| buffer.poll_flush(&mut near, context)).await.unwrap();
                 drop(near);

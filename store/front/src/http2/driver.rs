@@ -22,6 +22,7 @@ use super::calls::Calls;
 use super::closing::LingeringClose;
 use super::connection::{Connection, Fault, Job};
 use super::lanes::{Lanes, PollSummary};
+use super::offload;
 use super::urgency::Urgency;
 use super::work::{WorkCount, WorkTimer};
 use crate::call::clients::Load;
@@ -85,8 +86,8 @@ type TurnRequest<'a> = Pin<Box<dyn Future<Output = Turn> + Send + 'a>>;
 enum Pause {
     /// Everything is written, and nothing more will be.
     Done,
-    /// The socket is to be lent to a background thread for a long write.
-    LongWrite,
+    /// The socket is to be lent to a background thread for one write.
+    Offload,
     /// The connection has more to do, after the other tasks have run.
     Yield,
     /// The connection has had its share of the event loop, and needs a turn for more.
@@ -162,7 +163,7 @@ impl<'a> Driver<'a> {
             };
             match pause {
                 Pause::Done => return Ok(socket),
-                Pause::LongWrite => socket = self.write_in_background(socket).await?,
+                Pause::Offload => socket = self.write_in_background(socket).await?,
                 Pause::Yield => tokio::task::yield_now().await,
                 Pause::Busy => self.request_turn().await,
                 Pause::Turn(turn) => use_turn(turn).await,
@@ -261,8 +262,8 @@ impl<'a> Driver<'a> {
             answered += calls.ready + streams.ready;
             self.connection.bound_orphans(self.calls.len());
             self.fill_buffer(context);
-            if self.has_long_write() {
-                return Poll::Ready(Ok(Pause::LongWrite));
+            if self.should_offload_write() {
+                return Poll::Ready(Ok(Pause::Offload));
             }
             // While the peer does not read, this is pending; other events still wake the task.
             let flushed = self.connection.buffer().poll_flush(socket, context)?;
@@ -320,8 +321,8 @@ impl<'a> Driver<'a> {
         let streams =
             self.lanes.poll(&Urgency::URGENT, URGENT_STREAMING_MAX, &mut self.connection, context);
         self.fill_buffer(context);
-        if self.has_long_write() {
-            return Poll::Ready(Ok(Pause::LongWrite));
+        if self.should_offload_write() {
+            return Poll::Ready(Ok(Pause::Offload));
         }
         let flushed = self.connection.buffer().poll_flush(socket, context)?;
         if self.is_finished() {
@@ -350,12 +351,15 @@ impl<'a> Driver<'a> {
     }
 
     /// Whether the buffer is to be written by a background thread. The connection does nothing
-    /// until that is done.
-    fn has_long_write(&mut self) -> bool {
-        if !self.connection.buffer().is_long() {
+    /// until that is done. That is one write which does not wait for the socket, so new watch
+    /// events get ahead of the rest of a large response.
+    fn should_offload_write(&mut self) -> bool {
+        let buffer = self.connection.buffer();
+        // A socket that was full at the last attempt takes little at a time.
+        if buffer.is_stuck() || !offload::is_worthwhile(buffer.len()) {
             return false;
         }
-        // Renewals must not wait for the long writes of other connections.
+        // Renewals must not wait for the writes of other connections.
         !(self.lanes.was_used(Urgency::Renewals) && background::is_backlogged())
     }
 

@@ -21,6 +21,7 @@
 //! | `upload` | request bodies that are read piece by piece |
 //! | `output` | outbound frames, and header compression |
 //! | `buffer` | frames that wait for the socket, and writing them |
+//! | `offload` | which writes leave the event loop |
 //! | `closing` | closing without a TCP reset |
 //!
 //! *Unary gRPC calls*, most of the traffic, take the fast path. The message is copied out of the
@@ -47,6 +48,7 @@ mod deadlines;
 mod driver;
 pub(crate) mod fuzzing;
 mod lanes;
+mod offload;
 mod output;
 mod probe;
 mod receiving;

@@ -1,5 +1,5 @@
-//! A busy connection that waits for its turn. The tests hold the turn themselves, so none of them
-//! depends on timing.
+//! What may overtake on a busy connection, which waits for its turn or for its socket. The tests
+//! hold the turn themselves, so none of them depends on timing.
 
 use bytes::{Bytes, BytesMut};
 use prost::Message;
@@ -214,4 +214,35 @@ async fn a_stalled_call_does_not_make_its_connection_busy() {
         let _: pb::PutResponse = grpc.call(Method::Put, &put("key", "value")).await.one();
         holder.join().unwrap();
     }
+}
+
+/// An event overtakes most of a large response that has begun on the same connection.
+#[tokio::test]
+async fn an_event_overtakes_a_large_response() {
+    const VALUE_BYTES: usize = 1 << 20;
+    const VALUES: usize = 64;
+    let (served, other) = Grpc::start().await;
+    let value = "v".repeat(VALUE_BYTES);
+    for number in 0..VALUES {
+        let request = put(&format!("large/{number}"), &value);
+        let _: pb::PutResponse = other.call(Method::Put, &request).await.one();
+    }
+    let mut client = Client::connect(&served).await;
+    let watch = client.open(Method::Watch.path(), GRPC).await;
+    client.exchange(watch, &encoded(&create("watched", ""))).await;
+    let list = client.call(Method::Range, &range("large/", "large0"), 1).await;
+    client.send_frame(kind::WINDOW_UPDATE, 0, list, &(1u32 << 30).to_be_bytes()).await;
+    client.await_message(list).await;
+
+    let _: pb::PutResponse = other.call(Method::Put, &put("watched", "value")).await.one();
+    let mut bytes_ahead = 0;
+    loop {
+        let head = soon(next_frame(&mut client.socket, &mut client.received)).await;
+        if head.kind == kind::DATA && head.stream == watch {
+            break;
+        }
+        bytes_ahead += head.length;
+    }
+    // The kernel's buffers and one write are ahead of the event.
+    assert!(bytes_ahead < VALUES * VALUE_BYTES / 4, "{bytes_ahead} bytes");
 }
