@@ -52,9 +52,6 @@ const DRAIN_MAX: Duration = Duration::from_secs(5);
 /// How long a stopping member waits for the collector of traces.
 const TRACES_MAX: Duration = Duration::from_secs(2);
 
-/// The time for background work to release the data directory, before a member opens it again.
-const REOPEN_AFTER: Duration = Duration::from_secs(1);
-
 /// A running member. Dropping it and all its `Stopper`s starts a graceful shutdown.
 pub struct Member {
     stopper: Stopper,
@@ -134,7 +131,7 @@ fn run(
     // A command has needed a value that cannot be read. Replaying the log may write that value
     // again, so the member does not give up its state yet.
     if let Err(MemberError::Halted(Halt::Unreadable { .. })) = outcome {
-        std::thread::sleep(REOPEN_AFTER);
+        layout::await_release(&settings.data_dir);
         outcome = attempt(None);
     }
     // A replacement that is refused ends with the same error again. To avoid an endless loop, the
@@ -162,7 +159,7 @@ fn run(
             outcome => return outcome,
         };
         if was_running {
-            std::thread::sleep(REOPEN_AFTER);
+            layout::await_release(&settings.data_dir);
         }
         outcome = attempt(Some(loss));
     }

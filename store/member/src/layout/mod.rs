@@ -23,9 +23,10 @@ pub(crate) mod paths;
 
 use std::fs::{self, File, TryLockError};
 use std::path::{Path, PathBuf};
+use std::time::{Duration, Instant};
 
 use synod_etcd_files::directory as etcd;
-use synod_wal::LogError;
+use synod_wal::{LogError, RealDisk};
 
 use self::files::{create_data_dir, failed, rename};
 pub(crate) use self::flat::warn_of_leftovers;
@@ -114,6 +115,19 @@ impl LayoutLock {
             // running member.
             Ok(()) | Err(TryLockError::Error(_)) => Ok(LayoutLock(dir)),
         }
+    }
+}
+
+/// Waits until the background threads of this process's last run have closed the data directory.
+/// If they take too long, opening it again reports that it is in use.
+pub(crate) fn await_release(data_dir: &Path) {
+    const PATIENCE: Duration = Duration::from_secs(30);
+    const RETRY: Duration = Duration::from_millis(10);
+    let state = Paths::of(data_dir).state;
+    let is_in_use = || matches!(RealDisk::read_only(&state), Err(LogError::InUse { .. }));
+    let began = Instant::now();
+    while is_in_use() && began.elapsed() < PATIENCE {
+        std::thread::sleep(RETRY);
     }
 }
 
