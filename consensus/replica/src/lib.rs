@@ -22,7 +22,7 @@
 //! 4. `replica/snapshots.rs`, `compaction.rs`, `bases.rs`: how a snapshot replaces the log.
 //! 5. `transfer.rs`, `incoming.rs`, `retention.rs`: how a snapshot reaches a lagging peer.
 //! 6. `repair/mod.rs`, `replica/repairing.rs`: how damaged files are repaired from peers.
-//! 7. `replica/special.rs`, `history.rs`: deliveries that can be undone or have no total order.
+//! 7. `replica/special.rs`, `undo_log.rs`: deliveries that can be undone or have no total order.
 //!
 //! Of the workspace, this crate imports only `synod-core`.
 
@@ -33,7 +33,6 @@ mod compaction;
 mod compression;
 mod fetch;
 mod halt;
-mod history;
 mod incoming;
 pub mod mutants;
 mod opening;
@@ -42,6 +41,7 @@ mod repair;
 mod replica;
 mod retention;
 mod transfer;
+mod undo_log;
 mod unsynced;
 mod world;
 

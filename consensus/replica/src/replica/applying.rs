@@ -49,19 +49,22 @@ impl<M: Machine> Replica<M> {
                 }
                 Delivery::Restore(snapshot) => {
                     let at = snapshot.at;
+                    // The snapshot may lack deliveries that were applied here, if it is older than
+                    // this state or if there is no total order. The following deliveries bring them
+                    // back. Apply those at once, so that clients never see the state in between.
+                    let may_go_back = at < self.applied || !self.properties().has_one_order;
+                    if may_go_back {
+                        budget = usize::MAX;
+                    }
                     self.machine
                         .restore(&snapshot)
                         .map_err(|source| Halt::Restore { at, source })?;
                     self.applied = at;
                     self.is_behind = false;
-                    if let Some(history) = &mut self.history {
-                        history.restart(at, self.machine.freeze(), self.id);
+                    if let Some(undo_log) = &mut self.undo_log {
+                        undo_log.restart(at, self.machine.freeze(), self.id);
                         self.machine.taken_back();
                     }
-                    // Without a total order the snapshot may lack deliveries that were applied
-                    // here. The following ones bring them back; apply all at once, so that clients
-                    // never see the state in between.
-                    budget = usize::MAX;
                 }
                 Delivery::Special(special) => {
                     let Some(work) = self.apply_special(special, now, world)? else { break };
@@ -74,8 +77,8 @@ impl<M: Machine> Replica<M> {
 
     /// Keeps an applied batch and the resulting state, if the protocol may rewind.
     fn remember(&mut self, at: Index, batch: &Batch) {
-        if let Some(history) = &mut self.history {
-            history.push(at, batch.clone(), self.machine.freeze());
+        if let Some(undo_log) = &mut self.undo_log {
+            undo_log.push(at, batch.clone(), self.machine.freeze());
         }
     }
 
@@ -116,8 +119,8 @@ impl<M: Machine> Replica<M> {
             return false;
         }
         // A command that was undone and is delivered again must not be answered twice.
-        match &mut self.history {
-            Some(history) => !history.was_answered(id),
+        match &mut self.undo_log {
+            Some(undo_log) => !undo_log.was_answered(id),
             None => true,
         }
     }
@@ -141,7 +144,8 @@ impl<M: Machine> Replica<M> {
         }
         // Where peers may lie, or anybody may mine a block, one of them could stop all others with
         // a command that nobody knows. There it is refused like an invalid one.
-        if !self.properties().peers_are_honest || self.history.is_some() {
+        let anybody_may_propose = self.undo_log.is_some();
+        if !self.properties().peers_are_honest || anybody_may_propose {
             return Ok(());
         }
         mutant!(SkipsUnknownCommands => return Ok(()));

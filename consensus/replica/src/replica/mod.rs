@@ -26,10 +26,10 @@ use self::prefetch::Prefetch;
 use self::repairing::RepairState;
 use self::snapshots::Snapshots;
 use crate::halt::Halt;
-use crate::history::History;
 use crate::mutants::Mutant;
 use crate::opening::{self, Opener, Opening};
 use crate::reads::Reads;
+use crate::undo_log::UndoLog;
 use crate::unsynced::Unsynced;
 use crate::world::{Io, Packet, World};
 
@@ -72,7 +72,7 @@ pub struct Replica<M: Machine> {
     /// True until the first flush.
     is_new: bool,
     /// The earlier states of the machine, for a rewind; `None` if the protocol never rewinds.
-    history: Option<History<M::Frozen>>,
+    undo_log: Option<UndoLog<M::Frozen>>,
     snapshots: Snapshots,
     /// Whether the log has restarted above an adopted snapshot that the machine has not restored
     /// yet. Until it has, the machine's state belongs to no log.
@@ -121,7 +121,7 @@ impl<M: Machine> Replica<M> {
         };
         let applied = snapshot.as_ref().map_or(Index::ZERO, |snapshot| snapshot.at);
         // Only a protocol that may undo deliveries reports a settled position.
-        let history = protocol.settled().map(|_| History::new(applied, machine.freeze()));
+        let undo_log = protocol.settled().map(|_| UndoLog::new(applied, machine.freeze()));
         Ok(Replica {
             id: config.id,
             config: config.clone(),
@@ -143,7 +143,7 @@ impl<M: Machine> Replica<M> {
             backlog: VecDeque::new(),
             prefetch: None,
             applied,
-            history,
+            undo_log,
             opener: Opener::new(),
             is_new: true,
             // The seed differs between incarnations, and so do the IDs of transfers.
@@ -339,7 +339,7 @@ impl<M: Machine> Replica<M> {
         self.apply_backlog(now, world)?;
         // A restart treats the noted position as decided, so it is not noted if a rewind may
         // follow.
-        if self.applied > applied_before && self.history.is_none() {
+        if self.applied > applied_before && self.undo_log.is_none() {
             let depends_on = self.protocol.written().max(self.snapshots.adopted_by);
             world.io().applied(self.applied, depends_on);
         }

@@ -503,9 +503,9 @@ impl<M: Machine> Replica<M> {
     /// The position at which a snapshot can be taken now. A snapshot holds no delivery that may be
     /// undone, so a protocol that rewinds gets the newest settled view.
     fn next_snapshot_position(&self) -> Option<Index> {
-        let Some(history) = &self.history else { return Some(self.applied) };
+        let Some(undo_log) = &self.undo_log else { return Some(self.applied) };
         let settled = self.protocol.settled()?;
-        let (at, _) = history.view(settled)?;
+        let (at, _) = undo_log.view(settled)?;
         Some(*at)
     }
 
@@ -528,9 +528,9 @@ impl<M: Machine> Replica<M> {
                 self.snapshots.ahead = Some(EarlyCheckpoint { at, records });
             }
         }
-        let frozen = match &mut self.history {
+        let frozen = match &mut self.undo_log {
             None => self.machine.freeze(),
-            Some(history) => history.forget_before(at),
+            Some(undo_log) => undo_log.forget_before(at),
         };
         world.io().save(at, frozen);
     }

@@ -85,8 +85,8 @@ impl<M: Machine> Replica<M> {
 
     /// Undoes every delivery after `at`.
     fn rewind(&mut self, at: Index) -> Result<(), Halt> {
-        let history = self.history.as_mut().expect("who rewinds says what is settled");
-        let (from, view, again) = history.rewind(at, self.id);
+        let undo_log = self.undo_log.as_mut().expect("who rewinds says what is settled");
+        let (from, view, again) = undo_log.rewind(at, self.id);
         self.machine.rewind(from, view).map_err(|source| Halt::Restore { at: from, source })?;
         self.machine.taken_back();
         // The view may be older than `at`. The commands in between were answered already, so they

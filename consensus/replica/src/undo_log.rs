@@ -1,7 +1,7 @@
-//! The history of deliveries that may be undone, for protocols whose deliveries are probable and
-//! not final.
+//! What a replica keeps to undo deliveries, for protocols whose deliveries are probable and not
+//! final.
 //!
-//! The history holds a few frozen views of the machine, and all batches since the oldest view.
+//! The undo log holds a few frozen views of the machine, and all batches since the oldest view.
 //! Views share unchanged data, so a view costs as much as what changed after it. They are dense
 //! near the present, where a rewind is likely, and sparse further back. To rewind, the machine
 //! takes the newest view that is not after the target, and applies the batches in between again
@@ -16,7 +16,7 @@ use synod_core::{Batch, CommandId, Index, NodeId};
 /// Invariants: views are in ascending order; there is at least one; the batches follow the oldest
 /// view without gaps.
 #[derive(Debug)]
-pub(crate) struct History<F> {
+pub(crate) struct UndoLog<F> {
     views: Vec<(Index, F)>,
     batches: VecDeque<Batch>,
     /// Commands of this replica's clients whose reply was sent, and whose delivery was undone
@@ -28,10 +28,10 @@ pub(crate) struct History<F> {
 /// oldest may be answered twice.
 const ANSWERED_MAX: usize = 100_000;
 
-impl<F: Clone> History<F> {
-    /// Creates a history that begins at `at`.
-    pub(crate) fn new(at: Index, view: F) -> History<F> {
-        History { views: vec![(at, view)], batches: VecDeque::new(), answered: BTreeSet::new() }
+impl<F: Clone> UndoLog<F> {
+    /// Creates an undo log that begins at `at`.
+    pub(crate) fn new(at: Index, view: F) -> UndoLog<F> {
+        UndoLog { views: vec![(at, view)], batches: VecDeque::new(), answered: BTreeSet::new() }
     }
 
     /// The position of the oldest view, which is as far as a rewind can go back.
@@ -94,7 +94,7 @@ impl<F: Clone> History<F> {
         (from, view, again)
     }
 
-    /// Starts a new history: the machine took another state, for example a snapshot's.
+    /// Starts again: the machine took another state, for example a snapshot's.
     pub(crate) fn restart(&mut self, at: Index, view: F, me: NodeId) {
         let undone = std::mem::take(&mut self.batches);
         self.remember_answered(&undone, me);
@@ -143,7 +143,7 @@ mod tests {
     /// Views grow sparse with age and stay few, and every earlier moment can still be reached.
     #[test]
     fn a_long_past_needs_few_views() {
-        let mut past = History::new(Index(0), 0u64);
+        let mut past = UndoLog::new(Index(0), 0u64);
         for at in 1..=10_000 {
             past.push(Index(at), batch(at), at);
         }
@@ -153,7 +153,7 @@ mod tests {
             [10_000, 9_999, 9_998]
         );
         for back in [0, 1, 7, 100, 2_500, 10_000] {
-            let mut copy = History {
+            let mut copy = UndoLog {
                 views: past.views.clone(),
                 batches: past.batches.clone(),
                 answered: BTreeSet::new(),
@@ -169,7 +169,7 @@ mod tests {
     /// An undone command of this replica is known as answered, once; another replica's never is.
     #[test]
     fn answers_are_given_once() {
-        let mut past = History::new(Index(0), ());
+        let mut past = UndoLog::new(Index(0), ());
         past.push(Index(1), batch(1), ());
         past.rewind(Index(0), NodeId(1));
         let id = CommandId { origin: NodeId(1), number: 1 };
@@ -179,7 +179,7 @@ mod tests {
     /// Forgetting drops what lies before a view; a rewind to later positions still works.
     #[test]
     fn forgetting_keeps_the_rest() {
-        let mut past = History::new(Index(0), 0u64);
+        let mut past = UndoLog::new(Index(0), 0u64);
         for at in 1..=20 {
             past.push(Index(at), empty_batch(), at);
         }
