@@ -127,3 +127,35 @@ fn fastest_quorum(view: &View, liveness: &Liveness, without: Option<NodeId>) -> 
 fn unless_healthy(view: &View, delay: Duration) -> Duration {
     if delay < view.settings.heartbeat / 2 { Duration::ZERO } else { delay }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::Beat;
+    use crate::fixture::{A, B, C, ELECTION, Fixture};
+
+    /// The pace of A, whose own disk is fast, after beats of B and C with these sync times.
+    fn pace_with(sync_times: [Duration; 2]) -> Pace {
+        let node = Fixture::member(A);
+        let mut liveness = Liveness::default();
+        let mut watch = PaceWatch::default();
+        node.drive(|view, out| {
+            for (peer, sync_time) in [B, C].into_iter().zip(sync_times) {
+                let beat = Beat { term: 1, leader: Some(A), sync_time, ..Beat::default() };
+                liveness.on_heard(view, peer, out);
+                liveness.on_beat(view, peer, beat, out);
+            }
+            watch.judge(view, &liveness, out);
+        });
+        watch.pace
+    }
+
+    /// Elections wait for the fastest quorum, up to a limit, and not for a single hanging disk.
+    #[test]
+    fn the_fastest_quorum_sets_the_pace() {
+        let hanging = ELECTION * 100;
+        assert_eq!(pace_with([Duration::from_millis(1), hanging]).quorum, Duration::ZERO);
+        assert_eq!(pace_with([ELECTION, hanging]), Pace { quorum: ELECTION, others: hanging });
+        assert_eq!(pace_with([hanging, hanging]).quorum, ELECTION * DELAY_ELECTIONS_MAX);
+    }
+}

@@ -112,3 +112,48 @@ fn advantage(view: &View, own: &Beat, theirs: &Beat) -> Option<&'static str> {
 fn reach(view: &View, beat: &Beat) -> usize {
     view.roster.latest().voters.iter().filter(|id| !beat.unreachable.contains(id)).count()
 }
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use synod_core::{Index, Peer};
+
+    use super::*;
+    use crate::fixture::{A, B, ELECTION, Fixture};
+
+    /// Lets the leader A hear this beat of B once in each election timeout. Returns the timeouts in
+    /// which A hands over. The commit index is 5, and B has the entries up to `matched`.
+    fn handovers(beat: &Beat, matched: u64) -> Vec<u32> {
+        let mut node = Fixture::member(A);
+        node.status.decided = 5;
+        node.followers =
+            vec![Peer { id: B, matched: Index(matched), silent: None, snapshotting: false }];
+        let mut liveness = Liveness::default();
+        let mut placement = Placement::default();
+        let mut found = Vec::new();
+        for round in 0..12 {
+            let effects = node.drive(|view, out| {
+                liveness.on_heard(view, B, out);
+                liveness.on_beat(view, B, beat.clone(), out);
+                placement.judge(view, &liveness, out);
+            });
+            if effects.iter().any(|effect| matches!(effect, Effect::HandOver { to: B, .. })) {
+                found.push(round);
+            }
+            node.wait(ELECTION);
+        }
+        found
+    }
+
+    /// A preferred follower gets the leadership after the hold time, which doubles after a transfer
+    /// that has failed. It gets nothing while it lags, or while its disk is slower.
+    #[test]
+    fn only_a_follower_that_is_no_worse_takes_over() {
+        let preferred = Beat { term: 1, leader: Some(A), priority: 1, ..Beat::default() };
+        assert_eq!(handovers(&preferred, 5), [3, 10]);
+        assert_eq!(handovers(&preferred, 4), []);
+        assert_eq!(handovers(&Beat { priority: 0, ..preferred.clone() }, 5), []);
+        assert_eq!(handovers(&Beat { sync_time: Duration::from_secs(1), ..preferred }, 5), []);
+    }
+}

@@ -41,7 +41,11 @@ pub(crate) struct View<'a> {
 }
 
 impl View<'_> {
-    /// Whether this member is the leader, according to `status`.
+    /// Whether this member is the leader, according to `status`, which may be stale.
+    ///
+    /// That is enough to decide when to try something, because the protocol refuses the entries and
+    /// transfers of a member that is no longer the leader. A part that answers by itself must ask
+    /// [`ReplicaView::is_leader`], which is current but allocates.
     pub(crate) fn leads(&self) -> bool {
         self.status.is_led_by(self.me)
     }
