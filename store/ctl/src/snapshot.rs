@@ -15,6 +15,7 @@ use serde_json::json;
 use synod_api::{Method, etcdserverpb as pb};
 use synod_etcd_files::image::{self as etcd, Status};
 use synod_front::service::SECTOR_BYTES;
+use synod_front::values::boolean;
 use synod_member::config::{self, Invocation, Settings, usage};
 use synod_member::restore::{self, Hash, Image};
 
@@ -216,8 +217,7 @@ fn restore_flags(flags: &[String]) -> Result<(RestoreFlags, Vec<String>)> {
     let mut skip_hash_check = false;
     let mut others = Vec::new();
     let switch = |name: &str, value: Option<&str>| {
-        let value = value.unwrap_or("true");
-        value.parse().map_err(|_| Usage(format!("--{name}={value}: expected true or false")))
+        boolean(name, value.unwrap_or("true")).map_err(|error| Usage(error.to_string()))
     };
     let mut words = flags.iter();
     while let Some(word) = words.next() {

@@ -182,7 +182,7 @@ fn a_cluster_begins_above_what_clients_have_seen() {
         let (well, said) = restore(words);
         assert!(!well && said.contains(why), "{words:?}: {said}");
     }
-    let (well, said) = restore(&["--bump-revision", "1000", "--mark-compacted"]);
+    let (well, said) = restore(&["--bump-revision", "1000", "--mark-compacted=1"]);
     assert!(well, "{said}");
     new.revive(0);
     let mut client = new.members[0].client();
