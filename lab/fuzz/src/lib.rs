@@ -2,8 +2,8 @@
 //!
 //! Each function accepts any input and panics only on a bug: a decoder returns a value or an error,
 //! and a decoded value is usable. The crate in `fuzz/` only connects them to libFuzzer
-//! (`just fuzz TARGET SECONDS`), and `tests/corpus.rs` runs them without it. Entry points that need
-//! private items are in the `fuzzing` module of the crate that they test.
+//! (`just fuzz TARGET SECONDS`), and `tests/fuzz/corpus.rs` runs them without it. Entry points that
+//! need private items are in the `fuzzing` module of the crate that they test.
 //!
 //! `cargo run -p synod-fuzz --example seeds` regenerates the binary part of the corpus.
 

@@ -24,7 +24,8 @@ pub enum Name {
     Etcd,
 }
 
-/// The exit status for invalid flags, as in etcd.
+/// The exit status for invalid flags. etcd uses it only for flags that do not parse, and exits with
+/// 1 if they fail its validation.
 const EXIT_USAGE: u8 = 2;
 
 impl Name {

@@ -77,7 +77,7 @@
 //!
 //! | file | contents | paper |
 //! |---|---|---|
-//! | `message` | views, messages and records | Oki-Liskov 3; PacificA 2.2 |
+//! | `message` | views, messages and records | Oki-Liskov 2 and 4; PacificA 2.2 |
 //! | `primary` | replication, and when a write is decided | Alsberg-Day; PacificA 2.1 |
 //! | `following` | the backup, and how its log is made to match | PacificA |
 //! | `succession` | choosing and entering a view | Oki-Liskov 4; PacificA |

@@ -67,6 +67,8 @@ impl Causal {
             proposed: Vec::new(),
             waiting: PendingCasts::default(),
             peers,
+            // A restarted replica may have missed casts, so it gossips early. The short wait lets
+            // its connections come up, without which that round would be lost.
             gossip_due: now + config.options.gossip / 8,
             quiet_rounds: 0,
             gossiped: Prefix::default(),

@@ -57,6 +57,8 @@
 //!   each receiver, are not needed, because forwarded messages are signed.
 //! - *Decisions are facts.* A lagging replica believes f + 1 others that report the same decision:
 //!   one of them is correct. A quorum of commits convinces in every view and phase.
+//! - *The view timeout* stops doubling at four times its setting. The paper's proof of liveness
+//!   needs it to grow without a limit, so on a slower network the setting must be raised.
 //! - *A primary that wants to be replaced* is replaced at once, which harms no other replica.
 //! - *Reads* are ordered like requests, as read barriers without commands; the paper's read-only
 //!   optimisation is left out.

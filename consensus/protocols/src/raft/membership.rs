@@ -13,8 +13,8 @@
 //! after it was added. That is safe: the old quorum and every new quorum contain the first voter,
 //! so a later leader has the first voter's vote, and therefore its committed entries (5.4.1).
 //!
-//! Left out: waiting for a learner to catch up before it is promoted. The operator can check
-//! `status` before.
+//! Left out: waiting for a learner to catch up before it is promoted. The node checks that
+//! before it asks for a promotion.
 
 use std::sync::Arc;
 
