@@ -30,12 +30,12 @@ lint:
 
 # Regenerate the golden traces; read the difference before committing it.
 golden:
-    SYNOD_UPDATE=1 cargo test -p synod-protocols --test protocols golden::
+    SYNOD_UPDATE=1 cargo test --workspace --test protocols golden::
 
 # Generate the certificate chains again, and record which of them etcd admits (testdata/etcd/certificates); `programs` is a directory with etcd 3.7.4.
 record-certificates programs:
     bench/certificate-chains > testdata/etcd/certificates/chains.json
-    SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test -p synod-cli --test cli tls::matrix::the_record_is_etcds -- --ignored
+    SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test --workspace --test cli tls::matrix::the_record_is_etcds -- --ignored
 
 # Write the tables of docs/reference/limits.md from the limits in the sources.
 limits:
@@ -60,7 +60,7 @@ fuzz target seconds="60":
 
 # Record what etcdctl prints, for the comparison in the tests; `programs` is a directory with etcd and etcdctl 3.7.4.
 record-etcdctl programs:
-    SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test -p synod-cli --test cli as_etcdctl::comparison::the_record_is_etcdctls -- --ignored
+    SYNOD_UPDATE=1 SYNOD_ETCD="$(realpath {{programs}})" cargo test --workspace --test cli as_etcdctl::comparison::the_record_is_etcdctls -- --ignored
 
 # Record what a real etcd does with every key of its configuration file; the tests replay it. Needs that etcd's source in Go's module cache.
 config-keys etcd:
