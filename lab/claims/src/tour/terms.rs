@@ -152,43 +152,20 @@ pub(super) fn find(text: &str) -> Vec<&'static Stop> {
 
 /// The term that is most like any of these texts, with its stop.
 pub(super) fn nearest(texts: &[&str]) -> (&'static str, &'static Stop) {
-    let letters = |text: &str| {
-        key_without_fillers(text).chars().take(COMPARED_LETTERS).collect::<Vec<char>>()
-    };
-    let texts: Vec<Vec<char>> = texts.iter().map(|text| letters(text)).collect();
+    let letters =
+        |text: &str| key_without_fillers(text).chars().take(COMPARED_LETTERS).collect::<String>();
+    let texts: Vec<String> = texts.iter().map(|text| letters(text)).collect();
     // A long match says more than a short one, so each letter of the longer side counts for the
     // term, and each edit counts twice against it.
-    let likeness = |text: &[char], term: &[char]| {
-        text.len().max(term.len()) as isize - 2 * edit_distance(text, term) as isize
+    let likeness = |text: &str, term: &str| {
+        let longer = text.chars().count().max(term.chars().count());
+        longer as isize - 2 * strsim::osa_distance(text, term) as isize
     };
     let best_likeness = |(term, _): &(&str, &Stop)| {
         let term = letters(term);
         Reverse(texts.iter().map(|text| likeness(text, &term)).max())
     };
     all_terms().into_iter().min_by_key(best_likeness).expect("the tour has stops")
-}
-
-/// The fewest insertions, deletions, replacements and swaps of neighbours that turn one text into
-/// the other.
-fn edit_distance(one: &[char], other: &[char]) -> usize {
-    // `table[i][j]` is the distance between the first i letters of one text and the first j of the
-    // other.
-    let mut table = vec![vec![0; other.len() + 1]; one.len() + 1];
-    for i in 0..=one.len() {
-        for j in 0..=other.len() {
-            if i == 0 || j == 0 {
-                table[i][j] = i + j;
-                continue;
-            }
-            let replaced = table[i - 1][j - 1] + usize::from(one[i - 1] != other[j - 1]);
-            let mut best = replaced.min(table[i - 1][j] + 1).min(table[i][j - 1] + 1);
-            if i > 1 && j > 1 && one[i - 1] == other[j - 2] && one[i - 2] == other[j - 1] {
-                best = best.min(table[i - 2][j - 2] + 1);
-            }
-            table[i][j] = best;
-        }
-    }
-    table[one.len()][other.len()]
 }
 
 #[cfg(test)]
