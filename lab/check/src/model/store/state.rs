@@ -148,7 +148,8 @@ impl Store {
                 }
                 (Slot::Present(entry), None) => {
                     count += 1;
-                    if count <= limit || !is_count_exact {
+                    // Only the limit excuses the omission of a key that exists.
+                    if count <= limit {
                         let written = entry.modified;
                         let problem = format!("a key written at revision {written} is missing");
                         return Err(Mismatch(problem));
@@ -377,4 +378,31 @@ impl Store {
 
 fn held_or_not(holds: bool) -> &'static str {
     if holds { "held" } else { "did not hold" }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::builder::Builder;
+    use crate::etcd::{KeyValue, RangeEnd};
+    use crate::history::{Datum, ModelKind};
+
+    /// A limited read may omit a known key, even if an unknown key lies before it.
+    #[test]
+    fn a_limit_excuses_keys_after_an_unknown_one() {
+        let mut builder = Builder::new("limit", "none", ModelKind::Etcd);
+        let [a, _b, c] = ["a", "b", "c"].map(|name| builder.key(Datum::text(name)));
+        let value = builder.value(Datum::Int(1));
+        let names = Names::new(&builder.finish());
+        let mut store = Store::new(&names, Origin::Unknown(10));
+        store.apply(&names, &Request::Put(Put { key: c, value, lease: 0 }), None).unwrap();
+
+        let first = KeyValue { key: a, value, create: 5, modified: 5, version: 1, lease: 0 };
+        let reply = RangeReply { pairs: Box::new([first]), count: 3 };
+        let range =
+            Range { key: a, end: RangeEnd::Open, revision: 0, limit: 1, serializable: false };
+        assert_eq!(store.clone().range(&names, &range, &reply), Ok(()));
+        // With room for a second pair, the reply must have `c`.
+        assert!(store.range(&names, &Range { limit: 2, ..range }, &reply).is_err());
+    }
 }
