@@ -1,92 +1,121 @@
 //! The invariants of Jepsen's bank workload: every read has the same total, and no balance is
 //! negative.
 //!
-//! Each needs one pass over the reads, however many transfers timed out. A history does not record
-//! the intended total. Unless the user declares it, it is that of most reads before the first
-//! transfer, or else that of most reads.
+//! A transfer only moves money, so the total is the same whichever transfers took effect. These
+//! checks therefore look only at the reads, and timeouts cost them nothing.
+//!
+//! A history does not record the intended total. Unless the user declares it, it is inferred from
+//! the reads. Any two different totals are a violation; the inference only decides which read is
+//! reported as the wrong one.
+
+use std::cmp::Reverse;
 
 use crate::evidence::{evidence, who};
 use crate::explain::words::quoted;
 use crate::history::{Call, Clock, History, Key, Reply};
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
-/// The position and the balances of each successful read.
+/// Whether every read has the `declared` total, or without one, the same total.
+pub(super) fn constant_total(history: &History, declared: Option<i64>) -> Verdict {
+    verdict(history, unexpected_total(history, declared))
+}
+
+/// Like [`constant_total`], and no balance may be negative.
+pub(super) fn invariants(history: &History, declared: Option<i64>) -> Verdict {
+    verdict(history, unexpected_total(history, declared).or_else(|| negative_balance(history)))
+}
+
+fn verdict(history: &History, violation: Option<Evidence>) -> Verdict {
+    if let Some(evidence) = violation {
+        return Verdict::Violated(evidence);
+    }
+    // Without a read nothing was tested, and any store would pass.
+    if reads(history).next().is_none() {
+        let progress = "no read succeeded".into();
+        return Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
+    }
+    Verdict::holds()
+}
+
+/// The position in the history and the balances of each successful read.
 fn reads(history: &History) -> impl Iterator<Item = (u32, &[(Key, i64)])> {
-    (0u32..).zip(&history.operations).filter_map(|(i, operation)| match operation.reply() {
-        Some(Reply::Balances(balances)) => Some((i, &**balances)),
+    (0u32..).zip(&history.operations).filter_map(|(position, operation)| match operation.reply() {
+        Some(Reply::Balances(balances)) => Some((position, &**balances)),
         _ => None,
     })
 }
 
-pub(super) fn constant_total(history: &History, declared: Option<i64>) -> Verdict {
-    verdict(history, other_total(history, declared))
-}
-
-pub(super) fn invariants(history: &History, declared: Option<i64>) -> Verdict {
-    verdict(history, other_total(history, declared).or_else(|| negative_balance(history)))
-}
-
-fn verdict(history: &History, violation: Option<Evidence>) -> Verdict {
-    match violation {
-        Some(evidence) => Verdict::Violated(evidence),
-        None if reads(history).next().is_some() => Verdict::holds(),
-        None => Verdict::Unknown(Exhausted {
-            limit: Limit::Unsupported,
-            progress: "no read succeeded".into(),
-        }),
-    }
-}
-
+/// The sum of a read's balances, in a type that no input can overflow.
 fn sum(balances: &[(Key, i64)]) -> i128 {
-    balances.iter().map(|(_, balance)| i128::from(*balance)).sum()
+    balances.iter().map(|&(_, balance)| i128::from(balance)).sum()
 }
 
 /// The first read whose total is not the declared one, or without one the inferred one.
-fn other_total(history: &History, declared: Option<i64>) -> Option<Evidence> {
+fn unexpected_total(history: &History, declared: Option<i64>) -> Option<Evidence> {
     let Some(declared) = declared else { return wrong_total(history) };
-    let (i, balances) = reads(history).find(|(_, balances)| sum(balances) != declared.into())?;
+    let (read, balances) = reads(history).find(|(_, balances)| sum(balances) != declared.into())?;
+    let reader = who(history, read);
     let total = sum(balances);
-    let reason = format!(
-        "{} read balances with a total of {total}, but the bank has {declared}",
-        who(history, i)
-    );
-    Some(evidence([i], reason))
+    let reason =
+        format!("{reader} read balances with a total of {total}, but the bank has {declared}");
+    Some(evidence([read], reason))
 }
 
-/// The first read whose total differs from the inferred one.
+/// The total that one read saw.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Total {
+    sum: i128,
+    /// The read's position in the history.
+    read: u32,
+}
+
+/// The first read whose total differs from the inferred one, together with a read of that one.
 pub(crate) fn wrong_total(history: &History) -> Option<Evidence> {
-    let transfer =
-        history.operations.iter().find(|operation| matches!(operation.call, Call::Transfer(_)));
-    let is_initial = |(_, i): &&(i128, u32)| {
-        history.clock == Clock::Shared
-            && transfer.is_some_and(|first| history.operations[*i as usize].precedes(first))
-    };
-    let mut totals: Vec<(i128, u32)> =
-        reads(history).map(|(i, balances)| (sum(balances), i)).collect();
+    let mut totals: Vec<Total> =
+        reads(history).map(|(read, balances)| Total { sum: sum(balances), read }).collect();
     totals.sort_unstable();
-    let groups = totals.chunk_by(|one, other| one.0 == other.0);
-    let (usual, right) = groups.max_by_key(|group| {
-        (group.iter().filter(is_initial).count(), group.len(), std::cmp::Reverse(group[0].1))
-    })?[0];
-    let &(total, wrong) =
-        totals.iter().filter(|(total, _)| *total != usual).min_by_key(|(_, i)| *i)?;
+    let usual = inferred_total(history, &totals)?;
+    let others = totals.iter().filter(|total| total.sum != usual.sum);
+    let wrong = others.min_by_key(|total| total.read)?;
     let reason = format!(
-        "{} read balances with a total of {total}, but {} read a total of {usual}",
-        who(history, wrong),
-        who(history, right)
+        "{} read balances with a total of {}, but {} read a total of {}",
+        who(history, wrong.read),
+        wrong.sum,
+        who(history, usual.read),
+        usual.sum
     );
-    Some(Evidence { sufficient: true, ..evidence([right, wrong], reason) })
+    Some(Evidence { sufficient: true, ..evidence([usual.read, wrong.read], reason) })
+}
+
+/// The first read of the total that the bank was most likely meant to have. `totals` is sorted.
+///
+/// A lost update changes the total permanently, so most reads may have the wrong one. Reads before
+/// the first transfer therefore count first, then all reads, and then the earlier read wins.
+fn inferred_total(history: &History, totals: &[Total]) -> Option<Total> {
+    let first_transfer =
+        history.operations.iter().find(|operation| matches!(operation.call, Call::Transfer(_)));
+    let is_before_transfers = |total: &&Total| {
+        let read = &history.operations[total.read as usize];
+        history.clock == Clock::Shared && first_transfer.is_some_and(|first| read.precedes(first))
+    };
+    let groups = totals.chunk_by(|one, other| one.sum == other.sum);
+    let likeliest = groups.max_by_key(|group| {
+        let before_transfers = group.iter().filter(is_before_transfers).count();
+        (before_transfers, group.len(), Reverse(group[0].read))
+    })?;
+    Some(likeliest[0])
 }
 
 /// The first read with a negative balance.
 pub(crate) fn negative_balance(history: &History) -> Option<Evidence> {
-    reads(history).find_map(|(i, balances)| {
-        let (account, balance) = balances.iter().find(|(_, balance)| *balance < 0)?;
-        let account = quoted(history.key(*account));
-        let reason = format!(
-            "{} read a negative balance of {balance} in account {account}",
-            who(history, i)
-        );
-        Some(Evidence { sufficient: true, ..evidence([i], reason) })
-    })
+    for (read, balances) in reads(history) {
+        let Some(&(account, balance)) = balances.iter().find(|(_, balance)| *balance < 0) else {
+            continue;
+        };
+        let reader = who(history, read);
+        let account = quoted(history.key(account));
+        let reason = format!("{reader} read a negative balance of {balance} in account {account}");
+        return Some(Evidence { sufficient: true, ..evidence([read], reason) });
+    }
+    None
 }

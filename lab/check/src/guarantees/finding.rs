@@ -1,4 +1,8 @@
-//! The names of the guarantees, and the verdict on one of them.
+//! The list of guarantees, and the finding on one of them: its verdict, and the text that explains
+//! a violation.
+//!
+//! A *guarantee* is a property that only some workloads have, such as a bank's constant total. It
+//! is reported beside the consistency levels, and can be required like one.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -37,7 +41,7 @@ pub enum Guarantee {
 }
 
 impl Guarantee {
-    /// All guarantees.
+    /// Every guarantee, whichever workload it applies to.
     pub const ALL: &'static [Guarantee] = &[
         Guarantee::ReadUncommitted,
         Guarantee::NoLostAdds,
@@ -55,17 +59,19 @@ impl Guarantee {
         self.names().0
     }
 
-    /// The name in the table.
+    /// The name for people, as the report's table shows it.
     pub fn title(self) -> &'static str {
         self.names().1
     }
 
-    /// The guarantee of that name; dashes and underscores are alike.
+    /// The guarantee with this [`name`](Guarantee::name). Case is ignored, and dashes or spaces may
+    /// stand for underscores.
     pub fn by_name(name: &str) -> Option<Guarantee> {
         let name = name.to_ascii_lowercase().replace(['-', ' '], "_");
         Guarantee::ALL.iter().copied().find(|guarantee| guarantee.name() == name)
     }
 
+    /// The name for machines, and the title for people.
     fn names(self) -> (&'static str, &'static str) {
         match self {
             Guarantee::ReadUncommitted => ("read_uncommitted", "read uncommitted"),
@@ -87,18 +93,19 @@ impl Guarantee {
 #[derive(Clone, Debug)]
 #[non_exhaustive]
 pub struct GuaranteeFinding {
-    /// Which guarantee.
+    /// The guarantee that was judged.
     pub guarantee: Guarantee,
     /// Whether it holds. The reason of a violation is a complete sentence.
     pub verdict: Verdict,
-    /// The algorithm that decided.
+    /// The name of the algorithm that decided, or a phrase such as "implied by read_committed".
     pub algorithm: &'static str,
-    /// How long it took.
+    /// The duration of the check. It is zero if the [`Budget`] has no clock.
     pub elapsed: Duration,
 }
 
 impl GuaranteeFinding {
-    /// Runs and times a check. The verdict is unknown if no operation succeeded.
+    /// Runs and times a check. If no operation succeeded, the verdict is unknown without a check,
+    /// because a store that is down would pass it.
     pub(crate) fn of(
         guarantee: Guarantee,
         algorithm: &'static str,
@@ -108,15 +115,11 @@ impl GuaranteeFinding {
     ) -> GuaranteeFinding {
         let begin = budget.watcher.now();
         let verdict = without_success(history).unwrap_or_else(|| check(history));
-        GuaranteeFinding {
-            guarantee,
-            verdict,
-            algorithm,
-            elapsed: budget.watcher.now().saturating_sub(begin),
-        }
+        let elapsed = budget.watcher.now().saturating_sub(begin);
+        GuaranteeFinding { guarantee, verdict, algorithm, elapsed }
     }
 
-    /// The same verdict for a level that stands or falls with the guarantee.
+    /// The same verdict as a finding on a level that depends on this guarantee.
     pub(crate) fn as_finding(&self, level: Level) -> Finding {
         Finding {
             level,
@@ -126,24 +129,24 @@ impl GuaranteeFinding {
         }
     }
 
-    /// The violation and its operations, if there is one.
+    /// Several lines of text with the reason of the violation and its operations, or `None` if the
+    /// verdict is no violation. `history` must be the history that was judged.
     pub fn explain(&self, history: &History) -> Option<String> {
         let Verdict::Violated(evidence) = &self.verdict else { return None };
         Some(describe(history, &format!("Violates {}", self.guarantee.title()), evidence))
     }
 }
 
-/// A violation: `heading`, the reason, and one line for each operation.
+/// The text for a violation: `heading`, the reason, and one line for each operation.
 pub(crate) fn describe(history: &History, heading: &str, evidence: &Evidence) -> String {
     let mut out = format!("{heading}: {}.\n", evidence.reason);
-    _ = writeln!(
-        out,
-        "  Operations ({} of {}):",
-        evidence.operations.len(),
-        history.operations.len()
-    );
-    for operation in evidence.operations.iter().map(|&i| &history.operations[i as usize]) {
-        let (who, did) = (words::who(history, operation), words::did(history, operation));
+    let shown = evidence.operations.len();
+    // Writing to a string cannot fail.
+    _ = writeln!(out, "  Operations ({shown} of {}):", history.operations.len());
+    for &position in &evidence.operations {
+        let operation = &history.operations[position as usize];
+        let who = words::who(history, operation);
+        let did = words::did(history, operation);
         _ = writeln!(out, "    {who} {did}   (id {}, line {})", operation.id, operation.line);
     }
     out

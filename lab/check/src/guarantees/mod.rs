@@ -1,10 +1,15 @@
-//! Guarantees outside the ladder of consistency levels: read uncommitted, and the invariants that
-//! Jepsen and Maelstrom check for their workloads. An [`Assessment`](crate::assessment::Assessment)
-//! has the verdicts on those that apply.
+//! Guarantees outside the hierarchy of consistency levels: read uncommitted, and the invariants
+//! that Jepsen and Maelstrom check for their workloads, such as a bank's constant total.
+//!
+//! A consistency level asks for an order of all operations, which may need a search. A workload's
+//! invariants are read off the replies, so they are decided even when that search gives up. An
+//! [`Assessment`](crate::assessment::Assessment) has the verdicts on the guarantees that apply.
 
 pub(crate) mod balances;
 pub(crate) mod finding;
 pub(crate) mod log;
+mod offsets;
+mod records;
 pub(crate) mod replies;
 
 pub use self::finding::{Guarantee, GuaranteeFinding};
@@ -13,7 +18,8 @@ use crate::history::{History, ModelKind};
 use crate::recording::{Recording, Workload};
 use crate::verdict::Verdict;
 
-/// The guarantees of a workload, except those that may follow from its levels.
+/// Judges the invariants of a recording's workload. Guarantees that may follow from a level, such
+/// as read uncommitted, are left to the caller, which has the verdicts on the levels.
 pub(crate) fn check(recording: &Recording, budget: &Budget<'_>) -> Vec<GuaranteeFinding> {
     let history = &recording.history;
     let run = |guarantee, algorithm, check: &dyn Fn(&History) -> Verdict| {
@@ -28,14 +34,14 @@ pub(crate) fn check(recording: &Recording, budget: &Budget<'_>) -> Vec<Guarantee
         (Workload::UniqueIds, _) => {
             vec![run(Guarantee::UniqueIds, "replies", &replies::unique_ids)]
         }
-        (_, ModelKind::Bank) => vec![
-            run(Guarantee::ConstantTotal, "totals", &|history| {
-                balances::constant_total(history, recording.total)
-            }),
-            run(Guarantee::Bank, "totals and balances", &|history| {
-                balances::invariants(history, recording.total)
-            }),
-        ],
+        (_, ModelKind::Bank) => {
+            let constant_total = |bank: &History| balances::constant_total(bank, recording.total);
+            let invariants = |bank: &History| balances::invariants(bank, recording.total);
+            vec![
+                run(Guarantee::ConstantTotal, "totals", &constant_total),
+                run(Guarantee::Bank, "totals and balances", &invariants),
+            ]
+        }
         _ => Vec::new(),
     }
 }

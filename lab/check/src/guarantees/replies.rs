@@ -1,54 +1,64 @@
-//! Workloads whose replies can be checked without an order of operations: unique IDs and echo.
+//! Maelstrom's unique-ID and echo workloads, whose replies are checked in one pass, without an
+//! order of operations.
+//!
+//! A history has no calls of their own for these. Generating an ID is stored as adding it to a set.
+//! An echo request is stored as a write, whose reply is the value that came back.
 
 use std::time::Duration;
 
+use hashbrown::HashMap;
+
 use crate::evidence::{evidence, who, without_success};
 use crate::explain::words::quoted;
-use crate::history::{Call, History, Outcome, Reply};
+use crate::history::{Call, History, Key, Outcome, Reply, Value};
 use crate::verdict::{Evidence, Finding, Level, Verdict};
 
 /// Whether all generated IDs of a key differ.
 pub(super) fn unique_ids(history: &History) -> Verdict {
-    let mut first_by = hashbrown::HashMap::<_, _, foldhash::fast::FixedState>::default();
-    for (i, operation) in
-        (0u32..).zip(&history.operations).filter(|(_, operation)| operation.is_ok())
-    {
-        let Call::Add(id) = operation.call else { continue };
-        let Some(first) = first_by.insert((operation.key, id), i) else { continue };
-        let (one, other, id) = (who(history, first), who(history, i), quoted(history.value(id)));
-        let reason = match one == other {
-            true => format!("{one} generated the ID {id} twice"),
-            false => format!("{one} and {other} both generated the ID {id}"),
-        };
-        return Verdict::Violated(Evidence { sufficient: true, ..evidence([first, i], reason) });
+    let mut generated_at: HashMap<(Key, Value), u32, foldhash::fast::FixedState> =
+        HashMap::default();
+    for (position, operation) in (0u32..).zip(&history.operations) {
+        // An ID that no client received may be given out again.
+        if operation.is_ok()
+            && let Call::Add(id) = operation.call
+            && let Some(first) = generated_at.insert((operation.key, id), position)
+        {
+            return Verdict::Violated(duplicate_id(history, id, first, position));
+        }
     }
     Verdict::holds()
 }
 
-/// Whether every echo request was answered with its own value. Maelstrom requires an answer, too.
-pub(super) fn echo(history: &History) -> Verdict {
-    let unanswered = || {
-        (0u32..).zip(&history.operations).find_map(|(i, operation)| {
-            let Call::Write(sent) = operation.call else { return None };
-            let result = match operation.outcome {
-                Outcome::Ok(_) => return None,
-                Outcome::Failed => "an error",
-                Outcome::Unknown => "no reply",
-            };
-            let sent = quoted(history.value(sent));
-            Some(evidence(
-                [i],
-                format!("{} asked for an echo of {sent} and got {result}", who(history, i)),
-            ))
-        })
+fn duplicate_id(history: &History, id: Value, first: u32, second: u32) -> Evidence {
+    let one = who(history, first);
+    let other = who(history, second);
+    let id = quoted(history.value(id));
+    let reason = if one == other {
+        format!("{one} generated the ID {id} twice")
+    } else {
+        format!("{one} and {other} both generated the ID {id}")
     };
-    wrong_echo(history).or_else(unanswered).map_or(Verdict::holds(), Verdict::Violated)
+    Evidence { sufficient: true, ..evidence([first, second], reason) }
 }
 
-/// An echo service has no state, so it is linearizable if each reply is right.
+/// Whether every echo request was answered with its own value. Maelstrom requires an answer, too.
+pub(super) fn echo(history: &History) -> Verdict {
+    match wrong_echo(history).or_else(|| missing_echo(history)) {
+        Some(evidence) => Verdict::Violated(evidence),
+        None => Verdict::holds(),
+    }
+}
+
+/// An echo service has no state, so it is linearizable if each reply is right. Unlike [`echo`],
+/// linearizability allows a request to fail or to time out.
 pub(crate) fn echo_linearizable(history: &History) -> Finding {
-    let verdict = without_success(history).or_else(|| wrong_echo(history).map(Verdict::Violated));
-    let verdict = verdict.unwrap_or(Verdict::holds());
+    let verdict = if let Some(unknown) = without_success(history) {
+        unknown
+    } else if let Some(evidence) = wrong_echo(history) {
+        Verdict::Violated(evidence)
+    } else {
+        Verdict::holds()
+    };
     Finding {
         level: Level::Linearizable,
         verdict,
@@ -57,16 +67,35 @@ pub(crate) fn echo_linearizable(history: &History) -> Finding {
     }
 }
 
+/// The first request that was answered with another value.
 fn wrong_echo(history: &History) -> Option<Evidence> {
-    (0u32..).zip(&history.operations).find_map(|(i, operation)| {
-        match (&operation.call, operation.reply()) {
-            (Call::Write(sent), Some(Reply::Value(got))) if sent != got => {
-                let (sent, got) = (quoted(history.value(*sent)), quoted(history.value(*got)));
-                let reason =
-                    format!("{} asked for an echo of {sent} and got {got}", who(history, i));
-                Some(Evidence { sufficient: true, ..evidence([i], reason) })
-            }
-            _ => None,
+    for (position, operation) in (0u32..).zip(&history.operations) {
+        let Call::Write(sent) = operation.call else { continue };
+        let Some(&Reply::Value(got)) = operation.reply() else { continue };
+        if got != sent {
+            let evidence = bad_echo(history, position, sent, &quoted(history.value(got)));
+            return Some(Evidence { sufficient: true, ..evidence });
         }
-    })
+    }
+    None
+}
+
+/// The first request that failed or timed out.
+fn missing_echo(history: &History) -> Option<Evidence> {
+    for (position, operation) in (0u32..).zip(&history.operations) {
+        let Call::Write(sent) = operation.call else { continue };
+        let got = match operation.outcome {
+            Outcome::Ok(_) => continue,
+            Outcome::Failed => "an error",
+            Outcome::Unknown => "no reply",
+        };
+        return Some(bad_echo(history, position, sent, got));
+    }
+    None
+}
+
+fn bad_echo(history: &History, position: u32, sent: Value, got: &str) -> Evidence {
+    let client = who(history, position);
+    let sent = quoted(history.value(sent));
+    evidence([position], format!("{client} asked for an echo of {sent} and got {got}"))
 }

@@ -1,24 +1,29 @@
 //! The named anomalies of transactions, and how to classify a cycle of dependencies.
 //!
 //! The names are those of Adya, Liskov and O'Neil (2000) if they have one, otherwise Elle's.
+//!
+//! A *dependency* orders two transactions. The second read the first's write (`Why::ReadsFrom`), or
+//! overwrote it (`Why::WriteOrder`). In an *anti-dependency* (`Why::Overwrites`) the first read a
+//! key without seeing the second's write of it. Some anomalies are cycles of these; the others are
+//! a single read that no order can explain.
 
 use crate::history::Key;
 use crate::verdict::Why;
 
-/// An anomaly.
+/// A pattern of reads and writes that some isolation level forbids.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Anomaly {
     /// Two transactions overwrote each other's writes.
     DirtyWrite,
-    /// What a failed transaction wrote was read.
+    /// A read returned a write of a transaction that failed.
     Aborted,
-    /// What a transaction wrote and then overwrote itself was read.
+    /// A read returned a write that its own transaction overwrote before it committed.
     Intermediate,
-    /// Each of several transactions saw the next.
+    /// Transactions form a cycle in which each read or overwrote a write of the previous one.
     CircularFlow,
     /// Two transactions replaced the same version.
     LostUpdate,
-    /// One transaction was seen in part, or with something older than what it had seen.
+    /// A reader saw a transaction, but missed a write that it made or depended on.
     ReadSkew,
     /// Two transactions each read what the other replaced, and both wrote.
     WriteSkew,
@@ -45,7 +50,7 @@ pub enum Anomaly {
 }
 
 impl Anomaly {
-    /// All of them.
+    /// Every anomaly, in the order of declaration.
     pub const ALL: [Anomaly; 17] = [
         Anomaly::DirtyWrite,
         Anomaly::Aborted,
@@ -66,13 +71,14 @@ impl Anomaly {
         Anomaly::Session,
     ];
 
-    /// The name that a sentence about it ends with.
+    /// The anomaly's name, with which the reason of a violation ends.
     ///
     /// ```
     /// use synod_check::transactions::Anomaly;
     ///
     /// assert_eq!(Anomaly::WriteSkew.name(), "write skew (G2-item)");
-    /// assert_eq!(Anomaly::of("both saw the old value and both wrote: write skew (G2-item)"), Some(Anomaly::WriteSkew));
+    /// let reason = "both saw the old value and both wrote: write skew (G2-item)";
+    /// assert_eq!(Anomaly::of(reason), Some(Anomaly::WriteSkew));
     /// ```
     pub fn name(self) -> &'static str {
         match self {
@@ -96,39 +102,41 @@ impl Anomaly {
         }
     }
 
-    /// The anomaly that a sentence of evidence names.
+    /// The anomaly whose name follows the last colon of a violation's reason, if there is one.
     pub fn of(reason: &str) -> Option<Anomaly> {
         let (_, name) = reason.rsplit_once(": ")?;
         Anomaly::ALL.into_iter().find(|anomaly| anomaly.name() == name)
     }
 }
 
-/// Replies that contradict each other at every level, or at all but one.
+/// An anomaly that shows in the reads of one key, without a cycle. It violates every level, except
+/// that read committed allows [`Anomaly::Unrepeatable`].
 #[derive(Clone, Debug)]
 pub(super) struct Contradiction {
     pub(super) anomaly: Anomaly,
-    /// Positions in the history; the reader first.
+    /// The positions of the transactions in the history, each once. The reader is the first.
     pub(super) operations: Vec<u32>,
     pub(super) key: Key,
 }
 
 impl Contradiction {
+    /// `operations` begins with the reader, and may repeat a position.
     pub(super) fn new(anomaly: Anomaly, operations: &[u32], key: u32) -> Contradiction {
-        let mut all: Vec<u32> = Vec::new();
-        operations.iter().for_each(|i| {
-            if !all.contains(i) {
-                all.push(*i);
+        let mut distinct: Vec<u32> = Vec::new();
+        for operation in operations {
+            if !distinct.contains(operation) {
+                distinct.push(*operation);
             }
-        });
-        Contradiction { anomaly, operations: all, key: Key(key) }
+        }
+        Contradiction { anomaly, operations: distinct, key: Key(key) }
     }
 }
 
-/// Why the facts cannot be extracted.
+/// Why the reads of a history cannot be matched with its writes.
 pub(super) enum FactsError {
-    /// The answers contradict each other at every level.
+    /// Some read is wrong at every level.
     Contradiction(Contradiction),
-    /// What was read does not say enough.
+    /// The history is outside what this checker can judge, for the given reason.
     Unclear(&'static str),
 }
 
@@ -138,13 +146,13 @@ impl From<Contradiction> for FactsError {
     }
 }
 
-/// A step of a cycle: a transaction precedes another, and why.
+/// A step of a cycle: one transaction precedes another, and why.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) struct Step {
     pub(super) before: u32,
     pub(super) after: u32,
     pub(super) why: Why,
-    /// The key that it is about, if it is about one.
+    /// The key that both transactions access. It is `None` for a step of real time or a session.
     pub(super) key: Option<Key>,
     /// Whether it is an order of writes that follows from the level's rules, not from reads or real
     /// time.
@@ -157,25 +165,45 @@ impl Step {
     }
 }
 
-/// The anomaly that a cycle is.
+/// How many steps of a cycle are of one kind.
+pub(super) fn count_steps(cycle: &[Step], why: Why) -> usize {
+    cycle.iter().filter(|step| step.why == why).count()
+}
+
+/// Classifies a cycle by the kinds of its steps.
 pub(super) fn of_cycle(cycle: &[Step]) -> Anomaly {
-    let count = |wanted: Why| cycle.iter().filter(|step| step.why == wanted).count();
-    // Each write is seen by one reader and missed by the other.
-    let forks = |at: usize| {
-        let (missed, seen) = (cycle[at], cycle[(at + 1) % cycle.len()]);
-        missed.why == Why::Overwrites && seen.why == Why::ReadsFrom && missed.key == seen.key
-    };
-    match (count(Why::Overwrites), count(Why::ReadsFrom), cycle) {
-        _ if count(Why::Session) > 0 => Anomaly::Session,
-        (0, 0, _) if count(Why::RealTime) > 0 => Anomaly::TwoOrders,
-        (0, _, _) if count(Why::RealTime) > 0 => Anomaly::FutureRead,
-        _ if count(Why::RealTime) > 0 => Anomaly::StaleRead,
-        (0, 0, _) => Anomaly::DirtyWrite,
-        (0, _, _) => Anomaly::CircularFlow,
-        (1, _, _) => Anomaly::ReadSkew,
-        (_, _, [one, other]) if one.key == other.key => Anomaly::LostUpdate,
-        (_, _, [_, _]) => Anomaly::WriteSkew,
-        (_, _, [_, _, _, _]) if (0..4).filter(|&at| forks(at)).count() == 2 => Anomaly::LongFork,
+    // Adya's cycles consist of dependencies alone. His names would accuse a store of a weaker
+    // isolation than it has, if the cycle closes only through a session or real time.
+    if count_steps(cycle, Why::Session) > 0 {
+        return Anomaly::Session;
+    }
+    let anti_dependencies = count_steps(cycle, Why::Overwrites);
+    let reads = count_steps(cycle, Why::ReadsFrom);
+    if count_steps(cycle, Why::RealTime) > 0 {
+        return match (anti_dependencies, reads) {
+            (0, 0) => Anomaly::TwoOrders,
+            (0, _) => Anomaly::FutureRead,
+            _ => Anomaly::StaleRead,
+        };
+    }
+    match (anti_dependencies, cycle) {
+        (0, _) if reads == 0 => Anomaly::DirtyWrite,
+        (0, _) => Anomaly::CircularFlow,
+        (1, _) => Anomaly::ReadSkew,
+        (_, [one, other]) if one.key == other.key => Anomaly::LostUpdate,
+        (_, [_, _]) => Anomaly::WriteSkew,
+        _ if is_long_fork(cycle) => Anomaly::LongFork,
         _ => Anomaly::AntiDependencies,
     }
+}
+
+/// Whether the cycle has two writers and two readers, and each write is missed by one reader and
+/// seen by the other.
+fn is_long_fork(cycle: &[Step]) -> bool {
+    let is_missed_and_seen = |at: usize| {
+        let missed = cycle[at];
+        let seen = cycle[(at + 1) % cycle.len()];
+        missed.why == Why::Overwrites && seen.why == Why::ReadsFrom && missed.key == seen.key
+    };
+    cycle.len() == 4 && (0..4).filter(|&at| is_missed_and_seen(at)).count() == 2
 }

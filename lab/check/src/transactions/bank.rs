@@ -1,13 +1,19 @@
-//! The isolation levels of a bank: accounts with transfers (Jepsen's bank).
+//! The isolation levels of a bank: transfers between accounts, and reads of all balances (Jepsen's
+//! bank workload).
 //!
-//! A transfer contains the amount, not the balances that it read, so there are no dependencies. But
-//! every snapshot has the same total, so two reads with different totals break snapshot isolation
-//! and all above it; and serializability is a search in which everything is concurrent. Otherwise
-//! the verdict is unknown.
+//! A transfer contains its amount, but not the balances that it read. So no read identifies a
+//! write, and there is no graph of dependencies. This much can still be decided:
+//! - Every snapshot has the same total. Two reads with different totals violate snapshot isolation,
+//!   repeatable read and all stronger levels.
+//! - Strict serializability is linearizability, which the *general search* of `crate::linearizable`
+//!   decides. If transfers timed out, `reach` and `ledger` help it.
+//! - Serializability is linearizability with all operations concurrent.
+//!
+//! Every other verdict is unknown.
 
 use super::{ledger, reach};
 use crate::budget::Budget;
-use crate::history::{Call, Clock, History, NEVER};
+use crate::history::{Call, Clock, History, NEVER, Time};
 use crate::linearizable;
 use crate::model::{Model, bank_of};
 use crate::verdict::{Exhausted, Level, Limit, Verdict, Witness};
@@ -17,103 +23,121 @@ use crate::verdict::{Exhausted, Level, Limit, Verdict, Witness};
 const OPERATIONS_MAX: usize = 500;
 
 /// With more timed-out transfers than this, the general search rarely ends, and gets a part of the
-/// budget only.
+/// budget only. Each such transfer may or may not have taken effect, which doubles the cases.
 const TIMEOUTS_SEARCHED_MAX: usize = 12;
+
+/// That part is the budget's steps divided by this, so that a likely unknown verdict comes soon.
 const BUDGET_DIVISOR: u64 = 40;
 
-/// Steps of the general search before the one for timeouts is tried; they decide most small
-/// histories.
+/// The steps that the general search gets before the algorithms for timeouts are tried. They decide
+/// most small histories.
 const FIRST_STEPS: u64 = 20_000;
 
-/// The verdict on one of [`Level::TRANSACTIONS`], with the algorithm.
+/// The verdict on one of [`Level::TRANSACTIONS`], and the name of the algorithm that gave it.
 pub(crate) fn judge(history: &History, level: Level, budget: &Budget<'_>) -> (Verdict, String) {
-    let unknown = |limit: Limit, progress: &str| {
-        Verdict::Unknown(Exhausted { limit, progress: progress.to_string() })
-    };
-    let needs_total = !matches!(level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
-    if needs_total && let Err(evidence) = bank_of(history) {
+    // The weak levels allow lost updates, which change the total.
+    let keeps_total = !matches!(level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
+    if keeps_total && let Err(evidence) = bank_of(history) {
         return (Verdict::Violated(evidence), "totals".into());
     }
     match level {
         Level::Linearizable => linearize(history, budget),
         Level::Serializable if history.operations.len() <= OPERATIONS_MAX => {
-            let mut timeless = history.clone();
-            timeless.clock = Clock::Shared;
-            for operation in &mut timeless.operations {
-                operation.invoked = 0;
-                operation.completed = if operation.completed == NEVER { NEVER } else { 0 };
-            }
-            linearizable::check(&timeless, &limited(history, budget))
+            linearizable::check(&all_concurrent(history), &search_budget(history, budget))
         }
         Level::Serializable => {
-            (unknown(Limit::Steps, "too many transfers to order without real time"), "none".into())
+            unknown(Limit::Steps, "too many transfers to order without real time")
         }
-        _ => (unknown(Limit::Unsupported, "transfers do not say what they read"), "none".into()),
+        _ => unknown(Limit::Unsupported, "transfers do not say what they read"),
     }
 }
 
-fn timeouts(history: &History) -> usize {
+fn unknown(limit: Limit, progress: &str) -> (Verdict, String) {
+    (Verdict::Unknown(Exhausted { limit, progress: progress.to_string() }), "none".into())
+}
+
+/// The history with all operations at the same time, so that real time orders none of them.
+fn all_concurrent(history: &History) -> History {
+    let mut concurrent = history.clone();
+    concurrent.clock = Clock::Shared;
+    for operation in &mut concurrent.operations {
+        operation.invoked = 0;
+        if operation.completed != NEVER {
+            operation.completed = 0;
+        }
+    }
+    concurrent
+}
+
+fn timed_out_transfers(history: &History) -> usize {
     let transfers =
         history.operations.iter().filter(|operation| matches!(operation.call, Call::Transfer(_)));
     transfers.filter(|transfer| transfer.is_unknown()).count()
 }
 
-fn limited<'a>(history: &History, budget: &Budget<'a>) -> Budget<'a> {
-    let divisor = if timeouts(history) > TIMEOUTS_SEARCHED_MAX { BUDGET_DIVISOR } else { 1 };
-    Budget { steps_max: budget.steps_max / divisor, ..*budget }
+/// The budget for the general search.
+fn search_budget<'a>(history: &History, budget: &Budget<'a>) -> Budget<'a> {
+    if timed_out_transfers(history) <= TIMEOUTS_SEARCHED_MAX {
+        return *budget;
+    }
+    Budget { steps_max: budget.steps_max / BUDGET_DIVISOR, ..*budget }
 }
 
-/// Linearizability. With many timeouts the general search rarely ends: [`reach`] may refute it, and
-/// [`ledger`] prove it.
 fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
-    if history.clock == Clock::PerProcess {
+    let timeouts = timed_out_transfers(history);
+    // The algorithms for timeouts rely on real time.
+    if timeouts == 0 || history.clock == Clock::PerProcess {
         return linearizable::check(history, budget);
     }
-    if timeouts(history) > 0 {
-        let steps_max = budget.steps_max.min(FIRST_STEPS);
-        let first = linearizable::check(history, &Budget { steps_max, ..*budget });
-        if first.0.decided().is_some() {
-            return first;
-        }
-        if let Some(evidence) = reach::unreachable_balance(history) {
-            return (Verdict::Violated(evidence), "ranges of balances".into());
-        }
-        if let Some(order) =
-            ledger::linearize(history, budget).filter(|order| is_linearization(history, order))
-        {
-            return (
-                Verdict::Holds(Witness { order }),
-                "differences between reads, verified".into(),
-            );
-        }
+    if let Some(decided) = decide_despite_timeouts(history, budget) {
+        return decided;
     }
-    let (mut verdict, algorithm) = linearizable::check(history, &limited(history, budget));
-    if let Verdict::Unknown(exhausted) = &mut verdict
-        && let count @ 1.. = timeouts(history)
-    {
-        exhausted.progress =
-            format!("{count} transfers timed out; the search for an order {}", exhausted.progress);
+    let (mut verdict, algorithm) = linearizable::check(history, &search_budget(history, budget));
+    if let Verdict::Unknown(Exhausted { progress, .. }) = &mut verdict {
+        *progress = format!("{timeouts} transfers timed out; the search for an order {progress}");
     }
     (verdict, algorithm)
 }
 
-/// Whether an order has all successful operations once, respects real time, and explains every
-/// read.
+/// Tries a short general search, then [`reach`], which can only refute linearizability, and then
+/// [`ledger`], which can only prove it.
+fn decide_despite_timeouts(history: &History, budget: &Budget<'_>) -> Option<(Verdict, String)> {
+    let short = Budget { steps_max: budget.steps_max.min(FIRST_STEPS), ..*budget };
+    let (verdict, algorithm) = linearizable::check(history, &short);
+    if verdict.decided().is_some() {
+        return Some((verdict, algorithm));
+    }
+    if let Some(evidence) = reach::unreachable_balance(history) {
+        return Some((Verdict::Violated(evidence), "ranges of balances".into()));
+    }
+    // Replay the order, so that a mistake in the heuristic cannot make a wrong history pass.
+    let order = ledger::linearize(history, budget)?;
+    if !is_linearization(history, &order) {
+        return None;
+    }
+    Some((Verdict::Holds(Witness { order }), "differences between reads, verified".into()))
+}
+
+/// Whether an order of positions has every successful operation, repeats none, respects real time,
+/// and explains every read.
 fn is_linearization(history: &History, order: &[u32]) -> bool {
     let Ok(bank) = bank_of(history) else { return false };
-    let mut placed = vec![false; history.operations.len()];
-    let mut last_invocation = i64::MIN;
-    let end = order.iter().try_fold(bank.initial(), |state, &i| {
-        let operation = &history.operations[i as usize];
-        last_invocation = last_invocation.max(operation.invoked);
-        let fits = !std::mem::replace(&mut placed[i as usize], true)
-            && last_invocation <= operation.completed;
-        bank.step(&state, &operation.call, operation.reply()).filter(|_| fits)
-    });
-    end.is_some()
-        && history
-            .operations
-            .iter()
-            .zip(placed)
-            .all(|(operation, placed)| placed || !operation.is_ok())
+    let mut balances = bank.initial();
+    let mut is_placed = vec![false; history.operations.len()];
+    let mut latest_invocation = Time::MIN;
+    for &position in order {
+        let operation = &history.operations[position as usize];
+        latest_invocation = latest_invocation.max(operation.invoked);
+        let is_too_late = operation.completed < latest_invocation;
+        if is_too_late || is_placed[position as usize] {
+            return false;
+        }
+        is_placed[position as usize] = true;
+        match bank.step(&balances, &operation.call, operation.reply()) {
+            Some(after) => balances = after,
+            None => return false,
+        }
+    }
+    let mut operations = history.operations.iter().zip(is_placed);
+    operations.all(|(operation, is_placed)| is_placed || !operation.is_ok())
 }

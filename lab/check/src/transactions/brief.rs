@@ -1,24 +1,29 @@
-//! The isolation levels in one sentence, and drawn as a partial order.
+//! Summarizes a report on transactions: in one sentence, and as a tree of the isolation levels.
+//!
+//! The levels form a partial order. Snapshot isolation and causal consistency, for example, do not
+//! imply each other. So several levels can be the strongest that hold, or the weakest that fail.
 
 use crate::explain::summary::headline;
 use crate::history::History;
 use crate::verdict::{Finding, Level, Report, Verdict};
 
-/// The most informative violated level: all that it implies hold, or are unknown.
+/// The most informative violated level: the first in the report that implies no other violated
+/// level. It is `None` if no level is violated.
 pub fn next(report: &Report) -> Option<&Finding> {
-    let failing = |level: Level| {
-        // Repeatable read fails with serializability and for the same reason.
-        level != Level::RepeatableRead && report.decided(level) == Some(false)
-    };
-    let least = |level: Level| {
-        !Level::TRANSACTIONS
-            .into_iter()
-            .any(|weaker| weaker != level && level.implies(weaker) && failing(weaker))
-    };
-    report.findings.iter().find(|finding| failing(finding.level) && least(finding.level))
+    report.findings.iter().find(|finding| is_weakest_violated(report, finding.level))
 }
 
-/// The strongest levels that hold, the next that does not, and why.
+fn is_weakest_violated(report: &Report, level: Level) -> bool {
+    // Repeatable read fails with serializability and for the same reason. It would always hide that
+    // better known level.
+    let is_violated =
+        |level: Level| level != Level::RepeatableRead && report.decided(level) == Some(false);
+    let mut weaker =
+        Level::TRANSACTIONS.into_iter().filter(|&other| other != level && level.implies(other));
+    is_violated(level) && !weaker.any(is_violated)
+}
+
+/// One sentence with the strongest levels that hold, the [`next`] level, which does not, and why.
 ///
 /// ```
 /// use synod_check::{budget::Budget, formats, ladder, transactions};
@@ -27,46 +32,61 @@ pub fn next(report: &Report) -> Option<&Finding> {
 /// {"process":0,"f":"txn","value":[["r","x",null],["w","x",1]],"start":0,"end":9}
 /// {"process":1,"f":"txn","value":[["r","x",null],["w","x",2]],"start":0,"end":9}
 /// "#;
-/// let history = formats::read_all(text.as_bytes(), "lost", &formats::Options::default()).unwrap().remove(0);
+/// let options = formats::Options::default();
+/// let history = formats::read_all(text.as_bytes(), "lost", &options).unwrap().remove(0);
 /// let report = ladder::check(&history, &Budget::default());
 /// assert_eq!(
 ///     transactions::brief(&history, &report),
-///     "not linearizable; causal, not snapshot isolation: process 0 and process 1 both read x=nil, and both replaced it: lost update"
+///     "not linearizable; causal, not snapshot isolation: \
+///      process 0 and process 1 both read x=nil, and both replaced it: lost update"
 /// );
 /// ```
 pub fn brief(history: &History, report: &Report) -> String {
-    let holding: Vec<&str> =
-        report.maximal().into_iter().map(|level| level.title_in(history.model)).collect();
-    let holds = match &holding[..] {
-        [] => String::new(),
-        [one] => (*one).to_string(),
-        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
+    let holds = strongest_levels(history, report);
+    let Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) = next(report) else {
+        if holds.is_empty() {
+            return format!("no level is known: {}", why_unknown(report));
+        }
+        return holds;
     };
-    match next(report) {
-        Some(Finding { level, verdict: Verdict::Violated(evidence), .. }) => {
-            let (title, why) = (level.title_in(history.model), headline(history, *level, evidence));
-            let all =
-                report.decided(Level::Linearizable) == Some(false) && *level != Level::Linearizable;
-            match (all, holds.is_empty()) {
-                (true, true) => format!("not linearizable, and not even {title}: {why}"),
-                (true, false) => format!("not linearizable; {holds}, not {title}: {why}"),
-                (false, true) => format!("not {title}: {why}"),
-                (false, false) => format!("{holds}, not {title}: {why}"),
-            }
-        }
-        _ if !holds.is_empty() => holds,
-        _ => {
-            let why = report.findings.iter().find_map(|finding| match &finding.verdict {
-                Verdict::Unknown(exhausted) => Some(&*exhausted.progress),
-                _ => None,
-            });
-            format!("no level is known: {}", why.unwrap_or("nothing was judged"))
-        }
+    let title = level.title_in(history.model);
+    let why = headline(history, *level, evidence);
+    // Most users ask about linearizability, so the sentence begins with that in any case.
+    let also_not_linearizable =
+        *level != Level::Linearizable && report.decided(Level::Linearizable) == Some(false);
+    match (also_not_linearizable, holds.is_empty()) {
+        (true, true) => format!("not linearizable, and not even {title}: {why}"),
+        (true, false) => format!("not linearizable; {holds}, not {title}: {why}"),
+        (false, true) => format!("not {title}: {why}"),
+        (false, false) => format!("{holds}, not {title}: {why}"),
     }
 }
 
-/// A level's title with the branch that leads to it: it follows from the nearest one above that
-/// stands further left. Read atomic and read committed follow from all above them.
+/// "snapshot isolation and causal", or the empty string if no level is known to hold.
+fn strongest_levels(history: &History, report: &Report) -> String {
+    let titles: Vec<&str> =
+        report.maximal().into_iter().map(|level| level.title_in(history.model)).collect();
+    match &titles[..] {
+        [] => String::new(),
+        [one] => (*one).to_string(),
+        [rest @ .., last] => format!("{} and {last}", rest.join(", ")),
+    }
+}
+
+/// The reason of the first unknown verdict.
+fn why_unknown(report: &Report) -> &str {
+    for finding in &report.findings {
+        if let Verdict::Unknown(exhausted) = &finding.verdict {
+            return &exhausted.progress;
+        }
+    }
+    "nothing was judged"
+}
+
+/// A level's title as one line of a tree, for printing [`Level::TRANSACTIONS`] in their order.
+///
+/// A level is implied by its parent in the tree. Read atomic and read committed are implied by all
+/// the lines above them.
 pub fn branch(level: Level, history: &History) -> String {
     let lines = match level {
         Level::Sequential => "└ ",

@@ -1,229 +1,316 @@
-//! Causality among transactions, by vector clocks over sessions, and the order of writes that
-//! follows from it.
+//! The rule of causal consistency: a read returns the newest write in its causal past. This is a
+//! step of `weak`, which looks for a cycle among the edges that are inferred here.
 //!
-//! A clock contains the number of known transactions of each session. It is kept only while a
-//! direct successor still needs it, so memory is the number of sessions times the number of open
-//! transactions. Of a session's writes known to a reader, only the newest matters.
+//! A *session* is the sequence of transactions of one process. A transaction *knows* the earlier
+//! ones of its session, those that it read from, and all that they know. If R knows a write of x by
+//! W, but read x from V, then W must precede V. If R read the initial value, the level is violated.
+//!
+//! Knowledge is kept in vector clocks, as in AWDIT (Møldrup and Pavlogiannis 2025). The clock
+//! `[2, 0, 1]` knows two transactions of the first session and one of the third. Of the known
+//! writes of x in one session only the newest needs an edge, because the older ones precede it
+//! anyway.
+//!
+//! For n reads and edges and k sessions, this takes about n × k steps. A clock is kept only until
+//! all direct successors of its node have been processed.
 
 use std::collections::VecDeque;
 
+use super::edges::RequiredEdges;
 use super::facts::{Facts, INITIAL};
-use super::pairs::{NONE, Pairs};
 use super::rows::Rows;
 use super::search::SearchOutcome;
 use super::short_cycle;
+use super::topological::{self, UNPLACED};
 use crate::budget::Budget;
 use crate::history::History;
 
-/// How many transactions pass between two looks at the budget.
-const LOOK_EVERY: usize = 1024;
+/// How many nodes are processed between two checks of the budget, which may read a clock.
+const NODES_PER_BUDGET_CHECK: usize = 1024;
 
-/// The causal order of transactions. Numbers from the number of transactions on are helper nodes.
-pub(super) struct Causes<'a> {
+/// So many entries of a vector clock count as one step of the budget, because merging an entry is
+/// much cheaper than a step of a search.
+const CLOCK_ENTRIES_PER_STEP: usize = 16;
+
+/// No node.
+const NONE: u32 = u32::MAX;
+
+/// A read of a list, with the helper node that knows exactly the transactions in what was read.
+#[derive(Clone, Copy, Default)]
+pub(super) struct PrefixRead {
+    pub(super) key: u32,
+    pub(super) helper: u32,
+}
+
+/// The acyclic graph of who knows whom. Its nodes are the transaction numbers, and then helpers.
+pub(super) struct CausalOrder<'a> {
     facts: &'a Facts,
-    /// What comes directly before and after each moment.
-    before: Rows<u32>,
-    after: Rows<u32>,
+    predecessors: Rows<u32>,
+    successors: Rows<u32>,
+    /// All nodes, each after those that it knows.
     order: Vec<u32>,
 }
 
-/// The writers of each key by session: `(place in the session, writer)`, and the range of each
-/// session.
-struct Writers {
-    all: Rows<(u32, u32, u32)>,
-    sessions: Rows<(u32, u32, u32)>,
-}
-
-impl<'a> Causes<'a> {
-    /// From the pairs that make causality; a cycle of them is a contradiction.
+impl<'a> CausalOrder<'a> {
+    /// Fails with a contradiction if the edges have a cycle: a transaction would be its own cause.
     pub(super) fn new(
         facts: &'a Facts,
-        moments: u32,
-        pairs: &[(u32, u32)],
-    ) -> Result<Causes<'a>, SearchOutcome> {
-        let after = Rows::new(moments as usize, pairs.iter().copied());
-        let before = earlier_of(moments, pairs);
-        let mut waiting: Vec<u32> =
-            (0..moments).map(|moment| before.row(moment).len() as u32).collect();
-        let mut order: Vec<u32> =
-            (0..moments).filter(|&moment| waiting[moment as usize] == 0).collect();
-        let mut at = 0;
-        while let Some(&moment) = order.get(at) {
-            at += 1;
-            for &later in after.row(moment) {
-                waiting[later as usize] -= 1;
-                if waiting[later as usize] == 0 {
-                    order.push(later);
-                }
-            }
+        nodes: u32,
+        edges: &[(u32, u32)],
+    ) -> Result<CausalOrder<'a>, SearchOutcome> {
+        let successors = topological::successors(nodes, edges);
+        let predecessors = topological::predecessors(nodes, edges);
+        let order = topological::sorted(&successors, &predecessors);
+        if order.len() == nodes as usize {
+            return Ok(CausalOrder { facts, predecessors, successors, order });
         }
-        if order.len() < moments as usize {
-            let left: Vec<u32> =
-                (0..moments).filter(|&moment| waiting[moment as usize] > 0).collect();
-            let count = facts.len() as u32;
-            let mut cycle =
-                short_cycle::shortest(moments, pairs, &left, |moment| u32::from(moment < count));
-            cycle.retain(|moment| *moment < count);
-            return Err(SearchOutcome::Contradiction(cycle));
-        }
-        Ok(Causes { facts, before, after, order })
+        let places = topological::places(nodes, &order);
+        let unplaced: Vec<u32> =
+            (0..nodes).filter(|&node| places[node as usize] == UNPLACED).collect();
+        let is_transaction = |node: u32| (node as usize) < facts.len();
+        let mut cycle = short_cycle::shortest(nodes, edges, &unplaced, is_transaction);
+        cycle.retain(|&node| is_transaction(node));
+        Err(SearchOutcome::Contradiction(cycle))
     }
 
-    /// Adds for each read what its reader knew and did not read: that is older. `shown`: the
-    /// helpers of the lists that each transaction read.
-    pub(super) fn check(
+    /// Applies the rule to every read. `prefixes` has the reads of lists of each transaction. Fails
+    /// at a violation that needs no cycle, or when the budget is used up.
+    pub(super) fn infer_edges(
         &self,
         history: &History,
-        shown: &Rows<(u32, u32)>,
+        prefixes: &Rows<PrefixRead>,
         budget: &Budget<'_>,
-        pairs: &mut Pairs,
+        edges: &mut RequiredEdges,
     ) -> Result<(), SearchOutcome> {
-        let facts = self.facts;
-        let count = facts.len();
-        let (chain, chains) = chains(history, facts);
-        let writers = Writers::of(facts, &chain);
-        let moments = self.order.len();
-        let mut clocks: Vec<Vec<u32>> = vec![Vec::new(); moments];
-        let mut needed: Vec<u32> =
-            (0..moments as u32).map(|at| self.after.row(at).len() as u32).collect();
-        let mut spare: Vec<Vec<u32>> = Vec::new();
-        let mut made = 0;
-        for (done, &moment) in self.order.iter().enumerate() {
-            if done % LOOK_EVERY == 0
-                && let Some(limit) = budget.over((done * chains / 16) as u64, 4 * chains * made)
-            {
-                return Err(SearchOutcome::Exhausted(limit, done));
-            }
-            let mut clock = spare.pop().unwrap_or_else(|| {
-                made += 1;
-                Vec::new()
-            });
-            clock.clear();
-            clock.resize(chains, 0);
-            for &earlier in self.before.row(moment) {
-                let known = &clocks[earlier as usize];
-                clock.iter_mut().zip(known).for_each(|(mine, theirs)| *mine = (*mine).max(*theirs));
-            }
-            if (moment as usize) < count {
-                for read in facts.reads.row(moment) {
-                    let helper = shown.row(moment).iter().find(|(key, _)| *key == read.key);
-                    let seen = match (helper, read.from) {
-                        (Some((_, helper)), _) => &clocks[*helper as usize][..],
-                        (None, INITIAL) => &[],
-                        (None, from) => &clocks[from as usize],
-                    };
-                    for writer in writers.known(read.key, &clock, seen) {
-                        match read.from {
-                            INITIAL => {
-                                return Err(SearchOutcome::Contradiction(self.way(writer, moment)));
-                            }
-                            from => pairs.add(writer, from, moment),
-                        }
-                    }
-                }
-                let (mine, at) = chain[moment as usize];
-                clock[mine as usize] = at + 1;
-            }
-            clocks[moment as usize] = clock;
-            for &earlier in self.before.row(moment).iter().chain([&moment]) {
-                let left = &mut needed[earlier as usize];
-                if earlier != moment {
-                    *left -= 1;
-                }
-                if *left == 0 {
-                    spare.push(std::mem::take(&mut clocks[earlier as usize]));
+        let (slots, sessions) = session_slots(history, self.facts);
+        let writers = SessionWriters::of(self.facts, &slots);
+        let mut clocks = Clocks::new(&self.successors, sessions);
+        for (done, &node) in self.order.iter().enumerate() {
+            if done % NODES_PER_BUDGET_CHECK == 0 {
+                let steps = (done * sessions / CLOCK_ENTRIES_PER_STEP) as u64;
+                if let Some(limit) = budget.over(steps, clocks.bytes()) {
+                    return Err(SearchOutcome::Exhausted(limit, done));
                 }
             }
+            let predecessors = self.predecessors.row(node);
+            let mut clock = clocks.merge(predecessors);
+            if self.is_transaction(node) {
+                self.infer_from_reads(node, &clock, &clocks, prefixes.row(node), &writers, edges)?;
+                // Only now does it know itself: its own writes must not count against its reads.
+                let slot = slots[node as usize];
+                clock[slot.session as usize] = slot.index + 1;
+            }
+            clocks.store(node, clock, predecessors);
         }
         Ok(())
     }
 
-    fn way(&self, writer: u32, reader: u32) -> Vec<u32> {
-        let mut way = way(&self.before, writer, reader);
-        way.retain(|moment| (*moment as usize) < self.facts.len());
-        way
+    fn is_transaction(&self, node: u32) -> bool {
+        (node as usize) < self.facts.len()
+    }
+
+    /// Applies the rule to the reads of one transaction, which knows what `clock` says.
+    fn infer_from_reads(
+        &self,
+        reader: u32,
+        clock: &[u32],
+        clocks: &Clocks,
+        prefixes: &[PrefixRead],
+        writers: &SessionWriters,
+        edges: &mut RequiredEdges,
+    ) -> Result<(), SearchOutcome> {
+        for read in self.facts.reads.row(reader) {
+            // A writer that the source of the value knows precedes it already, and needs no edge.
+            let source_clock = match prefixes.iter().find(|prefix| prefix.key == read.key) {
+                Some(prefix) => clocks.of(prefix.helper),
+                None if read.from == INITIAL => &[],
+                None => clocks.of(read.from),
+            };
+            for writer in writers.newest_known(read.key, clock, source_clock) {
+                if read.from == INITIAL {
+                    let mut proof = causal_path(&self.predecessors, writer, reader);
+                    proof.retain(|&node| self.is_transaction(node));
+                    return Err(SearchOutcome::Contradiction(proof));
+                }
+                edges.add_inferred(writer, read.from, reader);
+            }
+        }
+        Ok(())
     }
 }
 
-/// The session of each transaction and its place in it, and how many there are. One of unknown
-/// outcome has a session of its own.
-fn chains(history: &History, facts: &Facts) -> (Vec<(u32, u32)>, usize) {
-    let mut length = vec![0u32; history.processes.len()];
-    let of = |transaction: usize| {
-        if facts.adrift[transaction] {
-            length.push(1);
-            return (length.len() as u32 - 1, 0);
-        }
-        let process = history.operations[facts.position[transaction] as usize].process.0;
-        length[process as usize] += 1;
-        (process, length[process as usize] - 1)
-    };
-    let chain = (0..facts.len()).map(of).collect();
-    (chain, length.len())
+/// The vector clocks of the nodes that still have unprocessed successors.
+struct Clocks {
+    sessions: usize,
+    /// By node. A clock is empty before its node is processed, and after it is released.
+    clocks: Vec<Vec<u32>>,
+    /// For each node, how many of its edges lead to a node that is not processed yet.
+    uses_left: Vec<u32>,
+    /// Released clocks, whose memory is reused.
+    spare: Vec<Vec<u32>>,
+    /// How many clocks were ever allocated.
+    allocated: usize,
 }
 
-impl Writers {
-    fn of(facts: &Facts, chain: &[(u32, u32)]) -> Writers {
-        let writes = (0..facts.len() as u32).flat_map(|writer| {
-            let (session, at) = chain[writer as usize];
-            facts.writes.row(writer).iter().map(move |key| (*key, (session, at, writer)))
-        });
-        let mut all = Rows::new(facts.keys, writes);
-        all.sort_rows();
-        let mut sessions = Vec::new();
+impl Clocks {
+    fn new(successors: &Rows<u32>, sessions: usize) -> Clocks {
+        let nodes = successors.len();
+        Clocks {
+            sessions,
+            clocks: vec![Vec::new(); nodes],
+            uses_left: (0..nodes as u32).map(|node| successors.row(node).len() as u32).collect(),
+            spare: Vec::new(),
+            allocated: 0,
+        }
+    }
+
+    fn of(&self, node: u32) -> &[u32] {
+        &self.clocks[node as usize]
+    }
+
+    fn bytes(&self) -> usize {
+        size_of::<u32>() * self.sessions * self.allocated
+    }
+
+    /// A clock that knows everything that one of the nodes knows.
+    fn merge(&mut self, nodes: &[u32]) -> Vec<u32> {
+        if self.spare.is_empty() {
+            self.allocated += 1;
+        }
+        let mut merged = self.spare.pop().unwrap_or_default();
+        merged.clear();
+        merged.resize(self.sessions, 0);
+        for &node in nodes {
+            for (entry, &known) in merged.iter_mut().zip(self.of(node)) {
+                *entry = (*entry).max(known);
+            }
+        }
+        merged
+    }
+
+    /// Stores the clock of a processed node, and releases the clocks that nobody needs any more.
+    fn store(&mut self, node: u32, clock: Vec<u32>, predecessors: &[u32]) {
+        self.clocks[node as usize] = clock;
+        for &earlier in predecessors {
+            self.uses_left[earlier as usize] -= 1;
+            self.release_if_unused(earlier);
+        }
+        self.release_if_unused(node);
+    }
+
+    fn release_if_unused(&mut self, node: u32) {
+        if self.uses_left[node as usize] == 0 {
+            self.spare.push(std::mem::take(&mut self.clocks[node as usize]));
+        }
+    }
+}
+
+/// A transaction's session, and its index in that session.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct SessionSlot {
+    session: u32,
+    index: u32,
+}
+
+/// The slot of each transaction, and the number of sessions.
+fn session_slots(history: &History, facts: &Facts) -> (Vec<SessionSlot>, usize) {
+    let mut lengths = vec![0u32; history.processes.len()];
+    let mut slots = Vec::with_capacity(facts.len());
+    for transaction in 0..facts.len() as u32 {
+        // Later transactions of the process need not know one of unknown outcome. A clock cannot
+        // express such a gap, so that transaction gets a session of its own.
+        let session = if facts.is_unknown[transaction as usize] {
+            lengths.push(0);
+            lengths.len() as u32 - 1
+        } else {
+            facts.operation(history, transaction).process.0
+        };
+        slots.push(SessionSlot { session, index: lengths[session as usize] });
+        lengths[session as usize] += 1;
+    }
+    (slots, lengths.len())
+}
+
+/// The writers of each key, grouped by session.
+struct SessionWriters {
+    /// For each key, its writers with their slots, sorted by slot.
+    writers: Rows<(SessionSlot, u32)>,
+    /// For each key, the parts of its row in `writers`.
+    ranges: Rows<SessionRange>,
+}
+
+/// The writers of one session are at `begin..end` in their key's row.
+#[derive(Clone, Copy)]
+struct SessionRange {
+    session: u32,
+    begin: u32,
+    end: u32,
+}
+
+impl SessionWriters {
+    fn of(facts: &Facts, slots: &[SessionSlot]) -> SessionWriters {
+        let writes_of = |writer: u32| {
+            let slot = slots[writer as usize];
+            facts.writes.row(writer).iter().map(move |&key| (key, (slot, writer)))
+        };
+        let mut writers = Rows::new(facts.keys, (0..facts.len() as u32).flat_map(writes_of));
+        writers.sort_rows();
+
+        let mut ranges = Vec::new();
         for key in 0..facts.keys as u32 {
+            let row = writers.row(key);
             let mut begin = 0;
-            for group in all.row(key).chunk_by(|one, other| one.0 == other.0) {
+            for group in row.chunk_by(|(one, _), (other, _)| one.session == other.session) {
+                let (first, _) = group[0];
                 let end = begin + group.len() as u32;
-                sessions.push((key, (group[0].0, begin, end)));
+                ranges.push((key, SessionRange { session: first.session, begin, end }));
                 begin = end;
             }
         }
-        let sessions = Rows::new(facts.keys, sessions.iter().copied());
-        Writers { all, sessions }
+        SessionWriters { writers, ranges: Rows::new(facts.keys, ranges.iter().copied()) }
     }
 
-    /// The newest writer of a key in each session that a clock knows, where `seen` does not know
-    /// it.
-    fn known<'a>(
+    /// For each session, the newest writer of a key that `clock` knows, unless `except` knows that
+    /// writer too. An empty `except` knows nothing.
+    fn newest_known<'a>(
         &'a self,
         key: u32,
         clock: &'a [u32],
-        seen: &'a [u32],
+        except: &'a [u32],
     ) -> impl Iterator<Item = u32> + 'a {
-        let all = self.all.row(key);
-        self.sessions.row(key).iter().filter_map(move |&(session, begin, end)| {
-            let writes = &all[begin as usize..end as usize];
-            let known = writes.partition_point(|(_, at, _)| *at < clock[session as usize]);
-            let &(_, at, writer) = writes.get(known.checked_sub(1)?)?;
-            (at >= seen.get(session as usize).copied().unwrap_or(0)).then_some(writer)
+        let row = self.writers.row(key);
+        self.ranges.row(key).iter().filter_map(move |range| {
+            let session = range.session as usize;
+            let writers = &row[range.begin as usize..range.end as usize];
+            let known = writers.partition_point(|(slot, _)| slot.index < clock[session]);
+            let &(slot, writer) = writers[..known].last()?;
+            let is_excepted = except.get(session).is_some_and(|&count| slot.index < count);
+            if is_excepted { None } else { Some(writer) }
         })
     }
 }
 
-/// What comes directly before each moment.
-pub(super) fn earlier_of(moments: u32, pairs: &[(u32, u32)]) -> Rows<u32> {
-    Rows::new(moments as usize, pairs.iter().map(|&(earlier, later)| (later, earlier)))
-}
-
-/// The moments by way of which `reader` knows `writer`.
-pub(super) fn way(before: &Rows<u32>, writer: u32, reader: u32) -> Vec<u32> {
-    let mut next = vec![NONE; before.len()];
+/// A shortest path from `writer` to `reader`, which shows how the reader knows the writer. If there
+/// is no path, the result is `writer` alone.
+pub(super) fn causal_path(predecessors: &Rows<u32>, writer: u32, reader: u32) -> Vec<u32> {
+    // Search backwards from the reader, and note for each node its next one towards the reader.
+    let mut next = vec![NONE; predecessors.len()];
     let mut queue = VecDeque::from([reader]);
-    while let Some(moment) = queue.pop_front() {
-        if moment == writer {
+    while let Some(node) = queue.pop_front() {
+        if node == writer {
             break;
         }
-        for &earlier in before.row(moment) {
+        for &earlier in predecessors.row(node) {
             if next[earlier as usize] == NONE && earlier != reader {
-                next[earlier as usize] = moment;
+                next[earlier as usize] = node;
                 queue.push_back(earlier);
             }
         }
     }
-    let mut way = vec![writer];
-    while let Some(&at) = way.last().filter(|at| **at != reader && next[**at as usize] != NONE) {
-        way.push(next[at as usize]);
+    let mut path = vec![writer];
+    let mut node = writer;
+    while next[node as usize] != NONE {
+        node = next[node as usize];
+        path.push(node);
     }
-    way
+    path
 }

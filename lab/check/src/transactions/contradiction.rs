@@ -1,21 +1,29 @@
-//! Describes replies of transactions that contradict each other without a cycle: an aborted read, a
-//! value that was never written, two lists that are not prefixes of each other.
+//! Writes the sentence for an anomaly that needs no cycle, such as an aborted read, a value that
+//! was never written, or two lists that are not prefixes of each other.
 //!
-//! A transaction may read and write a key several times, so each sentence first finds the access
-//! that is wrong.
+//! A [`Contradiction`] names only the transactions and the key. A transaction may read and write a
+//! key several times, so each sentence first finds the access that is wrong. If it finds none, a
+//! general sentence is used: a specific one about the wrong access would mislead.
+
+use hashbrown::HashSet;
 
 use super::anomaly::{Anomaly, Contradiction};
-use super::phrases::{KeyRead, Phrases};
+use super::phrases::{KeyRead, Phrases, values_written};
 use crate::explain::{sentence, words};
-use crate::history::{AccessKind, History, Key, Outcome, Value};
+use crate::history::{History, Key, Outcome, Value};
 
 /// The sentence for a contradiction, with the name of the anomaly at the end.
 pub(super) fn describe(history: &History, found: &Contradiction) -> String {
     let phrases = Phrases { history, among: found.operations.clone() };
     let reader = found.operations[0];
-    let other = found.operations.get(1).copied().unwrap_or(reader);
-    let reads = phrases.reads(reader, found.key);
-    let case = Case { name: phrases.name(reader), phrases, key: found.key, reader, other, reads };
+    let case = Case {
+        key: found.key,
+        reader,
+        reader_name: phrases.name(reader),
+        reads: phrases.reads(reader, found.key),
+        other: found.operations.get(1).copied().unwrap_or(reader),
+        phrases,
+    };
     let story = match found.anomaly {
         Anomaly::Aborted => case.aborted(),
         Anomaly::Intermediate => case.intermediate(),
@@ -30,144 +38,156 @@ pub(super) fn describe(history: &History, found: &Contradiction) -> String {
     format!("{story}: {}", found.anomaly.name())
 }
 
-/// A reader, its reads of one key, and the other transaction in the contradiction, if there is one.
+/// The parties to a contradiction, as positions in the history.
 struct Case<'a> {
     phrases: Phrases<'a>,
     key: Key,
     reader: u32,
-    name: String,
+    reader_name: String,
+    /// The reader's reads of the key.
     reads: Vec<KeyRead<'a>>,
+    /// The writer or the second reader. It is `reader` if only one transaction is involved.
     other: u32,
 }
 
 impl Case<'_> {
-    /// The first value of other transactions that is `wrong`, with "process 1 read x=1".
-    fn find(&self, wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
-        self.reads.iter().filter(|read| read.is_list || read.own.is_empty()).find_map(|read| {
-            let at = read.values.iter().position(|value| wrong(read, *value))?;
-            Some((
-                format!("{} read {}", self.name, self.phrases.read_around(read, at)),
-                read.values[at],
-            ))
-        })
+    /// The first value that `is_wrong` in a read of other transactions' writes. Returns the phrase
+    /// "process 1 read x=1", and the value.
+    fn find_read(&self, is_wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
+        for read in self.reads.iter().filter(|read| read.is_external()) {
+            if let Some(at) = read.values.iter().position(|&value| is_wrong(read, value)) {
+                let shown = self.phrases.read_around(read, at);
+                return Some((format!("{} read {shown}", self.reader_name), read.values[at]));
+            }
+        }
+        None
     }
 
+    /// The values that were written to the key by all transactions whose outcome `counts`.
+    fn all_written(
+        &self,
+        counts: fn(&Outcome) -> bool,
+    ) -> HashSet<Value, foldhash::fast::FixedState> {
+        let history = self.phrases.history;
+        let mut values = HashSet::default();
+        for (position, operation) in (0u32..).zip(&history.operations) {
+            if counts(&operation.outcome) {
+                values.extend(values_written(history.accesses(position), self.key));
+            }
+        }
+        values
+    }
+
+    /// "process 1 read x=1, but process 0's write of x=1 failed".
     fn aborted(&self) -> Option<String> {
-        let written = self.phrases.written(self.other, self.key);
-        let committed = self.values_written(|outcome| *outcome != Outcome::Failed);
+        let failed = self.phrases.written(self.other, self.key);
+        // A value that another transaction wrote too may rightly have been read.
+        let committed = self.all_written(|outcome| *outcome != Outcome::Failed);
         let (read, value) =
-            self.find(|_, value| written.contains(&value) && !committed.contains(&value))?;
+            self.find_read(|_, value| failed.contains(&value) && !committed.contains(&value))?;
         Some(format!("{read}, but {} failed", self.phrases.write_by(self.other, self.key, value)))
     }
 
+    /// "process 1 read x=1, but process 0 wrote x=1 and then wrote x=2 in one transaction".
     fn intermediate(&self) -> Option<String> {
         let written = self.phrases.written(self.other, self.key);
         let last = *written.last()?;
         let (read, value) =
-            self.find(|read, value| written.contains(&value) && !read.values.contains(&last))?;
-        let wrote = |value| self.phrases.wrote(self.other, self.key, value);
+            self.find_read(|read, value| written.contains(&value) && !read.values.contains(&last))?;
         let writer = self.phrases.name(self.other);
-        Some(format!(
-            "{read}, but {writer} {} and then {} in one transaction",
-            wrote(value),
-            wrote(last)
-        ))
+        let wrote_first = self.phrases.wrote(self.other, self.key, value);
+        let wrote_last = self.phrases.wrote(self.other, self.key, last);
+        Some(format!("{read}, but {writer} {wrote_first} and then {wrote_last} in one transaction"))
     }
 
-    /// The values that transactions with certain outcomes wrote to the key.
-    fn values_written(
-        &self,
-        counts: fn(&Outcome) -> bool,
-    ) -> hashbrown::HashSet<Value, foldhash::fast::FixedState> {
-        let history = self.phrases.history;
-        let all = (0..history.operations.len() as u32)
-            .filter(|&i| counts(&history.operations[i as usize].outcome));
-        let of_key = all.flat_map(|i| history.accesses(i)).filter(|access| access.key == self.key);
-        let values = of_key.filter_map(|access| match access.kind {
-            AccessKind::Write(value) | AccessKind::Append(value) => Some(value),
-            _ => None,
-        });
-        values.collect()
-    }
-
+    /// "process 1 read x=1, which no transaction wrote".
     fn never_written(&self) -> Option<String> {
         let history = self.phrases.history;
-        let written = self.values_written(|_| true);
-        let (read, value) = self.find(|read, value| {
-            !written.contains(&value)
-                && (read.is_list || (value != history.initial && value != Value::NIL))
+        let written = self.all_written(|_| true);
+        let (read, value) = self.find_read(|read, value| {
+            // A register has its initial value without any write, but a list starts empty.
+            let is_initial = !read.is_list && (value == history.initial || value == Value::NIL);
+            !is_initial && !written.contains(&value)
         })?;
-        Some(match self.reads.iter().any(|read| read.is_list) {
-            true => format!(
-                "{read} with {}, which no transaction appended",
-                words::value(history, value)
-            ),
-            false => format!("{read}, which no transaction wrote"),
-        })
+        if self.reads.iter().any(|read| read.is_list) {
+            let element = words::value(history, value);
+            Some(format!("{read} with {element}, which no transaction appended"))
+        } else {
+            Some(format!("{read}, which no transaction wrote"))
+        }
     }
 
+    /// "process 1 wrote x=1 and then read x=2".
     fn internal(&self) -> Option<String> {
         let is_list = self.phrases.appends(self.reader, self.key);
-        self.reads.iter().find_map(|read| {
-            let expected =
-                if is_list { &read.own[..] } else { std::slice::from_ref(read.own.last()?) };
-            let lacking = expected.iter().find(|value| !read.values.contains(value))?;
-            let wrote = self.phrases.wrote(self.reader, self.key, *lacking);
-            Some(format!("{} {wrote} and then read {}", self.name, self.phrases.read(read)))
-        })
+        for read in &self.reads {
+            // A list must show all of the reader's appends, and a register only its last write.
+            let Some(last) = read.own_writes.last() else { continue };
+            let expected = if is_list { &read.own_writes[..] } else { std::slice::from_ref(last) };
+            if let Some(&missing) = expected.iter().find(|value| !read.values.contains(value)) {
+                let wrote = self.phrases.wrote(self.reader, self.key, missing);
+                let shown = self.phrases.read(read);
+                return Some(format!("{} {wrote} and then read {shown}", self.reader_name));
+            }
+        }
+        None
     }
 
+    /// "process 1 read x=1 and only then wrote x=1".
     fn future(&self) -> Option<String> {
         let written = self.phrases.written(self.reader, self.key);
-        let (read, value) =
-            self.find(|read, value| written.contains(&value) && !read.own.contains(&value))?;
+        let (read, value) = self.find_read(|read, value| {
+            written.contains(&value) && !read.own_writes.contains(&value)
+        })?;
         Some(format!("{read} and only then {}", self.phrases.wrote(self.reader, self.key, value)))
     }
 
+    /// "process 1 read x=1 and then x=2".
     fn unrepeatable(&self) -> Option<String> {
         let reads = self.phrases.external_reads(self.reader, self.key);
-        let of_others = |read: &KeyRead<'_>| {
-            read.values
-                .iter()
-                .rfind(|value| !read.own.contains(value))
-                .copied()
-                .unwrap_or(Value::NIL)
-        };
         let first = reads.first()?;
-        let second = reads.iter().find(|read| of_others(read) != of_others(first))?;
-        Some(format!(
-            "{} read {} and then {}",
-            self.name,
-            self.phrases.read(first),
-            self.phrases.read(second)
-        ))
+        let second = reads.iter().find(|read| newest_of_others(read) != newest_of_others(first))?;
+        let first = self.phrases.read(first);
+        let second = self.phrases.read(second);
+        Some(format!("{} read {first} and then {second}", self.reader_name))
     }
 
+    /// "process 0 appended 1 to x once, but process 1 read x=[1 1] with 1 twice".
     fn duplicate(&self) -> Option<String> {
         let written = self.phrases.written(self.other, self.key);
-        let (read, value) = self.find(|read, value| {
+        let (read, value) = self.find_read(|read, value| {
             written.contains(&value)
-                && read.values.iter().filter(|other| **other == value).count() > 1
+                && read.values.iter().filter(|&&element| element == value).count() > 1
         })?;
-        let (writer, wrote) =
-            (self.phrases.name(self.other), self.phrases.wrote(self.other, self.key, value));
+        let writer = self.phrases.name(self.other);
+        let wrote = self.phrases.wrote(self.other, self.key, value);
         let value = words::value(self.phrases.history, value);
         Some(format!("{writer} {wrote} once, but {read} with {value} twice"))
     }
 
+    /// "process 1 read x=[1 2], but process 2 read x=[2 1]".
     fn two_orders(&self) -> Option<String> {
-        let others = self.phrases.reads(self.other, self.key);
-        let pairs = self.reads.iter().flat_map(|one| others.iter().map(move |other| (one, other)));
-        pairs.filter(|(one, other)| one.is_list && other.is_list).find_map(|(one, other)| {
-            let at =
-                one.values.iter().zip(other.values).position(|(mine, theirs)| mine != theirs)?;
-            let (one, other) =
-                (self.phrases.read_around(one, at), self.phrases.read_around(other, at));
-            Some(format!(
-                "{} read {one}, but {} read {other}",
-                self.name,
-                self.phrases.name(self.other)
-            ))
-        })
+        let other_reads = self.phrases.reads(self.other, self.key);
+        for one in self.reads.iter().filter(|read| read.is_list) {
+            for other in other_reads.iter().filter(|read| read.is_list) {
+                let mut elements = one.values.iter().zip(other.values);
+                let Some(at) = elements.position(|(mine, theirs)| mine != theirs) else { continue };
+                let one = self.phrases.read_around(one, at);
+                let other = self.phrases.read_around(other, at);
+                let other_name = self.phrases.name(self.other);
+                return Some(format!(
+                    "{} read {one}, but {other_name} read {other}",
+                    self.reader_name
+                ));
+            }
+        }
+        None
     }
+}
+
+/// The last value in a read that the reader did not write itself, or nil. Two reads of a list may
+/// differ by the reader's own appends, and still be repeatable.
+fn newest_of_others(read: &KeyRead<'_>) -> Value {
+    let newest = read.values.iter().rfind(|value| !read.own_writes.contains(value));
+    newest.copied().unwrap_or(Value::NIL)
 }

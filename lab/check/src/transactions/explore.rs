@@ -1,7 +1,16 @@
-//! Judges a level for one history, and where several writes explain a read, tries each of them.
+//! Judges one level, with every explanation of the reads that matters.
+//!
+//! If two transactions wrote x=1, a read of x=1 may have seen either: it is *ambiguous*. The facts
+//! assume one writer, and a contradiction may be the fault of that assumption. So if a reader in
+//! the contradiction has an ambiguous read, the level is judged again with each possible writer. It
+//! holds if it holds with any of them, and is violated only if it is violated with all.
+//!
+//! This is plain backtracking. It is exponential in the number of ambiguous reads, so the number of
+//! attempts is limited. A history whose written values are unique needs only one.
 
 use super::anomaly::FactsError;
-use super::facts::{Choice, Chosen, Facts, Snapshots};
+use super::extract::facts_of;
+use super::facts::{AmbiguousRead, ChosenWriters, Facts, Snapshots};
 use super::piece::with_sources;
 use super::search::SearchOutcome;
 use super::{timely, weak};
@@ -9,112 +18,139 @@ use crate::budget::Budget;
 use crate::history::History;
 use crate::verdict::{Exhausted, Level, Limit};
 
-/// How often what is read may be explained in another way before the matter is left open.
+/// How often what is read may be explained in another way before the matter is left open. A higher
+/// limit gives fewer unknown verdicts, and takes longer to give up.
 const EXPLANATIONS_MAX: usize = 2_000;
 
-/// How many operations all the attempts to explain reads in other ways may look at.
+/// How many operations all the attempts to explain reads in other ways may look at. Each attempt
+/// processes the whole history, so a long history gets fewer attempts.
 const EXPLAINED_OPERATIONS_MAX: usize = 20_000_000;
 
-/// Search steps for each trial with a piece.
+/// Search steps for each trial with a piece. A piece is a small part of a history, and shrinking
+/// one takes many trials, so a trial that is hard is given up.
 const PIECE_STEPS_MAX: u64 = 100_000;
 
-/// The result for one level; positions are those in the history.
+/// The result for one level. Transactions are named by their positions in the history.
 pub(super) enum Outcome {
+    /// An order that satisfies the level. It is empty if the level has no single order.
     Holds(Vec<u32>),
+    /// The transactions that prove the violation, ascending.
     Violated(Vec<u32>),
     Unknown(Exhausted),
 }
 
-/// Whether a small history breaks a level.
-pub(super) fn breaks(history: &History, level: Level) -> bool {
-    breaks_with(history, level, Snapshots::AnyAge)
+/// Whether a small history certainly violates a level. It is false if the verdict is unknown.
+pub(super) fn violates(history: &History, level: Level) -> bool {
+    violates_with(history, level, Snapshots::AnyAge)
 }
 
-/// Like [`breaks`], with a rule for the age of snapshots.
-pub(super) fn breaks_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
-    let budget = Budget { steps_max: PIECE_STEPS_MAX, ..Budget::default() };
-    match Facts::of(history, &Chosen::default()) {
-        Err(FactsError::Contradiction(_)) => true,
-        Err(FactsError::Unclear(_)) => false,
-        Ok(facts) if facts.unrepeatable.is_some() && level != Level::ReadCommitted => true,
-        Ok(facts) => {
-            let facts = Facts { snapshots, ..facts };
-            matches!(explore(history, &facts, level, &budget), Outcome::Violated(_))
-        }
+/// Like [`violates`], with a rule for the age of snapshots.
+pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
+    let facts = match facts_of(history, &ChosenWriters::default()) {
+        Ok(facts) => Facts { snapshots, ..facts },
+        Err(FactsError::Contradiction(_)) => return true,
+        Err(FactsError::Unclear(_)) => return false,
+    };
+    if facts.unrepeatable_read_at(level).is_some() {
+        return true;
     }
+    let budget = Budget { steps_max: PIECE_STEPS_MAX, ..Budget::default() };
+    matches!(explore(history, &facts, level, &budget), Outcome::Violated(_))
 }
 
-/// Judges a level, and where several writes explain a read that a contradiction needs, tries each
-/// of them.
+/// Judges a level. `facts` must have been derived without chosen writers.
 pub(super) fn explore(
     history: &History,
     facts: &Facts,
     level: Level,
     budget: &Budget<'_>,
 ) -> Outcome {
-    let mut left =
-        EXPLANATIONS_MAX.min(EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1)).max(2);
-    explore_from(history, facts, level, budget, &mut Chosen::default(), &mut left)
+    let affordable = EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1);
+    // Even the longest history may try both writers of one read.
+    let attempts_left = affordable.clamp(2, EXPLANATIONS_MAX);
+    let chosen = ChosenWriters::default();
+    Explorer { history, level, budget, chosen, attempts_left }.judge(facts)
 }
 
-fn explore_from(
-    history: &History,
-    facts: &Facts,
+struct Explorer<'a, 'b> {
+    history: &'a History,
     level: Level,
-    budget: &Budget<'_>,
-    chosen: &mut Chosen,
-    left: &mut usize,
-) -> Outcome {
-    let found = match level {
-        Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
-            weak::check(history, facts, level, budget)
-        }
-        _ => timely::find(history, facts, level, budget, breaks),
-    };
-    let transactions = match found {
-        SearchOutcome::Order(order) => {
-            return Outcome::Holds(
-                order.iter().map(|transaction| facts.position[*transaction as usize]).collect(),
-            );
-        }
-        SearchOutcome::Exhausted(limit, steps) => {
-            let progress = format!("{steps} steps into an order of {} transactions", facts.len());
-            return Outcome::Unknown(Exhausted { limit, progress });
-        }
-        SearchOutcome::Contradiction(transactions) => transactions,
-    };
-    let mut positions = with_sources(facts, transactions);
-    let open = |choice: &&Choice| {
-        positions.binary_search(&choice.read.0).is_ok() && !chosen.contains_key(&choice.read)
-    };
-    let Some(choice) = facts.choices.iter().find(open).cloned() else {
-        return Outcome::Violated(positions);
-    };
-    let mut unknown = None;
-    for writer in choice.writers {
-        let Some(less) = left.checked_sub(1) else {
-            let progress =
-                "a value that was read was written more than once, and there are too many explanations"
-                    .into();
-            return Outcome::Unknown(Exhausted { limit: Limit::AmbiguousReads, progress });
-        };
-        *left = less;
-        chosen.insert(choice.read, writer);
-        let outcome = match Facts::of(history, chosen) {
-            Ok(explained) => {
-                let explained = Facts { snapshots: facts.snapshots, ..explained };
-                explore_from(history, &explained, level, budget, chosen, left)
+    budget: &'a Budget<'b>,
+    /// The writers that the current branch of the backtracking has fixed.
+    chosen: ChosenWriters,
+    attempts_left: usize,
+}
+
+impl Explorer<'_, '_> {
+    /// Judges the level with the writers chosen so far, from which `facts` were derived.
+    fn judge(&mut self, facts: &Facts) -> Outcome {
+        let found = match self.level {
+            Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
+                weak::check(self.history, facts, self.level, self.budget)
             }
-            Err(_) => Outcome::Violated(Vec::new()),
+            _ => timely::find(self.history, facts, self.level, self.budget, violates),
         };
-        chosen.remove(&choice.read);
-        match outcome {
-            Outcome::Holds(order) => return Outcome::Holds(order),
-            Outcome::Violated(more) => positions.extend(more),
-            Outcome::Unknown(exhausted) => unknown = Some(exhausted),
+        let proof = match found {
+            SearchOutcome::Order(order) => {
+                let positions = order.iter().map(|&number| facts.position[number as usize]);
+                return Outcome::Holds(positions.collect());
+            }
+            SearchOutcome::Exhausted(limit, steps) => {
+                let progress =
+                    format!("{steps} steps into an order of {} transactions", facts.len());
+                return Outcome::Unknown(Exhausted { limit, progress });
+            }
+            SearchOutcome::Contradiction(transactions) => with_sources(facts, transactions),
+        };
+
+        // Another writer for a read outside the proof would leave the proof intact.
+        let may_be_to_blame = |ambiguous: &&AmbiguousRead| {
+            proof.binary_search(&ambiguous.read.reader).is_ok()
+                && !self.chosen.contains_key(&ambiguous.read)
+        };
+        match facts.ambiguous.iter().find(may_be_to_blame) {
+            Some(ambiguous) => self.try_each_writer(ambiguous, facts.snapshots, proof),
+            None => Outcome::Violated(proof),
         }
     }
-    positions.sort_unstable();
-    positions.dedup();
-    unknown.map_or(Outcome::Violated(positions), Outcome::Unknown)
+
+    /// Judges the level with each possible writer of a read. If all fail, the proofs of all cases
+    /// are added to `proof`.
+    fn try_each_writer(
+        &mut self,
+        ambiguous: &AmbiguousRead,
+        snapshots: Snapshots,
+        mut proof: Vec<u32>,
+    ) -> Outcome {
+        let mut unknown = None;
+        for &writer in &ambiguous.writers {
+            if self.attempts_left == 0 {
+                let progress = "a value that was read was written more than once, and there are \
+                                too many explanations"
+                    .into();
+                return Outcome::Unknown(Exhausted { limit: Limit::AmbiguousReads, progress });
+            }
+            self.attempts_left -= 1;
+
+            self.chosen.insert(ambiguous.read, writer);
+            let outcome = match facts_of(self.history, &self.chosen) {
+                Ok(facts) => self.judge(&Facts { snapshots, ..facts }),
+                Err(_) => Outcome::Violated(Vec::new()),
+            };
+            self.chosen.remove(&ambiguous.read);
+
+            match outcome {
+                Outcome::Holds(order) => return Outcome::Holds(order),
+                Outcome::Violated(positions) => proof.extend(positions),
+                Outcome::Unknown(exhausted) => unknown = Some(exhausted),
+            }
+        }
+        // The undecided case may be the one that satisfies the level.
+        if let Some(exhausted) = unknown {
+            return Outcome::Unknown(exhausted);
+        }
+        proof.sort_unstable();
+        proof.dedup();
+        Outcome::Violated(proof)
+    }
 }

@@ -1,32 +1,44 @@
 //! Isolation levels of transactions over many keys, and the anomalies that violate them.
 //!
-//! It checks the levels of [`Level::TRANSACTIONS`], which are defined there. All of them require an
-//! order that explains the reads, and such an order exists exactly if the required precedences have
-//! no cycle. The modules:
-//! - `facts` (with `written`): what the replies prove; `precedence`: the resulting precedences at a
-//!   level
-//! - `explore`: judges one level, with every explanation of the reads
-//! - `weak` (with `causes`): read committed, read atomic and causal, which need no search
-//! - `search` (with `timely`, `schedule`, `order` and `short_cycle`): snapshot isolation and
-//!   serializability, for which the order of writes may have to be searched
-//! - `piece`: the smallest part that still violates a level; `relations` and `anomaly`: its cycle
-//!   and name; `words`, `contradiction`, `phrases` and `brief`: its explanation
-//! - `uncommitted`: read uncommitted; `single`: transactions of one access
-//! - `bank` (with `reach`, `ledger` and `timeouts`): accounts, whose transfers contain no reads
+//! The levels are those of [`Level::TRANSACTIONS`], and are defined there. Each requires an order
+//! that explains the reads. The replies force some transactions before others, and the order exists
+//! exactly if those precedences have no cycle (Adya, Liskov and O'Neil 2000). For example, T1 reads
+//! x=nil and writes y, while T2 reads y=nil and writes x. Each missed the other's write, so each
+//! must come first, and the history is not serializable.
 //!
-//! A list-append history contains its order of writes, so only unread appends need a search.
-//! Transactions name the items that they touch; predicates are left out.
+//! A key is a *register* or a *list*. A read of a list shows the order of its appends, so only
+//! unread appends have an unknown order. For registers, the order of writes may need a search.
+//! Transactions name the keys that they access; there are no predicates.
+//!
+//! [`Judge`] takes these steps:
+//! 1. `extract` (with `written`) derives the `facts`: which write each read saw.
+//! 2. `explore` judges one level, with each possible source of an ambiguous read:
+//!    - `weak` (with `atomic` and `causes`) decides read committed, read atomic and causal
+//!      consistency without a search;
+//!    - `search` (with `timely`, `precedence`, `schedule` and `order`) decides snapshot isolation,
+//!      serializability and the stronger levels.
+//! 3. `piece` reduces a violation to a few transactions that still violate the level.
+//! 4. `relations` and `telling_cycle` find the cycle among those, and `anomaly` names it.
+//! 5. `words`, `contradiction` and `phrases` write the sentence, and `brief` the summary.
+//!
+//! Three cases have their own modules: read uncommitted (`uncommitted`), transactions of one access
+//! (`single`), and banks, whose transfers do not say what they read (`bank`).
 
 pub(crate) mod anomaly;
+mod atomic;
 pub(crate) mod bank;
 mod brief;
 mod causes;
 mod contradiction;
+mod edges;
+mod effort;
 mod explore;
+mod extract;
 mod facts;
+mod gap;
 mod ledger;
+mod matrix;
 mod order;
-mod pairs;
 mod phrases;
 mod piece;
 mod precedence;
@@ -37,8 +49,10 @@ mod schedule;
 mod search;
 mod short_cycle;
 pub(crate) mod single;
+mod telling_cycle;
 mod timely;
 mod timeouts;
+mod topological;
 pub(crate) mod uncommitted;
 mod weak;
 mod words;
@@ -48,13 +62,14 @@ use crate::budget::Budget;
 use crate::explain::sentence;
 pub use crate::history::is_transactional;
 use crate::history::{Clock, History};
-use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
+use crate::verdict::{Edge, Evidence, Exhausted, Level, Limit, Verdict, Witness};
 
 pub use anomaly::Anomaly;
 use anomaly::{Contradiction, FactsError};
 pub use brief::{branch, brief, next};
-use explore::{Outcome, breaks, breaks_with, explore};
-use facts::{Chosen, Facts, Snapshots};
+use explore::{Outcome, explore, violates, violates_with};
+use extract::facts_of;
+use facts::{ChosenWriters, Facts, Snapshots};
 use piece::Piece;
 pub use words::step;
 
@@ -80,7 +95,8 @@ pub(crate) fn session_snapshot_isolation(history: &History, budget: &Budget<'_>)
 /// {"process":0,"f":"txn","value":[["r","x",null],["w","y",1]],"start":0,"end":9}
 /// {"process":1,"f":"txn","value":[["r","y",null],["w","x",1]],"start":0,"end":9}
 /// "#;
-/// let history = formats::read_all(text.as_bytes(), "skew", &formats::Options::default()).unwrap().remove(0);
+/// let options = formats::Options::default();
+/// let history = formats::read_all(text.as_bytes(), "skew", &options).unwrap().remove(0);
 /// let mut judge = Judge::new(&history, &Budget::default());
 /// assert_eq!(judge.level(Level::Serializable).decided(), Some(false));
 /// assert_eq!(judge.level(Level::SnapshotIsolation).decided(), Some(true));
@@ -89,14 +105,14 @@ pub struct Judge<'a, 'b> {
     history: &'a History,
     budget: Budget<'b>,
     facts: Result<Facts, FactsError>,
-    /// Pieces that broke some level, and so may break the next.
+    /// Small parts of the history that violated the levels judged so far.
     pieces: Vec<Piece>,
 }
 
 impl<'a, 'b> Judge<'a, 'b> {
-    /// Goes through the history once.
+    /// Finds the write that each read saw, which all levels need. The budget applies to each level.
     pub fn new(history: &'a History, budget: &Budget<'b>) -> Judge<'a, 'b> {
-        let facts = Facts::of(history, &Chosen::default());
+        let facts = facts_of(history, &ChosenWriters::default());
         Judge { history, budget: *budget, facts, pieces: Vec::new() }
     }
 
@@ -107,77 +123,93 @@ impl<'a, 'b> Judge<'a, 'b> {
                 "the history records no real time, only the order inside each process".to_string();
             return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
         }
-        match &self.facts {
+        let facts = match &self.facts {
+            Ok(facts) => facts,
             Err(FactsError::Contradiction(found)) => {
-                return Verdict::Violated(self.contradiction(found));
+                return Verdict::Violated(self.evidence_of_contradiction(found));
             }
             Err(FactsError::Unclear(why)) => {
                 let limit = Limit::AmbiguousReads;
                 return Verdict::Unknown(Exhausted { limit, progress: (*why).to_string() });
             }
-            Ok(Facts { unrepeatable: Some(found), .. }) if level != Level::ReadCommitted => {
-                return Verdict::Violated(self.contradiction(found));
-            }
-            Ok(_) => {}
+        };
+        if let Some(found) = facts.unrepeatable_read_at(level) {
+            return Verdict::Violated(self.evidence_of_contradiction(found));
         }
-        if let Some(piece) = self.pieces.iter().find(|piece| breaks(&piece.history, level)) {
-            let again = Piece::of(self.history, &piece.origin);
-            return Verdict::Violated(self.evidence(again, level));
+
+        // One anomaly often violates several levels, and a piece is judged much faster than the
+        // whole history.
+        if let Some(known) = self.pieces.iter().find(|piece| violates(&piece.history, level)) {
+            let piece = Piece::of(self.history, &known.origin);
+            return Verdict::Violated(self.evidence_of_piece(piece, level));
         }
-        let Ok(facts) = &self.facts else { return Verdict::holds() };
         match explore(self.history, facts, level, &self.budget) {
             Outcome::Holds(order) => Verdict::Holds(Witness { order }),
             Outcome::Unknown(exhausted) => Verdict::Unknown(exhausted),
             Outcome::Violated(positions) => {
                 let piece = Piece::of(self.history, &positions);
-                Verdict::Violated(self.evidence(piece, level))
+                Verdict::Violated(self.evidence_of_piece(piece, level))
             }
         }
     }
 
-    fn contradiction(&self, found: &Contradiction) -> Evidence {
+    fn evidence_of_contradiction(&self, found: &Contradiction) -> Evidence {
         let reason = contradiction::describe(self.history, found);
         let mut operations = found.operations.clone();
         operations.sort_unstable();
         Evidence { operations, cycle: Vec::new(), reason, key: Some(found.key), sufficient: true }
     }
 
-    /// A piece that breaks the level, cut down and put into words.
-    fn evidence(&mut self, piece: Piece, level: Level) -> Evidence {
+    /// Shrinks the piece in which a violation was found, explains it, and keeps it for later
+    /// levels.
+    fn evidence_of_piece(&mut self, piece: Piece, level: Level) -> Evidence {
         let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
-        let mut violates = |part: &History| breaks_with(part, level, snapshots);
-        let sufficient = violates(&piece.history);
-        let piece = if sufficient { piece.smallest(&mut violates) } else { piece };
-        let told = |found: &Contradiction| {
-            let operations: Vec<u32> =
-                found.operations.iter().map(|i| piece.origin[*i as usize]).collect();
-            let found = Contradiction {
-                operations,
-                key: piece.keys[found.key.0 as usize],
-                ..found.clone()
-            };
-            self.contradiction(&found).reason
+        let mut violates_level = |part: &History| violates_with(part, level, snapshots);
+        // The violation is proved already, but the piece may not show it alone, or not within the
+        // small budget of a trial. It is then reported as it is.
+        let sufficient = violates_level(&piece.history);
+        let piece = if sufficient { piece.smallest(&mut violates_level) } else { piece };
+
+        let (reason, cycle) = match self.explain(&piece, level, snapshots) {
+            Some(explanation) => explanation,
+            None => (sentence::no_order(self.history, &piece.origin), Vec::new()),
         };
-        let mut cycle = Vec::new();
-        let reason = match Facts::of(&piece.history, &Chosen::default()) {
-            Err(FactsError::Contradiction(found)) => Some(told(&found)),
-            Ok(Facts { unrepeatable: Some(found), .. }) if level != Level::ReadCommitted => {
-                Some(told(&found))
-            }
-            Ok(facts) => {
-                let facts = Facts { snapshots, ..facts };
-                relations::describe(&piece, self.history, &facts, level).map(|(reason, edges)| {
-                    cycle = edges;
-                    reason
-                })
-            }
-            Err(FactsError::Unclear(_)) => None,
-        };
-        let reason = reason.unwrap_or_else(|| sentence::no_order(self.history, &piece.origin));
         let operations = piece.origin.clone();
         if sufficient {
             self.pieces.push(piece);
         }
         Evidence { operations, cycle, reason, key: None, sufficient }
+    }
+
+    /// The sentence that names the anomaly in a piece, and its cycle, which is empty if the anomaly
+    /// needs none. Returns `None` if no anomaly can be named.
+    fn explain(
+        &self,
+        piece: &Piece,
+        level: Level,
+        snapshots: Snapshots,
+    ) -> Option<(String, Vec<Edge>)> {
+        let facts = match facts_of(&piece.history, &ChosenWriters::default()) {
+            Ok(facts) => Facts { snapshots, ..facts },
+            Err(FactsError::Contradiction(found)) => {
+                return Some((self.describe_in_whole(piece, &found), Vec::new()));
+            }
+            Err(FactsError::Unclear(_)) => return None,
+        };
+        if let Some(found) = facts.unrepeatable_read_at(level) {
+            return Some((self.describe_in_whole(piece, found), Vec::new()));
+        }
+        telling_cycle::describe(piece, self.history, &facts, level)
+    }
+
+    /// Describes a contradiction within a piece by the operations of the whole history, because the
+    /// piece has lost some of the values that were read.
+    fn describe_in_whole(&self, piece: &Piece, found: &Contradiction) -> String {
+        let in_whole = Contradiction {
+            anomaly: found.anomaly,
+            operations: found.operations.iter().map(|&i| piece.origin[i as usize]).collect(),
+            key: piece.keys[found.key.0 as usize],
+        };
+        contradiction::describe(self.history, &in_whole)
     }
 }

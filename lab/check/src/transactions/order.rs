@@ -1,164 +1,193 @@
-//! A topological order that is maintained while edges are added.
+//! A topological order that is maintained while edges are added (Pearce and Kelly 2006).
 //!
-//! The incremental topological order of Pearce and Kelly (2006): a new edge that agrees with the
-//! order costs nothing; another one moves only the nodes between its ends. An edge that would close
-//! a cycle is refused, with a shortest cycle. Edges are removed in the reverse order of their
-//! addition, which leaves the order valid.
+//! A node's *place* is its index in the order. A new edge that points forwards changes nothing. For
+//! an edge that points backwards, only nodes between its two ends can be out of order. Those that
+//! lead to its source are moved before those that its target leads to, and all others stay.
+//!
+//! For example, the order is `a b c d`, with the edge a→b. The new edge d→a moves d before a and b.
+//! These three reuse their own places, so the result is `d a c b`. An edge b→d would now close a
+//! cycle, and is refused with the path d→a→b.
+//!
+//! Adding an edge costs two searches among the nodes between its ends, and a sort of the nodes that
+//! move. Removing an edge costs nothing, because the order stays valid.
 
 use super::rows::Rows;
+use super::topological::{self, UNPLACED};
 
+/// No node, or no index of an added edge.
 const NONE: u32 = u32::MAX;
 
-/// An added edge.
+/// An edge that was added after the start. It is in two linked lists: the added edges that leave
+/// `from`, and those that enter `to`.
 struct AddedEdge {
     from: u32,
     to: u32,
+    /// The index of the next older edge in each of the two lists, or [`NONE`].
     next_out: u32,
-    next_into: u32,
+    next_in: u32,
 }
 
-/// All pairs: those that were there at first, and those added.
-struct Pairs {
-    out: Rows<u32>,
-    into: Rows<u32>,
+/// The edges that were there from the start, and a stack of added ones.
+struct Graph {
+    fixed_successors: Rows<u32>,
+    fixed_predecessors: Rows<u32>,
     added: Vec<AddedEdge>,
-    added_out: Vec<u32>,
-    added_into: Vec<u32>,
+    /// For each node, the index of the newest added edge that leaves it, or [`NONE`].
+    newest_out: Vec<u32>,
+    /// For each node, the index of the newest added edge that enters it, or [`NONE`].
+    newest_in: Vec<u32>,
 }
 
-impl Pairs {
-    fn add(&mut self, from: u32, to: u32) {
-        let at = self.added.len() as u32;
-        let next_out = std::mem::replace(&mut self.added_out[from as usize], at);
-        let next_into = std::mem::replace(&mut self.added_into[to as usize], at);
-        self.added.push(AddedEdge { from, to, next_out, next_into });
+impl Graph {
+    fn push(&mut self, from: u32, to: u32) {
+        let index = self.added.len() as u32;
+        let next_out = std::mem::replace(&mut self.newest_out[from as usize], index);
+        let next_in = std::mem::replace(&mut self.newest_in[to as usize], index);
+        self.added.push(AddedEdge { from, to, next_out, next_in });
     }
 
-    fn take_back(&mut self) {
-        let Some(AddedEdge { from, to, next_out, next_into }) = self.added.pop() else { return };
-        self.added_out[from as usize] = next_out;
-        self.added_into[to as usize] = next_into;
+    fn pop(&mut self) {
+        let Some(AddedEdge { from, to, next_out, next_in }) = self.added.pop() else { return };
+        self.newest_out[from as usize] = next_out;
+        self.newest_in[to as usize] = next_in;
     }
 
-    /// What comes right after a moment, each with the added pair that says so, or `NONE`.
-    fn after(&self, moment: u32) -> impl Iterator<Item = (u32, u32)> {
-        let mut by = self.added_out[moment as usize];
+    /// Each successor of a node, with the index of the added edge to it, or [`NONE`] if it is
+    /// fixed.
+    fn successors(&self, node: u32) -> impl Iterator<Item = (u32, u32)> {
+        let mut next = self.newest_out[node as usize];
         let added = std::iter::from_fn(move || {
-            let pair = self.added.get(by as usize)?;
-            Some((pair.to, std::mem::replace(&mut by, pair.next_out)))
+            let index = next;
+            let edge = self.added.get(index as usize)?;
+            next = edge.next_out;
+            Some((edge.to, index))
         });
-        self.out.row(moment).iter().map(|later| (*later, NONE)).chain(added)
+        self.fixed_successors.row(node).iter().map(|&later| (later, NONE)).chain(added)
     }
 
-    /// What comes right before a moment.
-    fn before(&self, moment: u32) -> impl Iterator<Item = u32> {
-        let first = self.added.get(self.added_into[moment as usize] as usize);
-        let added = std::iter::successors(first, |pair| self.added.get(pair.next_into as usize));
-        self.into.row(moment).iter().copied().chain(added.map(|pair| pair.from))
+    fn predecessors(&self, node: u32) -> impl Iterator<Item = u32> {
+        let newest = self.added.get(self.newest_in[node as usize] as usize);
+        let added = std::iter::successors(newest, |edge| self.added.get(edge.next_in as usize));
+        self.fixed_predecessors.row(node).iter().copied().chain(added.map(|edge| edge.from))
     }
 }
 
-/// The order.
+/// An acyclic graph, and an order of its nodes in which every edge points forwards.
 pub(super) struct Order {
-    pairs: Pairs,
-    place: Vec<u32>,
-    /// The search that last met a moment, and from where: a moment, and the added pair or `NONE`.
-    met: Vec<u32>,
-    parent: Vec<(u32, u32)>,
+    graph: Graph,
+    places: Vec<u32>,
+    /// The number of the current search. Each search has a new one, so `visited_in` is never reset.
     search: u32,
-    /// Moments whose place changed since they were last taken.
+    /// For each node, the number of the last search that reached it.
+    visited_in: Vec<u32>,
+    /// For each node, how the last forward search reached it: the previous node, and the index of
+    /// the added edge from there, or [`NONE`].
+    reached_by: Vec<(u32, u32)>,
+    /// The nodes that were moved since the caller last emptied this list.
     pub(super) moved: Vec<u32>,
-    /// Moments looked at so far.
+    /// How many nodes all searches have expanded. This counts against the caller's budget.
     pub(super) steps: u64,
 }
 
-/// A path that forbids an edge.
+/// A shortest path from the target of a refused edge back to its source.
 #[derive(Debug, Default)]
 pub(super) struct BlockingPath {
-    pub(super) moments: Vec<u32>,
-    /// The added pairs on it.
-    pub(super) added: Vec<u32>,
+    pub(super) nodes: Vec<u32>,
+    /// The indexes of the added edges on the path. The first edge that was added has index 0.
+    pub(super) added_edges: Vec<u32>,
 }
 
 impl Order {
-    /// An order along the pairs, as `schedule` makes it from what comes after and before each
-    /// moment; or what lies on their cycles.
+    /// Starts with the fixed `edges`. `schedule` gets the successors and the predecessors of each
+    /// node, and returns its first place, or [`UNPLACED`] if a cycle prevents that. The error has
+    /// the nodes on and between cycles.
     pub(super) fn new(
-        moments: u32,
+        nodes: u32,
         edges: &[(u32, u32)],
         schedule: impl FnOnce(&Rows<u32>, &Rows<u32>) -> Vec<u32>,
     ) -> Result<Order, Vec<u32>> {
-        let count = moments as usize;
-        let out = Rows::new(count, edges.iter().copied());
-        let into = Rows::new(count, edges.iter().map(|&(from, to)| (to, from)));
-        let place = schedule(&out, &into);
-        if place.contains(&NONE) {
-            return Err(on_cycles(&out, &into, &place));
+        let successors = topological::successors(nodes, edges);
+        let predecessors = topological::predecessors(nodes, edges);
+        let places = schedule(&successors, &predecessors);
+        if places.contains(&UNPLACED) {
+            return Err(topological::cyclic_among_unplaced(&successors, &predecessors, &places));
         }
-        let (added_out, added_into) = (vec![NONE; count], vec![NONE; count]);
+        let count = nodes as usize;
+        let graph = Graph {
+            fixed_successors: successors,
+            fixed_predecessors: predecessors,
+            added: Vec::new(),
+            newest_out: vec![NONE; count],
+            newest_in: vec![NONE; count],
+        };
         Ok(Order {
-            pairs: Pairs { out, into, added: Vec::new(), added_out, added_into },
-            met: vec![0; count],
-            parent: vec![(NONE, NONE); count],
+            graph,
+            places,
             search: 0,
+            visited_in: vec![0; count],
+            reached_by: vec![(NONE, NONE); count],
             moved: Vec::new(),
             steps: 0,
-            place,
         })
     }
 
-    pub(super) fn place(&self, moment: u32) -> u32 {
-        self.place[moment as usize]
+    pub(super) fn place(&self, node: u32) -> u32 {
+        self.places[node as usize]
     }
 
-    /// How many pairs were added and not rolled back.
-    pub(super) fn added(&self) -> u32 {
-        self.pairs.added.len() as u32
+    /// How many edges were added and not rolled back.
+    pub(super) fn added_edges(&self) -> u32 {
+        self.graph.added.len() as u32
     }
 
-    /// Adds a pair; refused with the way back from `to` to `from` if there is one.
+    /// Adds an edge, and repairs the order. If the edge would close a cycle, nothing changes.
     pub(super) fn add(&mut self, from: u32, to: u32) -> Result<(), BlockingPath> {
         if from == to {
-            return Err(BlockingPath { moments: vec![from], added: Vec::new() });
+            return Err(BlockingPath { nodes: vec![from], added_edges: Vec::new() });
         }
-        if self.place(from) > self.place(to) {
-            let after = self.after(to, from)?;
-            let before = self.before(from, to);
-            self.exchange(before, after);
+        let points_backwards = self.place(from) > self.place(to);
+        if points_backwards {
+            let descendants = self.descendants_up_to(to, from)?;
+            let ancestors = self.ancestors_down_to(from, to);
+            self.reorder(ancestors, descendants);
         }
-        self.pairs.add(from, to);
+        self.graph.push(from, to);
         Ok(())
     }
 
-    /// Takes back the latest pairs until so many are left.
-    pub(super) fn back_to(&mut self, count: u32) {
-        while self.added() > count {
-            self.pairs.take_back();
+    /// Removes the newest added edges until `count` are left.
+    pub(super) fn roll_back_to(&mut self, count: u32) {
+        while self.added_edges() > count {
+            self.graph.pop();
         }
     }
 
-    /// Begins a search, which has met its start.
-    fn search(&mut self, start: u32) -> Vec<u32> {
+    /// Begins a breadth-first search, and returns its queue.
+    fn begin_search(&mut self, start: u32) -> Vec<u32> {
         self.search += 1;
-        self.met[start as usize] = self.search;
+        self.visited_in[start as usize] = self.search;
         vec![start]
     }
 
-    /// Everything after `start` that lies before `end`; or the way from `start` to `end`.
-    fn after(&mut self, start: u32, end: u32) -> Result<Vec<u32>, BlockingPath> {
-        let (mut found, limit) = (self.search(start), self.place(end));
-        let mut at = 0;
-        while let Some(&moment) = found.get(at) {
-            at += 1;
+    /// `start` and the nodes that it leads to, as far as they lie before `end`. Fails if `start`
+    /// leads to `end` itself.
+    fn descendants_up_to(&mut self, start: u32, end: u32) -> Result<Vec<u32>, BlockingPath> {
+        let mut found = self.begin_search(start);
+        let last_place = self.place(end);
+        let mut next = 0;
+        while let Some(&node) = found.get(next) {
+            next += 1;
             self.steps += 1;
-            for (later, by) in self.pairs.after(moment) {
-                if self.place[later as usize] > limit || self.met[later as usize] == self.search {
+            for (later, edge) in self.graph.successors(node) {
+                // Edges point forwards, so no path returns to `end` from beyond it.
+                let is_beyond = self.places[later as usize] > last_place;
+                if is_beyond || self.visited_in[later as usize] == self.search {
                     continue;
                 }
-                self.met[later as usize] = self.search;
-                self.parent[later as usize] = (moment, by);
+                self.visited_in[later as usize] = self.search;
+                self.reached_by[later as usize] = (node, edge);
                 if later == end {
-                    return Err(self.way(start, end));
+                    return Err(self.path(start, end));
                 }
                 found.push(later);
             }
@@ -166,31 +195,34 @@ impl Order {
         Ok(found)
     }
 
-    fn way(&self, start: u32, end: u32) -> BlockingPath {
-        let mut way = BlockingPath { moments: vec![end], added: Vec::new() };
-        let mut at = end;
-        while at != start {
-            let (before, by) = self.parent[at as usize];
-            way.added.extend((by != NONE).then_some(by));
-            way.moments.push(before);
-            at = before;
+    /// The path on which the current search got from `start` to `end`.
+    fn path(&self, start: u32, end: u32) -> BlockingPath {
+        let mut path = BlockingPath { nodes: vec![end], added_edges: Vec::new() };
+        let mut node = end;
+        while node != start {
+            let (previous, edge) = self.reached_by[node as usize];
+            if edge != NONE {
+                path.added_edges.push(edge);
+            }
+            path.nodes.push(previous);
+            node = previous;
         }
-        way.moments.reverse();
-        way
+        path.nodes.reverse();
+        path
     }
 
-    /// Everything before `start` that lies after `end`.
-    fn before(&mut self, start: u32, end: u32) -> Vec<u32> {
-        let (mut found, limit) = (self.search(start), self.place(end));
-        let mut at = 0;
-        while let Some(&moment) = found.get(at) {
-            at += 1;
+    /// `start` and the nodes that lead to it, as far as they lie after `end`.
+    fn ancestors_down_to(&mut self, start: u32, end: u32) -> Vec<u32> {
+        let mut found = self.begin_search(start);
+        let first_place = self.place(end);
+        let mut next = 0;
+        while let Some(&node) = found.get(next) {
+            next += 1;
             self.steps += 1;
-            for earlier in self.pairs.before(moment) {
-                if self.place[earlier as usize] >= limit
-                    && self.met[earlier as usize] != self.search
-                {
-                    self.met[earlier as usize] = self.search;
+            for earlier in self.graph.predecessors(node) {
+                let is_between = self.places[earlier as usize] >= first_place;
+                if is_between && self.visited_in[earlier as usize] != self.search {
+                    self.visited_in[earlier as usize] = self.search;
                     found.push(earlier);
                 }
             }
@@ -198,61 +230,17 @@ impl Order {
         found
     }
 
-    /// Puts everything of `before` in front of everything of `after`, in the places that they have
-    /// together.
-    fn exchange(&mut self, mut before: Vec<u32>, mut after: Vec<u32>) {
-        before.sort_unstable_by_key(|moment| self.place[*moment as usize]);
-        after.sort_unstable_by_key(|moment| self.place[*moment as usize]);
+    /// Puts all `ancestors` before all `descendants`, in the places that they have together. Each
+    /// group keeps its inner order, so the edges within it still point forwards.
+    fn reorder(&mut self, mut ancestors: Vec<u32>, mut descendants: Vec<u32>) {
+        ancestors.sort_unstable_by_key(|&node| self.place(node));
+        descendants.sort_unstable_by_key(|&node| self.place(node));
         let mut places: Vec<u32> =
-            before.iter().chain(&after).map(|moment| self.place(*moment)).collect();
+            ancestors.iter().chain(&descendants).map(|&node| self.place(node)).collect();
         places.sort_unstable();
-        for (moment, place) in before.into_iter().chain(after).zip(places) {
-            self.place[moment as usize] = place;
-            self.moved.push(moment);
+        for (node, place) in ancestors.into_iter().chain(descendants).zip(places) {
+            self.places[node as usize] = place;
+            self.moved.push(node);
         }
     }
-}
-
-/// The place of each moment in some order; `NONE` for those on or behind a cycle.
-pub(super) fn any_order(out: &Rows<u32>, into: &Rows<u32>) -> Vec<u32> {
-    let moments = out.len() as u32;
-    let mut waiting: Vec<u32> = (0..moments).map(|moment| into.row(moment).len() as u32).collect();
-    let mut ready: Vec<u32> =
-        (0..moments).filter(|&moment| waiting[moment as usize] == 0).collect();
-    let mut place = vec![NONE; moments as usize];
-    let mut next = 0;
-    while let Some(&moment) = ready.get(next) {
-        place[moment as usize] = next as u32;
-        next += 1;
-        for &later in out.row(moment) {
-            waiting[later as usize] -= 1;
-            if waiting[later as usize] == 0 {
-                ready.push(later);
-            }
-        }
-    }
-    place
-}
-
-/// The moments that were not placed, without those that only lie behind a cycle.
-fn on_cycles(out: &Rows<u32>, into: &Rows<u32>, place: &[u32]) -> Vec<u32> {
-    let mut left: Vec<bool> = place.iter().map(|place| *place == NONE).collect();
-    let of = |moment: u32, left: &[bool]| {
-        out.row(moment).iter().filter(|later| left[**later as usize]).count()
-    };
-    let mut waiting: Vec<u32> = (0..place.len() as u32)
-        .map(|moment| if left[moment as usize] { of(moment, &left) as u32 } else { NONE })
-        .collect();
-    let mut ready: Vec<u32> =
-        (0..place.len() as u32).filter(|&m| waiting[m as usize] == 0).collect();
-    while let Some(moment) = ready.pop() {
-        left[moment as usize] = false;
-        for &earlier in into.row(moment).iter().filter(|earlier| left[**earlier as usize]) {
-            waiting[earlier as usize] -= 1;
-            if waiting[earlier as usize] == 0 {
-                ready.push(earlier);
-            }
-        }
-    }
-    (0..place.len() as u32).filter(|&moment| left[moment as usize]).collect()
 }

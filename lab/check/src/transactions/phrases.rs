@@ -1,82 +1,100 @@
-//! Names transactions and their accesses: "process 4 (line 7)", "x=[1 2]", "process 2's append of 3
-//! to x".
+//! The phrases from which sentences about transactions are built: "process 4 (line 7)", "x=[1 2]",
+//! "process 2's append of 3 to x". Transactions are named by their positions in the history.
 
 use crate::explain::words;
-use crate::history::{AccessKind, History, Key, Value};
+use crate::history::{Access, AccessKind, History, Key, Value};
 
-/// How many elements of a list are shown.
+/// How many elements of a list are shown. A list can have thousands, and a sentence must stay
+/// readable.
 const ELEMENTS_MAX: usize = 8;
 
-/// A read of a register or a list, with what its transaction had written to the key before.
+/// An answered read of a register or a list.
 pub(super) struct KeyRead<'a> {
     key: Key,
-    /// The register's value, or the list's elements.
+    /// The register's one value, or the list's elements.
     pub(super) values: &'a [Value],
     pub(super) is_list: bool,
-    pub(super) own: Vec<Value>,
+    /// What the reader itself had written or appended to the key before this read.
+    pub(super) own_writes: Vec<Value>,
 }
 
-/// Names the transactions of one sentence.
+impl KeyRead<'_> {
+    /// Whether the read shows what other transactions wrote. In a register, the reader's own write
+    /// hides that.
+    pub(super) fn is_external(&self) -> bool {
+        self.is_list || self.own_writes.is_empty()
+    }
+}
+
+/// The values that some accesses write or append to a key, in order.
+pub(super) fn values_written(accesses: &[Access], key: Key) -> impl Iterator<Item = Value> {
+    accesses.iter().filter_map(move |access| match access.kind {
+        AccessKind::Write(value) | AccessKind::Append(value) if access.key == key => Some(value),
+        _ => None,
+    })
+}
+
+/// Looks up and names the transactions of one sentence.
 pub(super) struct Phrases<'a> {
     pub(super) history: &'a History,
-    /// The positions of the transactions in the sentence: several of one process each need their
-    /// line.
+    /// All transactions that the sentence mentions, which their names must tell apart.
     pub(super) among: Vec<u32>,
 }
 
 impl<'a> Phrases<'a> {
-    /// "process 4", or "process 4 (line 7)" where that is not enough.
-    pub(super) fn name(&self, i: u32) -> String {
-        let of = |i: u32| &self.history.operations[i as usize];
-        let operation = of(i);
-        let alone =
-            self.among.iter().all(|other| *other == i || of(*other).process != operation.process);
+    /// "process 4", or "process 4 (line 7)" if the sentence has another transaction of that
+    /// process.
+    pub(super) fn name(&self, transaction: u32) -> String {
+        let operations = &self.history.operations;
+        let operation = &operations[transaction as usize];
         let process = words::who(self.history, operation);
+        let shares_process = |&other: &u32| {
+            other != transaction && operations[other as usize].process == operation.process
+        };
+        if !self.among.iter().any(shares_process) {
+            return process;
+        }
         match operation.line {
-            _ if alone => process,
+            // The input has no lines.
             0 => format!("{process} (id {})", operation.id),
             line => format!("{process} (line {line})"),
         }
     }
 
     /// What a transaction wrote or appended to a key, in order.
-    pub(super) fn written(&self, i: u32, key: Key) -> Vec<Value> {
-        let of_key = self.history.accesses(i).iter().filter(|access| access.key == key);
-        let values = of_key.filter_map(|access| match access.kind {
-            AccessKind::Write(value) | AccessKind::Append(value) => Some(value),
-            _ => None,
-        });
-        values.collect()
+    pub(super) fn written(&self, transaction: u32, key: Key) -> Vec<Value> {
+        values_written(self.history.accesses(transaction), key).collect()
     }
 
-    pub(super) fn appends(&self, i: u32, key: Key) -> bool {
-        let mut accesses = self.history.accesses(i).iter();
+    /// Whether a transaction appends to a key, which is then a list.
+    pub(super) fn appends(&self, transaction: u32, key: Key) -> bool {
+        let mut accesses = self.history.accesses(transaction).iter();
         accesses.any(|access| access.key == key && matches!(access.kind, AccessKind::Append(_)))
     }
 
     /// The answered reads of a key by a transaction, in order.
-    pub(super) fn reads(&self, i: u32, key: Key) -> Vec<KeyRead<'a>> {
-        let (mut reads, mut own) = (Vec::new(), Vec::new());
-        for access in self.history.accesses(i).iter().filter(|access| access.key == key) {
+    pub(super) fn reads(&self, transaction: u32, key: Key) -> Vec<KeyRead<'a>> {
+        let mut reads = Vec::new();
+        let mut own_writes = Vec::new();
+        for access in self.history.accesses(transaction).iter().filter(|access| access.key == key) {
             let (values, is_list) = match &access.kind {
                 AccessKind::Write(value) | AccessKind::Append(value) => {
-                    own.push(*value);
+                    own_writes.push(*value);
                     continue;
                 }
                 AccessKind::Read(Some(value)) => (std::slice::from_ref(value), false),
                 AccessKind::ReadList(Some(list)) => (&list[..], true),
                 AccessKind::Read(None) | AccessKind::ReadList(None) => continue,
             };
-            reads.push(KeyRead { key, values, is_list, own: own.clone() });
+            reads.push(KeyRead { key, values, is_list, own_writes: own_writes.clone() });
         }
         reads
     }
 
-    /// The reads that show what other transactions wrote: a register hides that after the first own
-    /// write.
-    pub(super) fn external_reads(&self, i: u32, key: Key) -> Vec<KeyRead<'a>> {
-        let mut reads = self.reads(i, key);
-        reads.retain(|read| read.is_list || read.own.is_empty());
+    /// The reads of a key by a transaction that show what other transactions wrote.
+    pub(super) fn external_reads(&self, transaction: u32, key: Key) -> Vec<KeyRead<'a>> {
+        let mut reads = self.reads(transaction, key);
+        reads.retain(KeyRead::is_external);
         reads
     }
 
@@ -85,22 +103,31 @@ impl<'a> Phrases<'a> {
         self.read_around(read, read.values.len())
     }
 
-    /// The same with the part of a long list around one position.
-    pub(super) fn read_around(&self, read: &KeyRead<'_>, position: usize) -> String {
-        let end = (position + 2).max(ELEMENTS_MAX).min(read.values.len());
+    /// Like [`Phrases::read`], but the shown part of a long list includes the element at `index`
+    /// and the one after it.
+    pub(super) fn read_around(&self, read: &KeyRead<'_>, index: usize) -> String {
+        let end = (index + 2).max(ELEMENTS_MAX).min(read.values.len());
         let start = end.saturating_sub(ELEMENTS_MAX);
-        let mut shown: Vec<String> = (start > 0).then(|| "…".to_string()).into_iter().collect();
-        shown
-            .extend(read.values[start..end].iter().map(|value| words::value(self.history, *value)));
-        shown.extend((end < read.values.len()).then(|| "…".to_string()));
-        let (key, shown) = (words::key(self.history, read.key), shown.join(" "));
+        let mut shown = Vec::new();
+        if start > 0 {
+            shown.push("…".to_string());
+        }
+        for &value in &read.values[start..end] {
+            shown.push(words::value(self.history, value));
+        }
+        if end < read.values.len() {
+            shown.push("…".to_string());
+        }
+        let key = words::key(self.history, read.key);
+        let shown = shown.join(" ");
         if read.is_list { format!("{key}=[{shown}]") } else { format!("{key}={shown}") }
     }
 
     /// "wrote x=1" or "appended 1 to x".
-    pub(super) fn wrote(&self, i: u32, key: Key, value: Value) -> String {
-        let (name, value) = (words::key(self.history, key), words::value(self.history, value));
-        if self.appends(i, key) {
+    pub(super) fn wrote(&self, transaction: u32, key: Key, value: Value) -> String {
+        let name = words::key(self.history, key);
+        let value = words::value(self.history, value);
+        if self.appends(transaction, key) {
             format!("appended {value} to {name}")
         } else {
             format!("wrote {name}={value}")
@@ -108,9 +135,10 @@ impl<'a> Phrases<'a> {
     }
 
     /// "write of x=1" or "append of 1 to x".
-    pub(super) fn write(&self, i: u32, key: Key, value: Value) -> String {
-        let (name, value) = (words::key(self.history, key), words::value(self.history, value));
-        if self.appends(i, key) {
+    pub(super) fn write(&self, transaction: u32, key: Key, value: Value) -> String {
+        let name = words::key(self.history, key);
+        let value = words::value(self.history, value);
+        if self.appends(transaction, key) {
             format!("append of {value} to {name}")
         } else {
             format!("write of {name}={value}")
@@ -118,7 +146,7 @@ impl<'a> Phrases<'a> {
     }
 
     /// "process 2's write of x=1".
-    pub(super) fn write_by(&self, i: u32, key: Key, value: Value) -> String {
-        format!("{}'s {}", self.name(i), self.write(i, key, value))
+    pub(super) fn write_by(&self, transaction: u32, key: Key, value: Value) -> String {
+        format!("{}'s {}", self.name(transaction), self.write(transaction, key, value))
     }
 }

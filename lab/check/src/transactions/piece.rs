@@ -1,9 +1,17 @@
-//! Reduces a history of transactions to the smallest part that still violates a level.
+//! Reduces a violating history to a few transactions that still violate the level.
 //!
-//! A violating part proves that the whole violates, if each read keeps its value or is ignored: an
-//! order of the whole, without the removed transactions, is an order of the part. So a read is
-//! ignored if its writer (or any of several possible ones) was removed, and elements of removed
-//! transactions are removed from lists.
+//! A *piece* is a subset of the transactions, as a history of its own. Removing a writer must not
+//! create a violation, so its values are *erased* from the reads that remain: a read of a register
+//! becomes unanswered, and a list loses the element. Without the writer of x=1, for example, a read
+//! of x=1 would otherwise look like a read of a value that nobody wrote. A value with several
+//! writers is erased as soon as one of them is removed, because the read may have seen that one.
+//!
+//! An order for the whole history, without the removed transactions, is then an order for the
+//! piece. So a piece that violates a level proves that the whole history does.
+//!
+//! The reduction works like delta debugging. It tries to remove half of the transactions, then a
+//! quarter, and so on down to single ones, and keeps each removal after which the rest still
+//! violates the level. That takes at worst a quadratic number of trials, so the work is limited.
 
 use hashbrown::{HashMap, HashSet};
 
@@ -12,219 +20,220 @@ use crate::history::{
     Access, AccessKind, Call, History, Key, Operation, Outcome, Reply, Table, Value,
 };
 
-/// How many accesses all trials together may look at.
+/// How many accesses all trials together may look at. After that the piece stays as large as it is,
+/// which makes the evidence longer but not wrong.
 const WORK_MAX: usize = 2_000_000;
 
-/// How often others are looked for who wrote the same values as those in a piece.
+/// Each transaction in a trial counts as so many additional accesses, for its fixed costs.
+const WORK_PER_TRANSACTION: usize = 4;
+
+/// How often others are looked for who wrote the same values as those in a piece. Each round scans
+/// the whole history, and the writers that it adds bring reads of their own.
 const ROUNDS_MAX: usize = 4;
 
-/// So many transactions are few enough to be left at that.
-const FEW: usize = 4;
+/// A piece of this size is not reduced a second time. The longest of the common anomalies, the long
+/// fork, has four transactions.
+const SMALL_ENOUGH: usize = 4;
 
-/// Where the reduction begins.
+/// The end of the history at which a reduction begins to remove transactions.
 #[derive(Clone, Copy)]
 enum End {
     First,
     Last,
 }
 
-type Count = HashMap<(Key, Value), u32, foldhash::fast::FixedState>;
+/// How often each value was written to each key.
+type WriteCounts = HashMap<(Key, Value), u32, foldhash::fast::FixedState>;
 
-/// A part of a history.
+/// Some transactions of a history, whose reads show only values that these transactions wrote.
+#[derive(Clone)]
 pub(super) struct Piece {
     pub(super) history: History,
-    /// The position of each operation in the whole.
+    /// For each operation of the piece, its position in the whole history.
     pub(super) origin: Vec<u32>,
-    /// The number of each key in the whole.
+    /// For each key of the piece, its number in the whole history.
     pub(super) keys: Vec<Key>,
 }
 
 impl Piece {
-    /// The transactions `keep` of a history (ascending), by themselves; with those that may also
-    /// have written what they read.
+    /// The transactions at the ascending positions `keep`, and the other possible writers of their
+    /// ambiguous reads. Without those writers the reads would be erased, and the violation too.
     pub(super) fn of(history: &History, keep: &[u32]) -> Piece {
         let mut keep = keep.to_vec();
         for _ in 0..ROUNDS_MAX {
-            let (piece, others) = Piece::among(history, &keep);
-            if others.is_empty() {
+            let (piece, other_writers) = Piece::exactly(history, &keep);
+            if other_writers.is_empty() {
                 return piece;
             }
-            keep.extend(others);
+            keep.extend(other_writers);
             keep.sort_unstable();
             keep.dedup();
         }
-        Piece::among(history, &keep).0
+        Piece::exactly(history, &keep).0
     }
 
-    /// The piece, and who else wrote what a read in it saw.
-    fn among(history: &History, keep: &[u32]) -> (Piece, Vec<u32>) {
-        let mut piece = history.restricted(keep);
-        for operation in &mut piece.operations {
+    /// The piece of just these transactions, and the positions of the other possible writers of its
+    /// ambiguous reads.
+    fn exactly(history: &History, keep: &[u32]) -> (Piece, Vec<u32>) {
+        let mut part = history.restricted(keep);
+        // With the replies copied into the calls, `accesses` shows what was read.
+        for operation in &mut part.operations {
             if let Outcome::Ok(Reply::Txn(accesses)) = &operation.outcome {
                 operation.call = Call::Txn(accesses.clone());
             }
         }
-        // How often what these read was written, in the whole history.
-        let mut written = Count::default();
-        for access in piece.operations.iter().flat_map(asked) {
-            let mut read = |value: &Value| _ = written.insert((access.key, *value), 0);
-            match &access.kind {
-                AccessKind::Read(value) => value.iter().for_each(&mut read),
-                AccessKind::ReadList(list) => {
-                    list.iter().flat_map(|list| list.iter()).for_each(&mut read)
-                }
-                AccessKind::Write(_) | AccessKind::Append(_) => {}
-            }
-        }
-        let mut inside: Vec<(Key, Value)> = Vec::new();
-        let mut outside: Vec<(u32, (Key, Value))> = Vec::new();
-        for i in 0..history.operations.len() as u32 {
-            if history.operations[i as usize].outcome == Outcome::Failed {
+
+        // Find all writes, in the whole history, of the values that the piece read.
+        let mut counts = values_read(&part.operations);
+        let mut written_inside: Vec<(Key, Value)> = Vec::new();
+        let mut written_outside: Vec<(u32, Key, Value)> = Vec::new();
+        for (position, operation) in (0u32..).zip(&history.operations) {
+            if operation.outcome == Outcome::Failed {
                 continue;
             }
-            for access in history.accesses(i) {
-                if let AccessKind::Write(value) | AccessKind::Append(value) = access.kind
-                    && let Some(count) = written.get_mut(&(access.key, value))
-                {
-                    *count += 1;
-                    match keep.binary_search(&i) {
-                        Ok(_) => inside.push((access.key, value)),
-                        Err(_) => outside.push((i, (access.key, value))),
-                    }
+            for (key, value) in writes(history.accesses(position)) {
+                let Some(count) = counts.get_mut(&(key, value)) else { continue };
+                *count += 1;
+                match keep.binary_search(&position) {
+                    Ok(_) => written_inside.push((key, value)),
+                    Err(_) => written_outside.push((position, key, value)),
                 }
             }
         }
-        let explained = |(key, value): &(Key, Value)| {
-            *value == history.initial || *value == Value::NIL || inside.contains(&(*key, *value))
-        };
-        let others =
-            outside.iter().filter(|(_, written)| explained(written)).map(|(i, _)| *i).collect();
-        silence(&mut piece.operations, &written);
-        let keys = rename(&mut piece);
-        (Piece { history: piece, origin: keep.to_vec(), keys }, others)
+        let mut other_writers = Vec::new();
+        for (position, key, value) in written_outside {
+            let is_initial = value == history.initial || value == Value::NIL;
+            if is_initial || written_inside.contains(&(key, value)) {
+                other_writers.push(position);
+            }
+        }
+
+        erase_orphaned_values(&mut part.operations, &counts);
+        let keys = renumber_keys(&mut part);
+        (Piece { history: part, origin: keep.to_vec(), keys }, other_writers)
     }
 
-    fn with(&self, operations: Vec<Operation>, origin: Vec<u32>) -> Piece {
-        let mut written = Count::default();
-        for operation in &self.history.operations {
-            count_writes(operation, &mut written);
-        }
+    /// This piece without its operations `from..to`.
+    fn without(&self, from: usize, to: usize) -> Piece {
+        let operations = &self.history.operations;
         let mut history = self.history.restricted(&[]);
-        history.operations = operations;
-        silence(&mut history.operations, &written);
+        history.operations = [&operations[..from], &operations[to..]].concat();
+        erase_orphaned_values(&mut history.operations, &count_writes(operations));
+        let origin = [&self.origin[..from], &self.origin[to..]].concat();
         Piece { history, origin, keys: self.keys.clone() }
     }
 
-    fn without(&self, from: usize, to: usize) -> Piece {
-        let keep = |i: &usize| *i < from || *i >= to;
-        let kept: Vec<usize> = (0..self.origin.len()).filter(keep).collect();
-        self.with(
-            kept.iter().map(|&i| self.history.operations[i].clone()).collect(),
-            kept.iter().map(|&i| self.origin[i]).collect(),
-        )
-    }
-
-    /// Removes transactions, many at once, for as long as the rest violates. The result depends on
-    /// what is tried first, so a large one is reduced from the other end as well. The remaining
-    /// transactions keep all their accesses, which the name of the anomaly depends on.
+    /// Removes transactions for as long as the rest `violates` the level. Those that remain keep
+    /// all their accesses, on which the name of the anomaly depends.
     pub(super) fn smallest(self, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
-        let forward = self.again().cut_down(End::First, violates);
-        if forward.origin.len() <= FEW {
+        let forward = self.clone().reduce(End::First, violates);
+        if forward.origin.len() <= SMALL_ENOUGH {
             return forward;
         }
-        let backward = self.cut_down(End::Last, violates);
+        // An early removal can destroy a short proof and leave a long one, so try the other end
+        // too.
+        let backward = self.reduce(End::Last, violates);
         if backward.origin.len() < forward.origin.len() { backward } else { forward }
     }
 
-    fn again(&self) -> Piece {
-        Piece {
-            history: self.history.clone(),
-            origin: self.origin.clone(),
-            keys: self.keys.clone(),
-        }
-    }
-
-    fn cut_down(mut self, end: End, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
+    fn reduce(mut self, end: End, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let mut work = 0;
-        let mut trial = |piece: &Piece| {
-            work +=
-                piece.history.operations.iter().map(|operation| 4 + size(operation)).sum::<usize>();
-            work <= WORK_MAX && violates(&piece.history)
-        };
         let mut chunk = self.origin.len().div_ceil(2).max(1);
         loop {
-            let (mut at, before) = (0, self.origin.len());
-            while at < self.origin.len() {
-                let to = (at + chunk).min(self.origin.len());
-                let less = match end {
-                    End::First => self.without(at, to),
-                    End::Last => self.without(self.origin.len() - to, self.origin.len() - at),
+            let length_before = self.origin.len();
+            // So many transactions, counted from `end`, have survived this pass.
+            let mut kept = 0;
+            while kept < self.origin.len() {
+                let length = self.origin.len();
+                let chunk_end = (kept + chunk).min(length);
+                let smaller = match end {
+                    End::First => self.without(kept, chunk_end),
+                    End::Last => self.without(length - chunk_end, length - kept),
                 };
-                if trial(&less) {
-                    self = less;
+                work += smaller.trial_cost();
+                if work <= WORK_MAX && violates(&smaller.history) {
+                    self = smaller;
                 } else {
-                    at = to;
+                    kept = chunk_end;
                 }
             }
-            if chunk == 1 && self.origin.len() == before {
-                break;
+            // One removal can make another possible, so repeat the last pass until it removes none.
+            if chunk == 1 && self.origin.len() == length_before {
+                return self;
             }
             chunk = chunk.div_ceil(2);
         }
-        self
+    }
+
+    /// What judging this piece counts against [`WORK_MAX`].
+    fn trial_cost(&self) -> usize {
+        let cost = |operation: &Operation| WORK_PER_TRANSACTION + accesses(operation).len();
+        self.history.operations.iter().map(cost).sum()
     }
 }
 
-fn size(operation: &Operation) -> usize {
-    asked(operation).len()
-}
-
-/// The accesses of an operation of a piece, where call and answer are alike.
-fn asked(operation: &Operation) -> &[Access] {
+/// The accesses of an operation of a piece, before any value was erased from its reply.
+fn accesses(operation: &Operation) -> &[Access] {
     match &operation.call {
         Call::Txn(accesses) => accesses,
         _ => &[],
     }
 }
 
-fn count_writes(operation: &Operation, written: &mut Count) {
-    for access in asked(operation) {
-        if let AccessKind::Write(value) | AccessKind::Append(value) = access.kind {
-            *written.entry((access.key, value)).or_default() += 1;
-        }
-    }
+/// The key and the value of each write or append.
+fn writes(accesses: &[Access]) -> impl Iterator<Item = (Key, Value)> {
+    accesses.iter().filter_map(|access| match access.kind {
+        AccessKind::Write(value) | AccessKind::Append(value) => Some((access.key, value)),
+        AccessKind::Read(_) | AccessKind::ReadList(_) => None,
+    })
 }
 
-/// Reads of values of which not all writes are there any more say nothing.
-fn silence(operations: &mut [Operation], before: &Count) {
-    let mut now = Count::default();
-    operations.iter().for_each(|operation| count_writes(operation, &mut now));
-    let gone: HashSet<(Key, Value), foldhash::fast::FixedState> = before
-        .iter()
-        .filter(|(written, count)| now.get(*written).copied().unwrap_or(0) < **count)
-        .map(|(written, _)| *written)
-        .collect();
-    if gone.is_empty() {
+/// Every value and list element that the operations read, each with the count 0.
+fn values_read(operations: &[Operation]) -> WriteCounts {
+    let mut counts = WriteCounts::default();
+    for access in operations.iter().flat_map(accesses) {
+        let values: &[Value] = match &access.kind {
+            AccessKind::Read(Some(value)) => std::slice::from_ref(value),
+            AccessKind::ReadList(Some(list)) => list,
+            _ => continue,
+        };
+        for &value in values {
+            counts.insert((access.key, value), 0);
+        }
+    }
+    counts
+}
+
+fn count_writes(operations: &[Operation]) -> WriteCounts {
+    let mut counts = WriteCounts::default();
+    for operation in operations {
+        for write in writes(accesses(operation)) {
+            *counts.entry(write).or_default() += 1;
+        }
+    }
+    counts
+}
+
+/// Erases from all replies the values that `operations` write less often than `before` says.
+fn erase_orphaned_values(operations: &mut [Operation], before: &WriteCounts) {
+    let remaining = count_writes(operations);
+    let mut orphaned: HashSet<(Key, Value), foldhash::fast::FixedState> = HashSet::default();
+    for (write, &count) in before {
+        if remaining.get(write).copied().unwrap_or(0) < count {
+            orphaned.insert(*write);
+        }
+    }
+    if orphaned.is_empty() {
         return;
     }
     for operation in operations {
         let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
-        for access in accesses.iter_mut() {
-            let key = access.key;
-            match &mut access.kind {
-                AccessKind::Read(value)
-                    if value.is_some_and(|value| gone.contains(&(key, value))) =>
-                {
-                    *value = None
-                }
-                AccessKind::ReadList(Some(list))
-                    if list.iter().any(|value| gone.contains(&(key, *value))) =>
-                {
-                    *list = list
-                        .iter()
-                        .copied()
-                        .filter(|value| !gone.contains(&(key, *value)))
-                        .collect();
+        for Access { key, kind } in accesses.iter_mut() {
+            let is_orphaned = |value: &Value| orphaned.contains(&(*key, *value));
+            match kind {
+                AccessKind::Read(read) if read.as_ref().is_some_and(is_orphaned) => *read = None,
+                AccessKind::ReadList(Some(list)) if list.iter().any(is_orphaned) => {
+                    *list = list.iter().copied().filter(|value| !is_orphaned(value)).collect();
                 }
                 _ => {}
             }
@@ -232,73 +241,86 @@ fn silence(operations: &mut [Operation], before: &Count) {
     }
 }
 
-/// Numbers the few keys of a piece again, so that nothing is as large as the whole.
-fn rename(piece: &mut History) -> Vec<Key> {
-    let names = std::mem::take(&mut piece.keys);
-    let mut keys = Table::default();
-    let mut old = Vec::new();
-    let mut rename = |accesses: &mut [Access]| {
+/// Numbers the keys that a piece uses from 0, and returns their numbers in the whole history. Each
+/// trial allocates tables by key, which must not be as large as those of the whole.
+fn renumber_keys(piece: &mut History) -> Vec<Key> {
+    let whole_names = std::mem::take(&mut piece.keys);
+    let mut names = Table::default();
+    let mut keys_in_whole = Vec::new();
+    let mut renumber = |accesses: &mut [Access]| {
         for access in accesses {
-            let new = Key(keys.intern(names.get(access.key.0).clone()));
-            if new.0 as usize == old.len() {
-                old.push(access.key);
+            let number = names.intern(whole_names.get(access.key.0).clone());
+            let is_new = number as usize == keys_in_whole.len();
+            if is_new {
+                keys_in_whole.push(access.key);
             }
-            access.key = new;
+            access.key = Key(number);
         }
     };
     for operation in &mut piece.operations {
+        // A transaction's own key means nothing, but must not point beyond the smaller table.
         operation.key = Key(0);
         if let Call::Txn(accesses) = &mut operation.call {
-            rename(accesses);
+            renumber(accesses);
         }
         if let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome {
-            rename(accesses);
+            renumber(accesses);
         }
     }
-    piece.keys = keys;
-    old
+    piece.keys = names;
+    keys_in_whole
 }
 
-/// The positions of some transactions, and of those that the proof needs: the writers of their
-/// reads, the readers of unknown outcomes, and the reads that show the order of a list.
+type TransactionSet = HashSet<u32, foldhash::fast::FixedState>;
+
+/// The ascending positions of the transactions in a contradiction, and of the others that a piece
+/// needs to show the same contradiction.
 pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
-    let mut all: HashSet<u32, foldhash::fast::FixedState> = transactions.iter().copied().collect();
+    let mut needed: TransactionSet = transactions.iter().copied().collect();
     let mut positions: Vec<u32> = Vec::new();
+    // A read is erased unless all its possible writers are in the piece.
     for &transaction in &transactions {
+        let position = facts.position[transaction as usize];
         for read in facts.reads.row(transaction) {
-            all.extend(Some(read.from).filter(|from| *from != INITIAL));
-            let choices = facts.choices.iter().filter(|choice| {
-                choice.read.0 == facts.position[transaction as usize] && choice.read.1 == read.key
-            });
-            positions.extend(
-                choices.flat_map(|choice| choice.writers.iter().copied()).filter(|i| *i != INITIAL),
-            );
-        }
-    }
-    for list in &facts.lists {
-        if !list.order.is_empty()
-            && transactions.iter().any(|writer| facts.wrote(*writer, list.key))
-        {
-            all.insert(list.longest_by);
-        }
-    }
-    let adrift: Vec<u32> =
-        all.iter().copied().filter(|transaction| facts.adrift[*transaction as usize]).collect();
-    if !adrift.is_empty() {
-        for reader in 0..facts.len() as u32 {
-            let saw = facts.reads.row(reader).iter().any(|read| adrift.contains(&read.from));
-            if saw {
-                all.insert(reader);
+            if read.from != INITIAL {
+                needed.insert(read.from);
             }
-        }
-        for list in &facts.lists {
-            if list.order.iter().any(|writer| adrift.contains(writer)) {
-                all.insert(list.longest_by);
+            for ambiguous in &facts.ambiguous {
+                if ambiguous.read.reader == position && ambiguous.read.key == read.key {
+                    positions.extend(ambiguous.writers.iter().filter(|&&one| one != INITIAL));
+                }
             }
         }
     }
-    positions.extend(all.iter().map(|transaction| facts.position[*transaction as usize]));
+    // The order of appends is known only from a read of the list.
+    for list in facts.lists.iter().filter(|list| !list.order.is_empty()) {
+        if transactions.iter().any(|&writer| facts.wrote(writer, list.key)) {
+            needed.insert(list.longest_reader);
+        }
+    }
+    add_readers_of_unknown(facts, &mut needed);
+
+    positions.extend(needed.iter().map(|&transaction| facts.position[transaction as usize]));
     positions.sort_unstable();
     positions.dedup();
     positions
+}
+
+/// A transaction of unknown outcome counts only if somebody read from it, so this adds its readers.
+fn add_readers_of_unknown(facts: &Facts, needed: &mut TransactionSet) {
+    let unknown: Vec<u32> =
+        needed.iter().copied().filter(|&one| facts.is_unknown[one as usize]).collect();
+    if unknown.is_empty() {
+        return;
+    }
+    for reader in 0..facts.len() as u32 {
+        if facts.reads.row(reader).iter().any(|read| unknown.contains(&read.from)) {
+            needed.insert(reader);
+        }
+    }
+    for list in &facts.lists {
+        if list.order.iter().any(|writer| unknown.contains(writer)) {
+            needed.insert(list.longest_reader);
+        }
+    }
 }

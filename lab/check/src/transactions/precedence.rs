@@ -1,81 +1,115 @@
-//! The precedence graph of transactions at a level, as far as it follows without choices.
+//! The precedence graph: the edges that every order must respect, under snapshot isolation,
+//! serializability or a stronger level. `search` adds the edges that depend on a choice.
 //!
-//! Serializability gives each transaction one moment. Snapshot isolation gives it two, the snapshot
-//! that it reads and its commit: a dependency (what was read or overwritten) leads from a commit to
-//! a snapshot, an anti-dependency (what was read before it was overwritten) from a snapshot to a
-//! commit. A cycle of these moments is a cycle of dependencies in which no two anti-dependencies
-//! are adjacent, which is what snapshot isolation forbids (Cerone and Gotsman 2016). So one search
-//! serves both.
+//! A *dependency* leads from a writer to a transaction that saw its write. An *anti-dependency*
+//! leads from a reader to a writer whose write it missed.
 //!
-//! Where many precede many, or for real time, a helper node in between reduces the number of edges
-//! from the product to the sum.
+//! Under serializability a transaction is one node. Under snapshot isolation it is two: its
+//! *start*, at which it reads, and its *commit*. A dependency leads from a commit to a start, and
+//! an anti-dependency from a start to a commit. Nothing leads from a commit back to its own start,
+//! so no path has two anti-dependencies in a row. The cycles that remain are those that snapshot
+//! isolation forbids (Cerone and Gotsman 2016), and one search serves both levels. For example,
+//! write skew is two anti-dependencies in a row: a cycle with one node each, but not with two.
+//!
+//! Where many transactions precede many others, a *helper* node between them reduces the number of
+//! edges from the product to the sum. So the graph is linear in the size of the history.
 
-use super::facts::{Facts, INITIAL, Snapshots};
+use super::facts::{AppendOrder, Facts, INITIAL, ListRead, Snapshots};
 use super::rows::Rows;
-use crate::history::{History, NEVER};
+use crate::history::{History, NEVER, Time};
 use crate::verdict::Level;
 
-/// The nodes `0..` of transactions, then helpers; and the edges between them.
+/// The nodes of transactions are numbered from 0, and the helpers follow them.
 pub(super) struct PrecedenceGraph {
-    /// How many moments there are.
-    pub(super) moments: u32,
-    /// `(earlier, later)`.
+    /// The number of nodes, with the helpers.
+    pub(super) nodes: u32,
+    /// Each edge as `(earlier, later)`.
     pub(super) edges: Vec<(u32, u32)>,
-    /// Whether a transaction has two moments.
     pub(super) shape: Shape,
     transactions: u32,
 }
 
-/// The number of moments of a transaction.
+/// Which nodes a transaction has.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Shape {
-    /// One.
+    /// One node, which is both its start and its commit.
     Serial,
-    /// A snapshot and a commit.
+    /// A start and a commit.
     Snapshot,
 }
 
-/// The reads of registers by key: `(writer, reader)`, those of one writer together.
-pub(super) type ReadsOfKey = Rows<(u32, u32)>;
+/// A read of a register. Sorting puts the readers of one write together.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct RegisterRead {
+    /// The writer, or [`INITIAL`].
+    pub(super) from: u32,
+    pub(super) reader: u32,
+}
+
+/// The sorted reads of each register. The rows of lists are empty.
+pub(super) fn register_reads(facts: &Facts) -> Rows<RegisterRead> {
+    let is_list = &facts.list_keys();
+    let reads_of = |reader: u32| {
+        let reads = facts.reads.row(reader).iter().filter(|read| !is_list[read.key as usize]);
+        reads.map(move |read| (read.key, RegisterRead { from: read.from, reader }))
+    };
+    let mut reads = Rows::new(facts.keys, (0..facts.len() as u32).flat_map(reads_of));
+    reads.sort_rows();
+    reads
+}
 
 impl PrecedenceGraph {
-    /// Everything that the facts force at a level; and real time among the transactions that are
-    /// marked `timely`, if any are.
+    /// Builds the graph for a level. Real time orders the transactions that are marked in `timely`.
+    /// `reads` and `writers` have a row for each key.
     pub(super) fn of(
         history: &History,
         facts: &Facts,
         level: Level,
         timely: Option<&[bool]>,
-        reads: &ReadsOfKey,
+        reads: &Rows<RegisterRead>,
         writers: &Rows<u32>,
     ) -> PrecedenceGraph {
         let shape = if level == Level::SnapshotIsolation { Shape::Snapshot } else { Shape::Serial };
         let transactions = facts.len() as u32;
-        let mut graph = PrecedenceGraph { moments: 0, edges: Vec::new(), shape, transactions };
-        graph.moments = match shape {
+        let nodes = match shape {
             Shape::Serial => transactions,
             Shape::Snapshot => 2 * transactions,
         };
+        let mut graph = PrecedenceGraph { nodes, edges: Vec::new(), shape, transactions };
         if shape == Shape::Snapshot {
-            (0..transactions).for_each(|t| graph.edges.push((graph.start(t), graph.commit(t))));
+            for transaction in 0..transactions {
+                graph.edges.push((graph.start(transaction), graph.commit(transaction)));
+            }
         }
         for reader in 0..transactions {
             for read in facts.reads.row(reader).iter().filter(|read| read.from != INITIAL) {
-                graph.depends(read.from, reader);
+                graph.add_dependency(read.from, reader);
             }
         }
-        graph.lists(facts, writers);
-        graph.registers(facts, reads, writers);
-        if level == Level::Sequential || facts.snapshots == Snapshots::FollowSession {
-            sessions(history, facts, &mut |earlier, later| graph.depends(earlier, later));
+
+        let mut last_list_of = vec![u32::MAX; facts.len()];
+        for list in &facts.lists {
+            graph.add_list(facts, list, writers.row(list.key), &mut last_list_of);
+        }
+        for key in 0..facts.keys as u32 {
+            for same_version in reads.row(key).chunk_by(|one, other| one.from == other.from) {
+                graph.add_register_version(facts, key, same_version, writers.row(key));
+            }
+        }
+
+        let has_sessions =
+            level == Level::Sequential || facts.snapshots == Snapshots::FollowSession;
+        if has_sessions {
+            let mut add = |earlier, later| graph.add_dependency(earlier, later);
+            facts.visit_session_order(history, &mut add);
         }
         if let Some(timely) = timely {
-            graph.real_time(history, facts, timely);
+            graph.add_real_time(history, facts, timely);
         }
         graph
     }
 
-    /// The moment at which a transaction reads.
+    /// The node at which a transaction reads.
     pub(super) fn start(&self, transaction: u32) -> u32 {
         match self.shape {
             Shape::Serial => transaction,
@@ -83,7 +117,7 @@ impl PrecedenceGraph {
         }
     }
 
-    /// The moment at which a transaction writes.
+    /// The node at which a transaction writes.
     pub(super) fn commit(&self, transaction: u32) -> u32 {
         match self.shape {
             Shape::Serial => transaction,
@@ -91,105 +125,123 @@ impl PrecedenceGraph {
         }
     }
 
-    /// Whose moment it is; `None` for a helper.
-    pub(super) fn transaction(&self, moment: u32) -> Option<u32> {
+    /// The transaction that a node belongs to, or `None` for a helper.
+    pub(super) fn transaction(&self, node: u32) -> Option<u32> {
         let transaction = match self.shape {
-            Shape::Serial => moment,
-            Shape::Snapshot => moment / 2,
+            Shape::Serial => node,
+            Shape::Snapshot => node / 2,
         };
         (transaction < self.transactions).then_some(transaction)
     }
 
-    fn depends(&mut self, earlier: u32, later: u32) {
+    fn add_dependency(&mut self, earlier: u32, later: u32) {
         if earlier != later {
             self.edges.push((self.commit(earlier), self.start(later)));
         }
     }
 
-    fn unseen(&mut self, reader: u32, writer: u32) {
+    fn add_anti_dependency(&mut self, reader: u32, writer: u32) {
         if reader != writer {
             self.edges.push((self.start(reader), self.commit(writer)));
         }
     }
 
-    fn helper(&mut self) -> u32 {
-        self.moments += 1;
-        self.moments - 1
+    fn add_helper(&mut self) -> u32 {
+        self.nodes += 1;
+        self.nodes - 1
     }
 
-    /// Appends in the order that was read, those that were never seen after them, and each read
-    /// between what it saw and what it did not.
-    fn lists(&mut self, facts: &Facts, writers: &Rows<u32>) {
-        let mut shown = vec![u32::MAX; facts.len()];
-        for list in &facts.lists {
-            for pair in list.order.windows(2) {
-                self.depends(pair[0], pair[1]);
+    /// Orders the appends of a list, and puts each reader before the first append that it missed.
+    /// `last_list_of` is scratch space: for each transaction, the key of the last list that showed
+    /// one of its appends.
+    fn add_list(
+        &mut self,
+        facts: &Facts,
+        list: &AppendOrder,
+        writers: &[u32],
+        last_list_of: &mut [u32],
+    ) {
+        for pair in list.order.windows(2) {
+            self.add_dependency(pair[0], pair[1]);
+        }
+        let mut readers_of_all = Vec::new();
+        for &ListRead { reader, length } in &list.reads {
+            let missed = &list.order[length as usize..];
+            match missed.iter().find(|&&writer| writer != reader) {
+                Some(&next) => self.add_anti_dependency(reader, next),
+                None => readers_of_all.push(reader),
             }
-            list.order.iter().for_each(|writer| shown[*writer as usize] = list.key);
-            let unseen: Vec<u32> = writers
-                .row(list.key)
-                .iter()
-                .copied()
-                .filter(|writer| shown[*writer as usize] != list.key)
-                .collect();
-            let mut last = Vec::new();
-            for &(reader, length) in &list.reads {
-                match list.order[length as usize..].iter().find(|writer| **writer != reader) {
-                    Some(next) => self.unseen(reader, *next),
-                    None => last.push(reader),
-                }
+        }
+
+        // An append that no read returned comes after the whole known list, and after its readers.
+        for &writer in &list.order {
+            last_list_of[writer as usize] = list.key;
+        }
+        let is_shown = |transaction: u32| last_list_of[transaction as usize] == list.key;
+        let unread: Vec<u32> = writers.iter().copied().filter(|&one| !is_shown(one)).collect();
+        if let Some(&newest) = list.order.last() {
+            for &writer in &unread {
+                self.add_dependency(newest, writer);
             }
-            if let Some(&newest) = list.order.last() {
-                unseen.iter().for_each(|writer| self.depends(newest, *writer));
-            }
-            let hidden =
-                |reader: u32| shown[reader as usize] != list.key && facts.wrote(reader, list.key);
-            self.all_unseen(&last, &unseen, &hidden);
+        }
+        let is_unread_writer = |reader: u32| !is_shown(reader) && facts.wrote(reader, list.key);
+        self.add_all_anti_dependencies(&readers_of_all, &unread, &is_unread_writer);
+    }
+
+    /// Puts the readers of one version of a register before the writers that certainly replaced it.
+    fn add_register_version(
+        &mut self,
+        facts: &Facts,
+        key: u32,
+        reads: &[RegisterRead],
+        writers: &[u32],
+    ) {
+        let readers = reads.iter().map(|read| read.reader);
+        let is_writer = |reader: u32| facts.wrote(reader, key);
+        // Every write is newer than the initial value.
+        if reads[0].from == INITIAL {
+            let readers: Vec<u32> = readers.collect();
+            self.add_all_anti_dependencies(&readers, writers, &is_writer);
+            return;
+        }
+        // A transaction that read this version and wrote the key has replaced this version.
+        let mut replacers = readers.clone().filter(|&reader| is_writer(reader));
+        let Some(first) = replacers.next() else { return };
+        for reader in readers {
+            self.add_anti_dependency(reader, first);
+        }
+        // Two of those are a lost update. One pair proves it, so a third needs no edges.
+        if let Some(second) = replacers.next() {
+            self.add_anti_dependency(first, second);
         }
     }
 
-    /// Who read the initial value comes before all writers; who read a value comes before the one
-    /// who read it too and replaced it.
-    fn registers(&mut self, facts: &Facts, reads: &ReadsOfKey, writers: &Rows<u32>) {
-        for key in 0..facts.keys as u32 {
-            for group in reads.row(key).chunk_by(|one, other| one.0 == other.0) {
-                if group[0].0 == INITIAL {
-                    let readers: Vec<u32> = group.iter().map(|(_, reader)| *reader).collect();
-                    self.all_unseen(&readers, writers.row(key), &|reader| facts.wrote(reader, key));
-                    continue;
-                }
-                let mut replaced = group
-                    .iter()
-                    .map(|(_, reader)| *reader)
-                    .filter(|reader| facts.wrote(*reader, key));
-                let (first, second) = (replaced.next(), replaced.next());
-                if let Some(first) = first {
-                    group.iter().for_each(|(_, reader)| self.unseen(*reader, first));
-                }
-                if let (Some(first), Some(second)) = (first, second) {
-                    self.unseen(first, second);
-                }
-            }
-        }
-    }
-
-    /// None of the readers saw any of the writers; `both` tells which readers are among these.
-    fn all_unseen(&mut self, readers: &[u32], writers: &[u32], both: &dyn Fn(u32) -> bool) {
+    /// Adds that each of the readers missed each of the writers, except itself. `is_writer` says
+    /// whether a reader is among the writers.
+    fn add_all_anti_dependencies(
+        &mut self,
+        readers: &[u32],
+        writers: &[u32],
+        is_writer: &dyn Fn(u32) -> bool,
+    ) {
         if readers.is_empty() || writers.is_empty() {
             return;
         }
-        let helper = self.helper();
-        let mut direct = 0;
+        let helper = self.add_helper();
+        let mut direct_readers = 0;
         for &reader in readers {
-            if self.shape == Shape::Serial && both(reader) {
-                // Through the helper it would precede itself. Two such readers precede one another,
-                // and that is enough.
-                direct += 1;
-                if direct <= 2 {
-                    writers.iter().for_each(|writer| self.unseen(reader, *writer));
-                }
-            } else {
+            // The helper would lead such a reader back to its own node: a false cycle.
+            let needs_direct_edges = self.shape == Shape::Serial && is_writer(reader);
+            if !needs_direct_edges {
                 self.edges.push((self.start(reader), helper));
+                continue;
+            }
+            // Two such readers form a true cycle. More would only make the graph quadratic.
+            direct_readers += 1;
+            if direct_readers <= 2 {
+                for &writer in writers {
+                    self.add_anti_dependency(reader, writer);
+                }
             }
         }
         for &writer in writers {
@@ -197,77 +249,41 @@ impl PrecedenceGraph {
         }
     }
 
-    /// Moments in a chain: a completion leads to its moment, the last moment before a call leads to
-    /// it.
-    fn real_time(&mut self, history: &History, facts: &Facts, timely: &[bool]) {
-        let at =
-            |transaction: u32| &history.operations[facts.position[transaction as usize] as usize];
-        let mut completed: Vec<(i64, u32)> = (0..self.transactions)
-            .filter(|transaction| timely[*transaction as usize])
-            .map(|transaction| (at(transaction).completed, transaction))
-            .filter(|(completed, _)| *completed != NEVER)
-            .collect();
-        completed.sort_unstable();
-        // Transactions come in the order of their calls, so one pass meets them and the completions
-        // in the order of time.
-        let mut next = 0;
-        let mut moment = None;
-        for transaction in
-            (0..self.transactions).filter(|transaction| timely[*transaction as usize])
-        {
-            let invoked = at(transaction).invoked;
-            let before = next;
-            while next < completed.len() && completed[next].0 < invoked {
-                next += 1;
+    /// Puts each timely transaction after those that completed before it was invoked.
+    ///
+    /// A chain of helpers stands for points in time. A completion leads to the next helper, and the
+    /// last helper before an invocation leads to that transaction.
+    fn add_real_time(&mut self, history: &History, facts: &Facts, timely: &[bool]) {
+        let transactions = (0..self.transactions).filter(|&one| timely[one as usize]);
+        let mut completions: Vec<(Time, u32)> = Vec::new();
+        for transaction in transactions.clone() {
+            let completed = facts.operation(history, transaction).completed;
+            if completed != NEVER {
+                completions.push((completed, transaction));
             }
-            if next > before {
-                let now = self.helper();
-                self.edges.extend(moment.map(|earlier| (earlier, now)));
-                let over = completed[before..next]
-                    .iter()
-                    .map(|(_, transaction)| (self.commit(*transaction), now));
-                self.edges.extend(over.collect::<Vec<(u32, u32)>>());
-                moment = Some(now);
+        }
+        completions.sort_unstable();
+
+        // Transactions are numbered in the order of invocation, so one pass merges the two lists.
+        let mut pending = &completions[..];
+        let mut last_helper = None;
+        for transaction in transactions {
+            let invoked = facts.operation(history, transaction).invoked;
+            let count = pending.iter().take_while(|(completed, _)| *completed < invoked).count();
+            if count > 0 {
+                let helper = self.add_helper();
+                if let Some(previous) = last_helper {
+                    self.edges.push((previous, helper));
+                }
+                for &(_, earlier) in &pending[..count] {
+                    self.edges.push((self.commit(earlier), helper));
+                }
+                pending = &pending[count..];
+                last_helper = Some(helper);
             }
-            let start = self.start(transaction);
-            self.edges.extend(moment.map(|moment| (moment, start)));
+            if let Some(helper) = last_helper {
+                self.edges.push((helper, self.start(transaction)));
+            }
         }
     }
-}
-
-/// Each pair of neighbours in a session. A transaction of unknown outcome may take effect after
-/// later ones of its session, so only what was before it binds it.
-pub(super) fn sessions(history: &History, facts: &Facts, next: &mut dyn FnMut(u32, u32)) {
-    let mut last = vec![u32::MAX; history.processes.len()];
-    for (transaction, &i) in facts.position.iter().enumerate() {
-        let transaction = transaction as u32;
-        let slot = &mut last[history.operations[i as usize].process.0 as usize];
-        if *slot != u32::MAX {
-            next(*slot, transaction);
-        }
-        if !facts.adrift[transaction as usize] {
-            *slot = transaction;
-        }
-    }
-}
-
-/// The reads of registers, by key and writer; lists are told by their order.
-pub(super) fn register_reads(facts: &Facts) -> ReadsOfKey {
-    let mut list = vec![false; facts.keys];
-    facts.lists.iter().for_each(|known| list[known.key as usize] = true);
-    let list = &list;
-    let all = (0..facts.len() as u32).flat_map(|reader| {
-        let reads = facts.reads.row(reader).iter().filter(|read| !list[read.key as usize]);
-        reads.map(move |read| (read.key, (read.from, reader)))
-    });
-    let mut reads = Rows::new(facts.keys, all);
-    reads.sort_rows();
-    reads
-}
-
-/// The writers of each key.
-pub(super) fn writers(facts: &Facts) -> Rows<u32> {
-    let all = (0..facts.len() as u32)
-        .flat_map(|writer| facts.writes.row(writer).iter().map(move |key| (*key, writer)));
-    Rows::new(facts.keys, all)
 }

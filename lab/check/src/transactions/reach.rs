@@ -1,79 +1,156 @@
-//! Refutes the linearizability of a bank by the range that each account can reach, in one pass.
+//! Refutes the linearizability of a bank by the range of balances that each account can reach.
 //!
-//! At a read, an account has certainly had the transfers that completed before it, and possibly the
-//! concurrent and timed-out ones. So each read confines the account's initial balance to an
-//! interval. Two disjoint intervals are a violation, however many transfers timed out.
+//! At a read, an account has certainly had the transfers that completed before the read began. It
+//! may also have had any transfer that was invoked before the read ended, and did not fail. So each
+//! read confines the account's unknown initial balance to an interval. Two disjoint intervals are a
+//! violation, however many transfers timed out.
+//!
+//! For example, a read shows 10, so the initial balance is 10. Then a transfer of 5 into the
+//! account times out, and a read shows 20. That needs an initial balance from 15 to 20.
+//!
+//! The method is our own. It sorts the events, and takes a step for each account at each read. It
+//! looks at each account alone, so finding no violation proves nothing.
 
 use hashbrown::HashMap;
 
 use crate::evidence::{evidence, who};
 use crate::explain::words::quoted;
-use crate::history::{Call, History, Key, Outcome, Reply, Time};
+use crate::history::{Call, History, Key, Outcome, Reply, Time, Transfer};
 use crate::verdict::Evidence;
 
-/// For each account: the sum of the transfers into it, and of those out of it.
-type Flows = Vec<[i128; 2]>;
+/// At equal times invocations sort first, because such operations are concurrent.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Event {
+    Invocation,
+    Completion,
+}
+
+/// The sums of some transfers into and out of one account. They are too wide to overflow.
+#[derive(Clone, Copy, Default)]
+struct Flow {
+    incoming: i128,
+    outgoing: i128,
+}
+
+/// A limit on the initial balance of an account, and the read that sets it.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Bound {
+    initial: i128,
+    /// The read's position in the history.
+    read: u32,
+    /// The balance that the read returned.
+    balance: i128,
+}
+
+/// The initial balances of an account that fit some reads, with both ends included.
+#[derive(Clone, Copy)]
+struct Interval {
+    low: Bound,
+    high: Bound,
+}
+
+impl Interval {
+    const UNBOUNDED: Interval = Interval {
+        low: Bound { initial: i128::MIN, read: 0, balance: 0 },
+        high: Bound { initial: i128::MAX, read: 0, balance: 0 },
+    };
+
+    /// The interval for one read. `possible` includes the transfers of `certain`.
+    fn of_read(read: u32, balance: i128, certain: Flow, possible: Flow) -> Interval {
+        let largest_gain = possible.incoming - certain.outgoing;
+        let smallest_gain = certain.incoming - possible.outgoing;
+        Interval {
+            low: Bound { initial: balance - largest_gain, read, balance },
+            high: Bound { initial: balance - smallest_gain, read, balance },
+        }
+    }
+
+    /// Narrows this interval to its overlap with another. If they have none, fails with the bound
+    /// that the other lies beyond.
+    fn intersect(&mut self, other: Interval) -> Result<(), Bound> {
+        if other.low.initial > self.high.initial {
+            return Err(self.high);
+        }
+        if other.high.initial < self.low.initial {
+            return Err(self.low);
+        }
+        self.low = self.low.max(other.low);
+        self.high = self.high.min(other.high);
+        Ok(())
+    }
+}
 
 /// Two reads whose balances of one account no choice of transfers explains.
 pub(super) fn unreachable_balance(history: &History) -> Option<Evidence> {
-    // Invocations come first at equal times, because such operations are concurrent.
-    let mut events: Vec<(Time, bool, u32)> = Vec::new();
-    for (i, operation) in (0u32..).zip(&history.operations) {
-        events.extend((operation.outcome != Outcome::Failed).then_some((
-            operation.invoked,
-            false,
-            i,
-        )));
-        events.extend(operation.is_ok().then_some((operation.completed, true, i)));
-    }
-    events.sort_unstable();
     let accounts = history.keys.len();
-    let (mut invoked, mut completed): (Flows, Flows) =
-        (vec![[0; 2]; accounts], vec![[0; 2]; accounts]);
-    let mut before_read: HashMap<u32, Flows, foldhash::fast::FixedState> = HashMap::default();
-    // For each account: the tightest bounds on its initial balance, each with its read and the
-    // balance in it.
-    let mut bounds = vec![[(i128::MIN, 0, 0), (i128::MAX, 0, 0)]; accounts];
-    for (_, is_completion, i) in events {
-        let operation = &history.operations[i as usize];
+    // By account: the transfers that were invoked so far, and those that have completed.
+    let mut invoked = vec![Flow::default(); accounts];
+    let mut completed = vec![Flow::default(); accounts];
+    // For each read in flight: `completed` at the time of its invocation.
+    let mut before_read: HashMap<u32, Vec<Flow>, foldhash::fast::FixedState> = HashMap::default();
+    let mut intervals = vec![Interval::UNBOUNDED; accounts];
+
+    for (_, event, position) in events(history) {
+        let operation = &history.operations[position as usize];
         if let Call::Transfer(transfer) = &operation.call {
-            let flows = if is_completion { &mut completed } else { &mut invoked };
-            let (from, to) = if transfer.amount < 0 {
-                (transfer.to, transfer.from)
-            } else {
-                (transfer.from, transfer.to)
-            };
-            flows[to.0 as usize][0] += i128::from(transfer.amount).abs();
-            flows[from.0 as usize][1] += i128::from(transfer.amount).abs();
+            match event {
+                Event::Invocation => add_transfer(&mut invoked, transfer),
+                Event::Completion => add_transfer(&mut completed, transfer),
+            }
         }
         let Some(Reply::Balances(read)) = operation.reply() else { continue };
-        let Some(certain) = before_read.remove(&i) else {
-            before_read.insert(i, completed.clone());
+        let Some(certain) = before_read.remove(&position) else {
+            // This is the read's first event, its invocation.
+            before_read.insert(position, completed.clone());
             continue;
         };
+        // An account that the read leaves out is empty.
         let mut balances = vec![0; accounts];
-        read.iter()
-            .for_each(|(account, balance)| balances[account.0 as usize] = i128::from(*balance));
-        for (account, [low, high]) in bounds.iter_mut().enumerate() {
-            let (balance, certain, possible) =
-                (balances[account], certain[account], invoked[account]);
-            let (least, most) =
-                (balance - possible[0] + certain[1], balance - certain[0] + possible[1]);
-            if let Some(&(_, other, other_balance)) =
-                (least > high.0).then_some(&*high).or((most < low.0).then_some(&*low))
-            {
-                let reason = format!(
-                    "{} read {balance} in account {}, and {} read {other_balance}; no choice of the concurrent \
-                     and timed-out transfers explains both",
-                    who(history, i),
-                    quoted(history.key(Key(account as u32))),
-                    who(history, other)
-                );
-                return Some(evidence([other, i], reason));
+        for &(account, balance) in read {
+            balances[account.0 as usize] = i128::from(balance);
+        }
+        for (account, &balance) in balances.iter().enumerate() {
+            let fitting = Interval::of_read(position, balance, certain[account], invoked[account]);
+            if let Err(earlier) = intervals[account].intersect(fitting) {
+                return Some(violation(history, Key(account as u32), position, balance, earlier));
             }
-            *low = (*low).max((least, i, balance));
-            *high = (*high).min((most, i, balance));
         }
     }
     None
+}
+
+/// The events of the operations that may have taken effect, with their positions, sorted by time.
+fn events(history: &History) -> Vec<(Time, Event, u32)> {
+    let mut events = Vec::new();
+    for (position, operation) in (0u32..).zip(&history.operations) {
+        if operation.outcome != Outcome::Failed {
+            events.push((operation.invoked, Event::Invocation, position));
+        }
+        if operation.is_ok() {
+            events.push((operation.completed, Event::Completion, position));
+        }
+    }
+    events.sort_unstable();
+    events
+}
+
+fn add_transfer(flows: &mut [Flow], transfer: &Transfer) {
+    // The bounds assume that sums only grow, so a negative amount flows in the other direction.
+    let &Transfer { from, to, amount } = transfer;
+    let (payer, payee) = if amount < 0 { (to, from) } else { (from, to) };
+    let amount = i128::from(amount).abs();
+    flows[payee.0 as usize].incoming += amount;
+    flows[payer.0 as usize].outgoing += amount;
+}
+
+fn violation(history: &History, account: Key, read: u32, balance: i128, other: Bound) -> Evidence {
+    let reason = format!(
+        "{} read {balance} in account {}, and {} read {}; no choice of the concurrent and \
+         timed-out transfers explains both",
+        who(history, read),
+        quoted(history.key(account)),
+        who(history, other.read),
+        other.balance
+    );
+    evidence([other.read, read], reason)
 }

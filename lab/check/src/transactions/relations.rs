@@ -1,253 +1,118 @@
-//! The dependencies among a few transactions, and the cycle that violates a level.
+//! The dependencies among the few transactions of a violation, in the terms of Adya, Liskov and
+//! O'Neil (2000). `telling_cycle` drives this module, and picks a cycle of them as the explanation.
 //!
-//! The replies say which transaction saw which (wr), and for lists whose append is older (ww).
-//! Which write a read missed (rw) depends on the order of versions, which registers do not reveal.
-//! That order is built from the most to the least certain: what was read; real time, so that a load
-//! of the rows comes before their updates; then one inference at a time, by the rules of the
-//! weakest level first. The search stops at the first cycle, because anything follows from a
-//! contradiction.
+//! The replies say who read from whom, and for lists whose append is older. An *anti-dependency*
+//! leads from a reader to a write that it missed, which is one that is newer than what it read.
+//! That depends on the *version order*, the order of the writes of a key, which registers do not
+//! reveal. So the version order is built up from the most to the least certain:
 //!
-//! A cycle is preferred if the transactions violate the level that its anomaly implies: there is no
-//! lost update among transactions that satisfy snapshot isolation. Any other cycle needs real time,
-//! and its sentence says so.
+//! 1. A write is newer than the writes that its transaction saw.
+//! 2. If the caller wishes, versions are in the order in which they were written.
+//! 3. One pair of writes at a time is *inferred* from the rules of a level, the weakest first.
+//!
+//! For example, T1 and T2 both read x=0 from T0 and write x. By step 1 both writes are newer than
+//! T0's, so each missed the other's: two anti-dependencies, which form a lost update.
+//!
+//! All pairs of transactions are compared, several times, so this suits only small pieces.
 
-use std::cell::OnceCell;
+use super::anomaly::Step;
+use super::facts::{AppendOrder, Facts, INITIAL, ListRead, Read, Snapshots};
+use super::matrix::Matrix;
+use crate::history::{Clock, History, Key, Time};
+use crate::verdict::{Level, Why};
 
-use super::anomaly::{Anomaly, Step, of_cycle};
-use super::explore::breaks;
-use super::facts::{Facts, INITIAL, Read, Snapshots};
-use super::piece::Piece;
-use super::precedence::sessions;
-use super::words;
-use crate::history::{Access, AccessKind, Clock, History, Key, Time, Value};
-use crate::verdict::{Edge, Level, Why};
-
-/// Above so many transactions no cycle is looked for.
-const TRANSACTIONS_MAX: usize = 64;
-
-/// How many steps the search for cycles of one length may take.
-const STEPS_MAX: u32 = 200_000;
-
-/// How many steps the searches for cycles of all lengths may take together.
-const ALL_STEPS_MAX: u32 = 4_000_000;
-
-/// How many pairs of writes are ordered by inference before the search for a cycle is given up.
-const INFERENCES_MAX: usize = 32;
-
-/// The levels whose violation the name of a cycle can imply.
-const IMPLIED: [Level; 3] = [Level::ReadCommitted, Level::SnapshotIsolation, Level::Serializable];
-
-/// One attempt to find a cycle.
-#[derive(Clone, Copy, PartialEq, Eq)]
-enum Attempt {
-    /// Versions are in the order in which they were written, unless reads contradict that.
-    AsWritten,
-    /// Only what the level requires orders the versions.
-    AsRequired,
-}
-
-/// A relation between numbered things.
-#[derive(Clone)]
-struct Matrix {
-    size: usize,
-    cells: Vec<bool>,
-}
-
-impl Matrix {
-    fn new(size: usize) -> Matrix {
-        Matrix { size, cells: vec![false; size * size] }
-    }
-
-    fn has(&self, from: u32, to: u32) -> bool {
-        self.cells[from as usize * self.size + to as usize]
-    }
-
-    fn set(&mut self, from: u32, to: u32) {
-        self.cells[from as usize * self.size + to as usize] = true;
-    }
-
-    /// Adds a pair to a transitive relation, with all that follows.
-    fn link(&mut self, from: u32, to: u32) {
-        if self.has(from, to) {
-            return;
-        }
-        let all = 0..self.size as u32;
-        let earlier: Vec<u32> = all.clone().filter(|&i| i == from || self.has(i, from)).collect();
-        let later: Vec<u32> = all.filter(|&i| i == to || self.has(to, i)).collect();
-        earlier.iter().for_each(|&one| later.iter().for_each(|&other| self.set(one, other)));
-    }
-}
-
-/// All known dependencies between the transactions.
-struct Relations<'a> {
+/// The known dependencies. Transactions are named by their numbers in the [`Facts`].
+pub(super) struct Relations<'a> {
     history: &'a History,
     facts: &'a Facts,
     level: Level,
-    attempt: Attempt,
-    committed: &'a [Time],
-    /// Whether a cycle is accepted although the transactions satisfy the level that its anomaly
-    /// implies.
-    any_name: bool,
-    /// Whether an order was inferred that only serializability requires: that may cause such a
-    /// cycle, not time.
-    serial: bool,
-    count: u32,
-    /// For each pair the reasons, at most one of each kind.
-    known: Vec<Vec<Step>>,
-    /// Every anti-dependency, with its key.
-    missed: Vec<Step>,
-    /// The order of versions, transitive.
-    older: Matrix,
+    /// The number of transactions.
+    pub(super) count: u32,
+    /// For each ordered pair of transactions, the steps between them, at most one of each kind.
+    steps: Vec<Vec<Step>>,
+    /// Every anti-dependency. Unlike `steps`, this has one for each key.
+    pub(super) anti_dependencies: Vec<Step>,
+    /// The transitive order of transactions from which the version order of every key is taken.
+    is_older: Matrix,
+    /// Each read of a register, with its reader.
     register_reads: Vec<(u32, Read)>,
-    /// Whether the transactions violate each of [`IMPLIED`].
-    violates: &'a [OnceCell<bool>; 3],
+    /// Whether a pair of writes has been ordered by [`Relations::infer_version_order`].
+    has_inferred: bool,
 }
 
-/// A cycle that a level forbids.
-struct Cycle {
-    steps: Vec<Step>,
-    /// Whether another order of versions, against real time or sessions, avoids its anomaly.
-    needs_time: bool,
+/// The node at which a transaction reads, in [`Relations::happens_before`].
+fn start(transaction: u32) -> u32 {
+    2 * transaction
 }
 
-/// The sentence for the cycle with which a piece violates a level, and its steps as positions in
-/// the `whole` history.
-pub(super) fn describe(
-    piece: &Piece,
-    whole: &History,
-    facts: &Facts,
-    level: Level,
-) -> Option<(String, Vec<Edge>)> {
-    let committed: Vec<Time> = piece.origin.iter().map(|&i| committed_by(whole, i)).collect();
-    let Cycle { mut steps, needs_time } = cycle(&piece.history, facts, level, &committed)?;
-    let origin = |transaction: u32| piece.origin[facts.position[transaction as usize] as usize];
-    for step in &mut steps {
-        (step.before, step.after) = (origin(step.before), origin(step.after));
-        step.key = step.key.map(|key| piece.keys[key.0 as usize]);
-    }
-    let notes = [(needs_time, words::AS_WRITTEN), (!facts.choices.is_empty(), words::AMBIGUOUS)];
-    let note: String =
-        notes.into_iter().filter_map(|(applies, note)| applies.then_some(note)).collect();
-    let edges =
-        steps.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
-    Some((words::describe(whole, &steps, &note)?, edges.collect()))
+/// The node at which a transaction writes, in [`Relations::happens_before`].
+fn commit(transaction: u32) -> u32 {
+    2 * transaction + 1
 }
 
-/// When a transaction had certainly taken effect: at its reply, or after a timeout when it had been
-/// read.
-fn committed_by(history: &History, i: u32) -> Time {
-    let mut by = history.operations[i as usize].completed;
-    if !history.operations[i as usize].is_unknown() {
-        return by;
-    }
-    let is_own = |key: Key, value: &Value| {
-        history.accesses(i).contains(&Access { key, kind: AccessKind::Write(*value) })
-    };
-    let reads_own = |access: &Access| match &access.kind {
-        AccessKind::Read(value) => value.iter().any(|value| is_own(access.key, value)),
-        // A list shows the order of its appends by itself.
-        _ => false,
-    };
-    for (later, operation) in history.operations.iter().enumerate().skip(i as usize + 1) {
-        if operation.invoked > by {
-            break;
+impl<'a> Relations<'a> {
+    /// The dependencies that the replies state, and the order of sessions or real time if the level
+    /// requires it.
+    pub(super) fn of(history: &'a History, facts: &'a Facts, level: Level) -> Relations<'a> {
+        let count = facts.len();
+        let is_list = facts.list_keys();
+        let mut register_reads = Vec::new();
+        for reader in 0..count as u32 {
+            for &read in facts.reads.row(reader).iter().filter(|read| !is_list[read.key as usize]) {
+                register_reads.push((reader, read));
+            }
         }
-        if operation.is_ok() && history.accesses(later as u32).iter().any(reads_own) {
-            by = by.min(operation.completed);
-        }
-    }
-    by
-}
-
-/// The shortest cycle that the level forbids. `committed`: by when each operation had certainly
-/// taken effect.
-fn cycle(history: &History, facts: &Facts, level: Level, committed: &[Time]) -> Option<Cycle> {
-    let count = facts.len();
-    if count > TRANSACTIONS_MAX {
-        return None;
-    }
-    let is_list = |key: u32| facts.lists.iter().any(|list| list.key == key);
-    let reads = (0..count as u32)
-        .flat_map(|reader| facts.reads.row(reader).iter().map(move |read| (reader, *read)));
-    let register_reads: Vec<(u32, Read)> = reads.filter(|(_, read)| !is_list(read.key)).collect();
-    let violates = Default::default();
-    let mut steps_left = ALL_STEPS_MAX;
-    [Attempt::AsWritten, Attempt::AsRequired].into_iter().find_map(|attempt| {
-        let relations = Relations {
+        let mut relations = Relations {
             history,
             facts,
             level,
-            attempt,
-            committed,
-            any_name: false,
-            serial: false,
             count: count as u32,
-            known: vec![Vec::new(); count * count],
-            missed: Vec::new(),
-            older: Matrix::new(count),
-            register_reads: register_reads.clone(),
-            violates: &violates,
+            steps: vec![Vec::new(); count * count],
+            anti_dependencies: Vec::new(),
+            is_older: Matrix::new(count),
+            register_reads,
+            has_inferred: false,
         };
-        relations.find(&mut steps_left)
-    })
-}
-
-impl Relations<'_> {
-    fn find(mut self, steps_left: &mut u32) -> Option<Cycle> {
-        self.add_replies();
-        self.add_time();
-        if (0..self.count).any(|transaction| self.older.has(transaction, transaction)) {
-            return self.best(steps_left);
+        for list in &facts.lists {
+            relations.add_list(list);
         }
-        if self.attempt == Attempt::AsWritten {
-            self.order_as_written();
-        }
-        for inferences in 0..=INFERENCES_MAX {
-            self.add_versions(inferences);
-            if let Some(cycle) = self.best(steps_left) {
-                return Some(cycle);
-            }
-            let (rules, (older, newer)) = self.infer()?;
-            self.serial |= rules == Level::Serializable;
-            self.older.link(older, newer);
-        }
-        None
+        relations.add_register_reads();
+        relations.add_required_time();
+        relations
     }
 
-    /// A cycle that deserves its name, or else one that needs the order in which the versions were
-    /// written.
-    fn best(&mut self, steps_left: &mut u32) -> Option<Cycle> {
-        let choices: &[bool] = if self.serial { &[false] } else { &[false, true] };
-        choices.iter().find_map(|&needs_time| {
-            self.any_name = needs_time;
-            let steps = self.lost_update().or_else(|| self.shortest(steps_left))?;
-            Some(Cycle { steps, needs_time })
-        })
+    /// The known reasons why one transaction precedes another.
+    pub(super) fn between(&self, before: u32, after: u32) -> &[Step] {
+        &self.steps[(before * self.count + after) as usize]
+    }
+
+    /// Whether some steps form a cycle without any anti-dependency.
+    pub(super) fn has_cyclic_version_order(&self) -> bool {
+        (0..self.count).any(|transaction| self.is_older.has(transaction, transaction))
     }
 
     fn add(&mut self, step: Step) {
         if step.before == step.after {
             return;
         }
+        // A reader may commit after the write that it missed, so that orders no versions.
         if step.why != Why::Overwrites {
-            self.older.link(step.before, step.after);
-        } else if !self.missed.contains(&step) {
-            self.missed.push(step);
+            self.is_older.link(step.before, step.after);
+        } else if !self.anti_dependencies.contains(&step) {
+            self.anti_dependencies.push(step);
         }
-        let known = &mut self.known[(step.before * self.count + step.after) as usize];
+        // A second step of one kind would only multiply the paths that are searched.
+        let known = &mut self.steps[(step.before * self.count + step.after) as usize];
         if known.iter().all(|other| other.why != step.why) {
             known.push(step);
         }
     }
 
-    fn between(&self, before: u32, after: u32) -> &[Step] {
-        &self.known[(before * self.count + after) as usize]
-    }
-
     fn writers(&self, key: u32) -> Vec<u32> {
-        (0..self.count).filter(|writer| self.facts.wrote(*writer, key)).collect()
+        (0..self.count).filter(|&writer| self.facts.wrote(writer, key)).collect()
     }
 
+    /// All ordered pairs of different transactions.
     fn pairs(&self) -> impl Iterator<Item = (u32, u32)> + use<> {
         let count = self.count;
         (0..count)
@@ -255,267 +120,192 @@ impl Relations<'_> {
             .filter(|(one, other)| one != other)
     }
 
+    /// A key that both transactions wrote.
     fn common_key(&self, one: u32, other: u32) -> Option<u32> {
         self.facts.writes.row(one).iter().copied().find(|&key| self.facts.wrote(other, key))
     }
 
-    /// What the replies say by themselves.
-    fn add_replies(&mut self) {
-        for list in &self.facts.lists {
-            let on = |before, after, why| Step::new(before, after, why, Some(Key(list.key)));
-            let mut order = list.order.clone();
-            order.extend(
-                self.writers(list.key).into_iter().filter(|writer| !list.order.contains(writer)),
-            );
-            for (at, &before) in list.order.iter().enumerate() {
-                order[at + 1..]
-                    .iter()
-                    .for_each(|&after| self.add(on(before, after, Why::WriteOrder)));
-            }
-            for &(reader, length) in &list.reads {
-                let (seen, unseen) = order.split_at(length as usize);
-                seen.iter().for_each(|&writer| self.add(on(writer, reader, Why::ReadsFrom)));
-                unseen.iter().for_each(|&writer| self.add(on(reader, writer, Why::Overwrites)));
+    /// Adds every dependency that a list shows, not only those between neighbours, so that a cycle
+    /// can skip the transactions in between.
+    fn add_list(&mut self, list: &AppendOrder) {
+        let step = |before, after, why| Step::new(before, after, why, Some(Key(list.key)));
+        // Appends that nobody read follow the others, in no known order among themselves.
+        let mut writers = list.order.clone();
+        writers.extend(self.writers(list.key).into_iter().filter(|one| !list.order.contains(one)));
+        for (at, &before) in list.order.iter().enumerate() {
+            for &after in &writers[at + 1..] {
+                self.add(step(before, after, Why::WriteOrder));
             }
         }
-        for (reader, read) in self.register_reads.clone() {
-            let key = Some(Key(read.key));
-            if read.from == INITIAL {
-                for writer in self.writers(read.key) {
-                    self.add(Step::new(reader, writer, Why::Overwrites, key));
-                }
-            } else {
-                self.add(Step::new(read.from, reader, Why::ReadsFrom, key));
+        for &ListRead { reader, length } in &list.reads {
+            let (seen, missed) = writers.split_at(length as usize);
+            for &writer in seen {
+                self.add(step(writer, reader, Why::ReadsFrom));
+            }
+            for &writer in missed {
+                self.add(step(reader, writer, Why::Overwrites));
             }
         }
     }
 
+    fn add_register_reads(&mut self) {
+        for (reader, read) in self.register_reads.clone() {
+            let key = Some(Key(read.key));
+            if read.from != INITIAL {
+                self.add(Step::new(read.from, reader, Why::ReadsFrom, key));
+                continue;
+            }
+            // A read of the initial value missed every write, in any version order.
+            for writer in self.writers(read.key) {
+                self.add(Step::new(reader, writer, Why::Overwrites, key));
+            }
+        }
+    }
+
+    /// The pairs of transactions that follow each other in one process.
     fn session_pairs(&self) -> Vec<(u32, u32)> {
         let mut pairs = Vec::new();
-        sessions(self.history, self.facts, &mut |before, after| pairs.push((before, after)));
+        let mut add = |before, after| pairs.push((before, after));
+        self.facts.visit_session_order(self.history, &mut add);
         pairs
     }
 
-    /// The pairs of which the first had ended, at a time given by its position, before the second
-    /// was called.
-    fn real_time_pairs(&self, end: impl Fn(usize) -> Time) -> Vec<(u32, u32)> {
-        let at = |transaction: u32| self.facts.position[transaction as usize] as usize;
-        self.pairs()
-            .filter(|&(before, after)| end(at(before)) < self.history.operations[at(after)].invoked)
-            .collect()
+    /// The pairs in which the first had ended before the second was invoked. `end` gives the time
+    /// at which a transaction ended.
+    fn real_time_pairs(&self, end: impl Fn(u32) -> Time) -> Vec<(u32, u32)> {
+        let invoked = |transaction: u32| self.facts.operation(self.history, transaction).invoked;
+        self.pairs().filter(|&(before, after)| end(before) < invoked(after)).collect()
     }
 
-    /// Sessions or real time, where the level requires them.
-    fn add_time(&mut self) {
+    /// Adds the order of sessions or of real time, if the level requires one.
+    fn add_required_time(&mut self) {
+        let completed = |one: u32| self.facts.operation(self.history, one).completed;
         let (pairs, why) = match self.level {
             Level::Sequential | Level::Causal => (self.session_pairs(), Why::Session),
             Level::SnapshotIsolation if self.facts.snapshots == Snapshots::FollowSession => {
                 (self.session_pairs(), Why::Session)
             }
-            Level::Linearizable => {
-                (self.real_time_pairs(|i| self.history.operations[i].completed), Why::RealTime)
-            }
+            Level::Linearizable => (self.real_time_pairs(completed), Why::RealTime),
             _ => return,
         };
-        pairs.into_iter().for_each(|(before, after)| self.add(Step::new(before, after, why, None)));
+        for (before, after) in pairs {
+            self.add(Step::new(before, after, why, None));
+        }
     }
 
-    fn order_as_written(&mut self) {
+    /// Orders versions as they were written, wherever the reads do not contradict that. A person
+    /// expects this order: a test's initial load of the rows comes before their updates.
+    /// `committed_by` has, for each position, the time by which it had certainly taken effect.
+    pub(super) fn order_as_written(&mut self, committed_by: &[Time]) {
+        let committed = |one: u32| committed_by[self.facts.position[one as usize] as usize];
         let pairs = match self.history.clock {
-            Clock::Shared => self.real_time_pairs(|i| self.committed[i]),
+            Clock::Shared => self.real_time_pairs(committed),
             Clock::PerProcess => self.session_pairs(),
         };
         for (before, after) in pairs {
-            if !self.older.has(after, before) {
-                self.older.link(before, after);
+            if !self.is_older.has(after, before) {
+                self.is_older.link(before, after);
             }
         }
     }
 
-    /// Adds the dependencies that the order of versions gives, after so many inferences.
-    fn add_versions(&mut self, inferences: usize) {
+    /// Adds the steps that follow from the version order as it is known so far.
+    pub(super) fn add_version_dependencies(&mut self) {
         for (older, newer) in self.pairs() {
-            if self.older.has(older, newer)
+            if self.is_older.has(older, newer)
                 && let Some(key) = self.common_key(older, newer)
             {
                 let step = Step::new(older, newer, Why::WriteOrder, Some(Key(key)));
-                self.add(Step { inferred: inferences > 0, ..step });
+                self.add(Step { inferred: self.has_inferred, ..step });
             }
         }
-        for (reader, read) in
-            self.register_reads.clone().into_iter().filter(|(_, read)| read.from != INITIAL)
-        {
+        for (reader, read) in self.register_reads.clone() {
+            if read.from == INITIAL {
+                continue;
+            }
             for writer in self.writers(read.key) {
-                if self.older.has(read.from, writer) {
+                if self.is_older.has(read.from, writer) {
                     self.add(Step::new(reader, writer, Why::Overwrites, Some(Key(read.key))));
                 }
             }
         }
     }
 
-    /// What precedes what under the rules of a level. Transaction `t` starts at `2 * t` and commits
-    /// at `2 * t + 1`.
-    fn reach(&self, rules: Level) -> Matrix {
-        let mut reach = Matrix::new(2 * self.count as usize);
-        for transaction in 0..self.count {
-            reach.link(2 * transaction, 2 * transaction + 1);
-            if rules == Level::Serializable {
-                reach.link(2 * transaction + 1, 2 * transaction);
-            }
-        }
-        for step in self.known.iter().flatten() {
-            let (start, commit) = (2 * step.before, 2 * step.before + 1);
-            match (rules, step.why) {
-                (Level::ReadAtomic, Why::ReadsFrom) => reach.set(commit, 2 * step.after),
-                (Level::Causal, Why::ReadsFrom | Why::Session) => {
-                    reach.link(commit, 2 * step.after)
-                }
-                (Level::ReadAtomic | Level::Causal, _) => {}
-                (_, Why::Overwrites) => reach.link(start, 2 * step.after + 1),
-                _ => reach.link(commit, 2 * step.after),
-            }
-        }
-        reach
-    }
-
-    /// Two writes of one key that have no order yet, in the order that the rules of some level
-    /// require.
-    fn infer(&self) -> Option<(Level, (u32, u32))> {
-        let rules: &[Level] = match self.level {
+    /// Orders one more pair of writes, and returns the level whose rules require that order. Weaker
+    /// rules come first, because they are easier to follow. Returns `None` if no rule applies.
+    pub(super) fn infer_version_order(&mut self) -> Option<Level> {
+        let weakest_first: &[Level] = match self.level {
             Level::ReadCommitted => &[],
             Level::ReadAtomic => &[Level::ReadAtomic],
             Level::Causal => &[Level::ReadAtomic, Level::Causal],
             Level::SnapshotIsolation => &[Level::ReadAtomic, Level::SnapshotIsolation],
             _ => &[Level::ReadAtomic, Level::SnapshotIsolation, Level::Serializable],
         };
-        rules.iter().find_map(|&rules| {
-            let reach = self.reach(rules);
-            let mut pairs: Vec<(u32, u32)> = Vec::new();
-            // A write that was visible to a read is older than the one that the read returned.
-            for &(reader, read) in
-                self.register_reads.iter().filter(|(_, read)| read.from != INITIAL)
-            {
-                let visible =
-                    |&writer: &u32| writer != reader && reach.has(2 * writer + 1, 2 * reader);
-                pairs.extend(
-                    self.writers(read.key)
-                        .into_iter()
-                        .filter(visible)
-                        .map(|older| (older, read.from)),
-                );
-            }
-            // A writer that started before another writer of the key committed cannot have come
-            // after it.
-            if matches!(rules, Level::SnapshotIsolation | Level::Serializable) {
-                pairs.extend(self.pairs().filter(|&(one, other)| {
-                    reach.has(2 * one, 2 * other + 1) && self.common_key(one, other).is_some()
-                }));
-            }
-            let open = |&(one, other): &(u32, u32)| {
-                one != other && !self.older.has(one, other) && !self.older.has(other, one)
-            };
-            // If both orders follow, the order of the calls is the more likely one.
-            Some((
-                rules,
-                pairs.into_iter().filter(open).min_by_key(|(older, newer)| older > newer)?,
-            ))
-        })
-    }
-
-    /// Two transactions that each missed the other's write of one key.
-    fn lost_update(&self) -> Option<Vec<Step>> {
-        if matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted) {
-            return None;
+        for &rules in weakest_first {
+            let mut pairs = self.required_version_pairs(rules);
+            pairs.retain(|&(one, other)| self.are_unordered(one, other));
+            // If both orders of a pair follow, the order of invocation is the more likely one.
+            let in_invocation_order = pairs.iter().find(|(older, newer)| older < newer);
+            let Some(&(older, newer)) = in_invocation_order.or(pairs.first()) else { continue };
+            self.is_older.link(older, newer);
+            self.has_inferred = true;
+            return Some(rules);
         }
-        let back = |step: &Step| Step { before: step.after, after: step.before, ..*step };
-        let both = self
-            .missed
-            .iter()
-            .filter(|step| step.before < step.after && self.missed.contains(&back(step)));
-        both.map(|step| vec![*step, back(step)]).find(|cycle| self.deserves_name(cycle))
+        None
     }
 
-    /// The shortest cycle that the level forbids; of several, the one that needs the least to be
-    /// understood.
-    fn shortest(&self, steps_left: &mut u32) -> Option<Vec<Step>> {
-        (2..=self.count as usize).find_map(|length| {
-            let allowed = STEPS_MAX.min(*steps_left);
-            let mut search = Search { length, path: Vec::new(), steps_left: allowed, best: None };
-            (0..self.count).for_each(|start| self.extend(&mut search, start, start));
-            *steps_left -= allowed - search.steps_left;
-            search.best
-        })
+    fn are_unordered(&self, one: u32, other: u32) -> bool {
+        one != other && !self.is_older.has(one, other) && !self.is_older.has(other, one)
     }
 
-    /// Continues a path from `start` that has reached `at`, with each transaction once.
-    fn extend(&self, search: &mut Search, start: u32, at: u32) {
-        let Some(left) = search.steps_left.checked_sub(1) else { return };
-        search.steps_left = left;
-        let last = search.path.len() + 1 == search.length;
-        for after in start..self.count {
-            if last != (after == start) || search.path.iter().any(|step| step.after == after) {
-                continue;
-            }
-            for &step in self.between(at, after) {
-                search.path.push(step);
-                if !last {
-                    self.extend(search, start, after);
-                } else if self.forbids(&search.path)
-                    && search.best.as_ref().is_none_or(|best| effort(&search.path) < effort(best))
-                    && self.deserves_name(&search.path)
-                {
-                    search.best = Some(search.path.clone());
+    /// The pairs `(older, newer)` of writers of one key that the rules of a level require.
+    fn required_version_pairs(&self, rules: Level) -> Vec<(u32, u32)> {
+        let happens_before = self.happens_before(rules);
+        let mut pairs = Vec::new();
+        // A write that was visible to a read is older than the write that the read returned.
+        for &(reader, read) in self.register_reads.iter().filter(|(_, read)| read.from != INITIAL) {
+            for writer in self.writers(read.key) {
+                if writer != reader && happens_before.has(commit(writer), start(reader)) {
+                    pairs.push((writer, read.from));
                 }
-                search.path.pop();
             }
         }
-    }
-
-    fn forbids(&self, cycle: &[Step]) -> bool {
-        let count = |why: Why| cycle.iter().filter(|step| step.why == why).count();
-        let missed = |at: usize| cycle[at % cycle.len()].why == Why::Overwrites;
-        match (self.level, count(Why::Overwrites)) {
-            (_, 0) => true,
-            (Level::SnapshotIsolation, _) => {
-                !(0..cycle.len()).any(|at| missed(at) && missed(at + 1))
+        // At these levels two writers of a key do not overlap. So one that started before the other
+        // committed cannot have come second.
+        if matches!(rules, Level::SnapshotIsolation | Level::Serializable) {
+            for (one, other) in self.pairs() {
+                let started_earlier = happens_before.has(start(one), commit(other));
+                if started_earlier && self.common_key(one, other).is_some() {
+                    pairs.push((one, other));
+                }
             }
-            (Level::ReadAtomic, 1) => cycle.len() == 2 && count(Why::ReadsFrom) == 1,
-            (Level::Causal, 1) => count(Why::WriteOrder) == 0,
-            (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
-            _ => true,
         }
+        pairs
     }
 
-    /// Whether the transactions violate the weakest level that forbids the anomaly of this cycle.
-    fn deserves_name(&self, cycle: &[Step]) -> bool {
-        let at = match of_cycle(cycle) {
-            Anomaly::DirtyWrite | Anomaly::CircularFlow => 0,
-            Anomaly::LostUpdate | Anomaly::ReadSkew | Anomaly::LongFork => 1,
-            Anomaly::WriteSkew | Anomaly::AntiDependencies => 2,
-            _ => return true,
-        };
-        self.any_name
-            || IMPLIED[at].implies(self.level)
-            || *self.violates[at].get_or_init(|| breaks(self.history, IMPLIED[at]))
+    /// Which starts and commits precede which, by the known steps and the rules of a level.
+    fn happens_before(&self, rules: Level) -> Matrix {
+        let mut order = Matrix::new(2 * self.count as usize);
+        for transaction in 0..self.count {
+            order.link(start(transaction), commit(transaction));
+            // Under serializability the start and the commit are the same instant.
+            if rules == Level::Serializable {
+                order.link(commit(transaction), start(transaction));
+            }
+        }
+        for &Step { before, after, why, .. } in self.steps.iter().flatten() {
+            match (rules, why) {
+                // Under read atomic only a direct read makes a writer visible: `set`, not `link`.
+                (Level::ReadAtomic, Why::ReadsFrom) => order.set(commit(before), start(after)),
+                (Level::Causal, Why::ReadsFrom | Why::Session) => {
+                    order.link(commit(before), start(after));
+                }
+                (Level::ReadAtomic | Level::Causal, _) => {}
+                // The reader took its snapshot before the write that it missed was committed.
+                (_, Why::Overwrites) => order.link(start(before), commit(after)),
+                _ => order.link(commit(before), start(after)),
+            }
+        }
+        order
     }
-}
-
-/// The state of a search for cycles of one length.
-struct Search {
-    length: usize,
-    path: Vec<Step>,
-    steps_left: u32,
-    best: Option<Vec<Step>>,
-}
-
-/// How much a cycle asks of its reader: inferences, then time, then anti-dependencies, then orders
-/// of writes.
-fn effort(cycle: &[Step]) -> [usize; 4] {
-    let count = |wanted: fn(&Step) -> bool| cycle.iter().filter(|step| wanted(step)).count();
-    [
-        count(|step| step.inferred),
-        count(|step| matches!(step.why, Why::RealTime | Why::Session)),
-        count(|step| step.why == Why::Overwrites),
-        count(|step| step.why == Why::WriteOrder),
-    ]
 }

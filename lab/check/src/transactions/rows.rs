@@ -1,48 +1,57 @@
-//! Rows of different lengths in one allocation: the accesses of each transaction, the successors of
-//! each node, the writers of each key.
+//! A table whose rows have different lengths, such as the reads of each transaction or the
+//! successors of each node.
 //!
-//! A million transactions have a few accesses each; a vector for each of them would need more
-//! memory than its content.
+//! A million transactions have a few accesses each, and a vector for each would need more memory
+//! than its content. So all rows share one vector (the compressed sparse row format).
 
-/// Rows of different lengths in one allocation.
+/// A table that is built once. Rows are numbered from 0.
 #[derive(Debug, Default)]
 pub(super) struct Rows<T> {
+    /// Row `r` is `items[starts[r]..starts[r + 1]]`.
     starts: Vec<u32>,
-    all: Vec<T>,
+    items: Vec<T>,
 }
 
 impl<T: Copy> Rows<T> {
-    /// From pairs of row and content, in any order; contents of a row keep theirs.
+    /// Builds `rows` rows from pairs of row number and item, by a counting sort. The pairs may come
+    /// in any order, and the items of a row keep the order in which they came.
     pub(super) fn new(rows: usize, pairs: impl Iterator<Item = (u32, T)> + Clone) -> Rows<T> {
         let mut starts = vec![0u32; rows + 1];
-        pairs.clone().for_each(|(row, _)| starts[row as usize + 1] += 1);
-        (1..starts.len()).for_each(|at| starts[at] += starts[at - 1]);
-        let count = starts[rows] as usize;
-        let Some((_, first)) = pairs.clone().next() else {
-            return Rows { starts, all: Vec::new() };
-        };
-        let mut all = vec![first; count];
-        let mut next = starts.clone();
-        for (row, content) in pairs {
-            all[next[row as usize] as usize] = content;
-            next[row as usize] += 1;
+        for (row, _) in pairs.clone() {
+            starts[row as usize + 1] += 1;
         }
-        Rows { starts, all }
+        for row in 1..starts.len() {
+            starts[row] += starts[row - 1];
+        }
+
+        // `T` has no default, so any item fills the vector until each slot is overwritten.
+        let Some((_, filler)) = pairs.clone().next() else {
+            return Rows { starts, items: Vec::new() };
+        };
+        let mut items = vec![filler; starts[rows] as usize];
+        let mut next_slot = starts.clone();
+        for (row, item) in pairs {
+            items[next_slot[row as usize] as usize] = item;
+            next_slot[row as usize] += 1;
+        }
+        Rows { starts, items }
     }
 
     pub(super) fn row(&self, row: u32) -> &[T] {
-        &self.all[self.starts[row as usize] as usize..self.starts[row as usize + 1] as usize]
+        &self.items[self.starts[row as usize] as usize..self.starts[row as usize + 1] as usize]
     }
 
+    /// Sorts the items within each row.
     pub(super) fn sort_rows(&mut self)
     where
         T: Ord,
     {
         for row in 1..self.starts.len() {
-            self.all[self.starts[row - 1] as usize..self.starts[row] as usize].sort_unstable();
+            self.items[self.starts[row - 1] as usize..self.starts[row] as usize].sort_unstable();
         }
     }
 
+    /// The number of rows.
     pub(super) fn len(&self) -> usize {
         self.starts.len() - 1
     }

@@ -1,185 +1,245 @@
-//! Finds a first order that already explains most reads, so that little is left to repair.
+//! Guesses a first order that explains most reads, so that `search` has little to repair.
 //!
-//! Moments are placed one by one, earliest first, along the required precedences, as if the store
-//! were executed: a transaction reads while its values are current, and no value is replaced before
-//! its pending reads; under snapshot isolation no transaction starts to write a key that another
-//! one is about to commit. Blocked transactions wait at the key. If all wait, the earliest
-//! continues anyway, and the search has to repair that.
+//! This heuristic is our own. It sorts the precedence graph topologically, earliest node first, and
+//! simulates the store while it does so. A node is *blocked* at a key, and waits, if
+//! - it would read a register that does not hold the value that it really read;
+//! - it would replace a value that another transaction has yet to read; or
+//! - under snapshot isolation, it would start while another writer of the key has not committed.
+//!
+//! For example, W1 writes x=1, W2 writes x=2, and R reads x=1 after both completed. W2 waits for R,
+//! so the order is W1 R W2. If all nodes are blocked, the earliest is placed anyway. A bad guess
+//! costs time, but never changes a verdict.
+//!
+//! Each node passes through a heap once, and once more whenever the key that blocks it changes.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 
 use super::facts::{Facts, INITIAL};
-use super::precedence::{PrecedenceGraph, ReadsOfKey, Shape};
+use super::precedence::{PrecedenceGraph, RegisterRead, Shape};
 use super::rows::Rows;
+use super::topological::UNPLACED;
+use crate::history::{History, NEVER, Time};
 
-const NONE: u32 = u32::MAX;
+/// Nodes with their estimated times. The earliest comes out first.
+type Queue = BinaryHeap<Reverse<(Time, u32)>>;
 
-/// The state of a key during the execution.
+/// The state of a key in the simulated store.
 #[derive(Clone)]
-struct Cell {
-    /// Who wrote it last.
-    current: u32,
-    /// How many readers of that are not placed yet.
-    unread: u32,
-    /// Who has begun and will write it.
-    taken: u32,
-    /// Moments that wait for a change here, earliest first.
-    waiting: BinaryHeap<Reverse<(i64, u32)>>,
+struct KeyState {
+    /// The last writer, or [`INITIAL`].
+    writer: u32,
+    /// How many readers of the current value are not placed yet.
+    pending_readers: u32,
+    /// Whether a transaction that writes the key has started and not committed.
+    is_locked: bool,
+    /// The nodes that wait for a change of this key.
+    blocked: Queue,
 }
 
-struct Schedule<'a> {
+/// What a transaction does at one of its nodes.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Phase {
+    /// It reads its snapshot.
+    Start,
+    /// It writes.
+    Commit,
+    /// It reads and then writes, because it has only one node.
+    Whole,
+}
+
+struct Scheduler<'a> {
+    history: &'a History,
     facts: &'a Facts,
     graph: &'a PrecedenceGraph,
-    /// The readers of each key, by writer.
-    reads: &'a ReadsOfKey,
-    cells: Vec<Cell>,
-    /// Whether each key is a register; the order of lists is known.
-    register: Vec<bool>,
-    ready: BinaryHeap<Reverse<(i64, u32)>>,
-    /// Everything that ever had to wait, for when all do.
-    stuck: BinaryHeap<Reverse<(i64, u32)>>,
+    /// The sorted reads of each register.
+    reads: &'a Rows<RegisterRead>,
+    keys: Vec<KeyState>,
+    /// Reads of lists block nothing, because the graph orders them already.
+    is_list: Vec<bool>,
+    /// The nodes whose predecessors are all placed, and that do not wait at a key.
+    ready: Queue,
+    /// Every node that was ever blocked. It is used when nothing is ready.
+    ever_blocked: Queue,
 }
 
-/// The place of each moment; `NONE` for those on or behind a cycle.
+/// The place of each node in the guessed order, or [`UNPLACED`] for those on or behind a cycle.
 pub(super) fn schedule(
+    history: &History,
     facts: &Facts,
     graph: &PrecedenceGraph,
-    reads: &ReadsOfKey,
-    out: &Rows<u32>,
-    into: &Rows<u32>,
-    rank: impl Fn(u32) -> i64,
+    reads: &Rows<RegisterRead>,
+    successors: &Rows<u32>,
+    predecessors: &Rows<u32>,
 ) -> Vec<u32> {
-    let mut register = vec![true; facts.keys];
-    facts.lists.iter().for_each(|list| register[list.key as usize] = false);
-    let cell = Cell { current: INITIAL, unread: 0, taken: NONE, waiting: BinaryHeap::new() };
-    let mut schedule = Schedule {
-        facts,
-        graph,
-        reads,
-        cells: vec![cell; facts.keys],
-        register,
-        ready: BinaryHeap::new(),
-        stuck: BinaryHeap::new(),
-    };
-    for key in 0..facts.keys as u32 {
-        schedule.cells[key as usize].unread = schedule.readers(key, INITIAL);
-    }
-    let mut waiting: Vec<u32> =
-        (0..graph.moments).map(|moment| into.row(moment).len() as u32).collect();
-    let first = (0..graph.moments).filter(|&moment| waiting[moment as usize] == 0);
-    schedule.ready = first.map(|moment| Reverse((rank(moment), moment))).collect();
-    let mut place = vec![NONE; graph.moments as usize];
-    let mut next = 0;
-    loop {
-        let (moment, forced) = match (schedule.ready.pop(), schedule.stuck.is_empty()) {
-            (Some(Reverse((_, moment))), _) => (moment, false),
-            (None, false) => match schedule.stuck.pop() {
-                Some(Reverse((_, moment))) => (moment, true),
-                None => break,
-            },
-            (None, true) => break,
-        };
-        if place[moment as usize] != NONE {
-            continue;
-        }
-        if !forced && let Some(key) = schedule.obstacle(moment) {
-            let entry = Reverse((rank(moment), moment));
-            schedule.cells[key as usize].waiting.push(entry);
-            schedule.stuck.push(entry);
-            continue;
-        }
-        place[moment as usize] = next;
-        next += 1;
-        schedule.pass(moment);
-        for &later in out.row(moment) {
-            waiting[later as usize] -= 1;
-            if waiting[later as usize] == 0 {
-                schedule.ready.push(Reverse((rank(later), later)));
+    let mut scheduler = Scheduler::new(history, facts, graph, reads);
+    let mut unplaced_predecessors: Vec<u32> =
+        (0..graph.nodes).map(|node| predecessors.row(node).len() as u32).collect();
+    let sources = (0..graph.nodes).filter(|&node| unplaced_predecessors[node as usize] == 0);
+    scheduler.ready = sources.map(|node| scheduler.entry(node)).collect();
+
+    let mut places = vec![UNPLACED; graph.nodes as usize];
+    let mut next_place = 0;
+    while let Some(node) = scheduler.next_node(&places) {
+        places[node as usize] = next_place;
+        next_place += 1;
+        scheduler.execute(node);
+        for &later in successors.row(node) {
+            unplaced_predecessors[later as usize] -= 1;
+            if unplaced_predecessors[later as usize] == 0 {
+                let entry = scheduler.entry(later);
+                scheduler.ready.push(entry);
             }
         }
     }
-    place
+    places
 }
 
-impl Schedule<'_> {
-    fn readers(&self, key: u32, from: u32) -> u32 {
-        let reads = self.reads.row(key);
-        let begin = reads.partition_point(|(writer, _)| *writer < from);
-        let end = begin + reads[begin..].partition_point(|(writer, _)| *writer == from);
-        (end - begin) as u32
-    }
-
-    /// What a moment does: reads, writes, or both.
-    fn does(&self, moment: u32) -> Option<(u32, bool, bool)> {
-        let transaction = self.graph.transaction(moment)?;
-        Some(match self.graph.shape {
-            Shape::Serial => (transaction, true, true),
-            Shape::Snapshot if moment == self.graph.start(transaction) => {
-                (transaction, true, false)
-            }
-            Shape::Snapshot => (transaction, false, true),
-        })
-    }
-
-    /// A key because of which a moment would better wait.
-    fn obstacle(&self, moment: u32) -> Option<u32> {
-        let (transaction, reads, writes) = self.does(moment)?;
-        let cell = |key: u32| &self.cells[key as usize];
-        let mut own = 0;
-        if reads {
-            let read = self
-                .facts
-                .reads
-                .row(transaction)
-                .iter()
-                .filter(|read| self.register[read.key as usize]);
-            if let Some(read) = read.clone().find(|read| cell(read.key).current != read.from) {
-                return Some(read.key);
-            }
-            own = 1;
+impl<'a> Scheduler<'a> {
+    fn new(
+        history: &'a History,
+        facts: &'a Facts,
+        graph: &'a PrecedenceGraph,
+        reads: &'a Rows<RegisterRead>,
+    ) -> Scheduler<'a> {
+        let initial_state = |key: u32| KeyState {
+            writer: INITIAL,
+            pending_readers: count_readers(reads.row(key), INITIAL),
+            is_locked: false,
+            blocked: Queue::new(),
+        };
+        Scheduler {
+            history,
+            facts,
+            graph,
+            reads,
+            keys: (0..facts.keys as u32).map(initial_state).collect(),
+            is_list: facts.list_keys(),
+            ready: Queue::new(),
+            ever_blocked: Queue::new(),
         }
-        let written = self.facts.writes.row(transaction).iter().copied();
-        if reads && !writes {
-            return written.into_iter().find(|key| cell(*key).taken != NONE);
-        }
-        written.into_iter().find(|key| {
-            let mine = self.facts.reads.row(transaction).iter().any(|read| read.key == *key);
-            self.register[*key as usize] && cell(*key).unread > if mine { own } else { 0 }
-        })
     }
 
-    /// Takes note that a moment was placed, and lets those go on that waited for it.
-    fn pass(&mut self, moment: u32) {
-        let Some((transaction, reads, writes)) = self.does(moment) else { return };
-        let facts = self.facts;
-        if reads {
-            for read in facts.reads.row(transaction) {
-                let cell = &mut self.cells[read.key as usize];
-                if self.register[read.key as usize] && cell.current == read.from {
-                    cell.unread = cell.unread.saturating_sub(1);
-                    // One reader more may be the writer itself, which does not wait for its own
-                    // read.
-                    if cell.unread <= 1 {
-                        self.wake(read.key);
-                    }
+    /// The transaction of a node and what it does there, or `None` for a helper node.
+    fn phase(&self, node: u32) -> Option<(u32, Phase)> {
+        let transaction = self.graph.transaction(node)?;
+        let phase = match self.graph.shape {
+            Shape::Serial => Phase::Whole,
+            Shape::Snapshot if node == self.graph.start(transaction) => Phase::Start,
+            Shape::Snapshot => Phase::Commit,
+        };
+        Some((transaction, phase))
+    }
+
+    /// A node's entry in a queue. Most stores take the snapshot soon after the invocation, and
+    /// commit just before the reply. A helper node does nothing, so it goes first.
+    fn entry(&self, node: u32) -> Reverse<(Time, u32)> {
+        let Some((transaction, phase)) = self.phase(node) else {
+            return Reverse((Time::MIN, node));
+        };
+        let operation = self.facts.operation(self.history, transaction);
+        if phase == Phase::Start || operation.completed == NEVER {
+            Reverse((operation.invoked, node))
+        } else {
+            Reverse((operation.completed, node))
+        }
+    }
+
+    /// The earliest node that is not blocked, or else the earliest that is. The queues may still
+    /// hold nodes that have been placed since, which are skipped.
+    fn next_node(&mut self, places: &[u32]) -> Option<u32> {
+        while let Some(entry) = self.ready.pop() {
+            let Reverse((_, node)) = entry;
+            if places[node as usize] != UNPLACED {
+                continue;
+            }
+            let Some(key) = self.blocking_key(node) else { return Some(node) };
+            self.keys[key as usize].blocked.push(entry);
+            self.ever_blocked.push(entry);
+        }
+        while let Some(Reverse((_, node))) = self.ever_blocked.pop() {
+            if places[node as usize] == UNPLACED {
+                return Some(node);
+            }
+        }
+        None
+    }
+
+    /// A key at which placing the node now would cause a fault.
+    fn blocking_key(&self, node: u32) -> Option<u32> {
+        let (transaction, phase) = self.phase(node)?;
+        let reads = self.facts.reads.row(transaction);
+        if phase != Phase::Commit {
+            for read in reads {
+                let key = read.key as usize;
+                let would_read_other_value =
+                    !self.is_list[key] && self.keys[key].writer != read.from;
+                if would_read_other_value {
+                    return Some(read.key);
                 }
             }
         }
+
+        let mut written = self.facts.writes.row(transaction).iter().copied();
+        if phase == Phase::Start {
+            return written.find(|&key| self.keys[key as usize].is_locked);
+        }
+        for key in written.filter(|&key| !self.is_list[key as usize]) {
+            // A transaction must not wait for its own read, which is still pending if it reads and
+            // writes at one node.
+            let is_pending_reader =
+                phase == Phase::Whole && reads.iter().any(|read| read.key == key);
+            if self.keys[key as usize].pending_readers > u32::from(is_pending_reader) {
+                return Some(key);
+            }
+        }
+        None
+    }
+
+    /// Applies a node that was placed to the simulated store.
+    fn execute(&mut self, node: u32) {
+        let Some((transaction, phase)) = self.phase(node) else { return };
+        if phase != Phase::Commit {
+            self.execute_reads(transaction);
+        }
+        let facts = self.facts;
         for &key in facts.writes.row(transaction) {
-            if writes {
-                let unread = self.readers(key, transaction);
-                let cell = &mut self.cells[key as usize];
-                (cell.current, cell.unread, cell.taken) = (transaction, unread, NONE);
-                self.wake(key);
-            } else {
-                self.cells[key as usize].taken = transaction;
+            let state = &mut self.keys[key as usize];
+            if phase == Phase::Start {
+                state.is_locked = true;
+                continue;
+            }
+            state.writer = transaction;
+            state.pending_readers = count_readers(self.reads.row(key), transaction);
+            state.is_locked = false;
+            self.wake(key);
+        }
+    }
+
+    fn execute_reads(&mut self, transaction: u32) {
+        let facts = self.facts;
+        for read in facts.reads.row(transaction) {
+            let state = &mut self.keys[read.key as usize];
+            if self.is_list[read.key as usize] || state.writer != read.from {
+                continue;
+            }
+            state.pending_readers = state.pending_readers.saturating_sub(1);
+            // Do not wait for zero: the last reader may be a blocked writer itself.
+            if state.pending_readers <= 1 {
+                self.wake(read.key);
             }
         }
     }
 
+    /// Lets the nodes that wait at a key try again.
     fn wake(&mut self, key: u32) {
-        let mut waiting = std::mem::take(&mut self.cells[key as usize].waiting);
-        self.ready.append(&mut waiting);
+        let mut blocked = std::mem::take(&mut self.keys[key as usize].blocked);
+        self.ready.append(&mut blocked);
     }
+}
+
+/// How many of a register's sorted reads saw the write of `from`.
+fn count_readers(reads: &[RegisterRead], from: u32) -> u32 {
+    let begin = reads.partition_point(|read| read.from < from);
+    reads[begin..].partition_point(|read| read.from == from) as u32
 }

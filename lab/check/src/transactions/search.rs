@@ -1,67 +1,86 @@
-//! Searches an order in which every read returns the last write before it, for serializability and
-//! snapshot isolation.
+//! Searches for an order in which every read returns the last write before it. This decides
+//! snapshot isolation, serializability and the stronger levels.
 //!
-//! Both are NP-complete for registers, whose writes have no known order (Biswas and Enea 2019). So
-//! the search starts with an order that respects the known edges, with writes near the time of
-//! their reply. Where a write then lies between another one and its reader it has to move before
-//! the one or after the other; under snapshot isolation, of two transactions that write one key one
-//! has to see the other. Such a choice is made where it shows, and only there: the nearer way
-//! first, and the other one by itself if a cycle forbids the first. A choice that leads to a
-//! contradiction is undone together with its consequences, and unrelated ones stay. If no choice is
-//! left, that is a proof, and [`SearchOutcome::Contradiction`] names the transactions in it.
+//! The order of writes to a register is unknown, which makes the problem NP-complete (Biswas and
+//! Enea 2019). The search is our own, and exponential at worst. It starts from a good guess
+//! (`schedule`) that respects the certain edges (`precedence`), and repairs only what is wrong:
+//!
+//! - If W1 writes x, R reads that value, and the order is W1 W2 R with another write W2 of x, then
+//!   W2 must move either before W1 or after R.
+//! - Under snapshot isolation, if two writers of one key overlap, either must commit before the
+//!   other starts.
+//!
+//! Each repair adds one of two edges to the graph, and `order` moves the nodes accordingly. Taking
+//! the first edge is a *choice*. If that edge would close a cycle, the second is *forced*. If the
+//! second would too, the search undoes the latest choice that the cycles depend on, and forces its
+//! alternative (backjumping). If they depend on no choice, no order exists, and the transactions on
+//! those cycles are the proof.
 
 use std::collections::BinaryHeap;
 
 use super::facts::{Facts, INITIAL};
 use super::order::{BlockingPath, Order};
-use super::precedence::{PrecedenceGraph, ReadsOfKey, Shape, register_reads, writers};
+use super::precedence::{PrecedenceGraph, RegisterRead, Shape, register_reads};
 use super::rows::Rows;
 use super::schedule::schedule;
 use super::short_cycle;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
-use crate::history::{History, NEVER};
+use crate::history::History;
 use crate::verdict::{Level, Limit};
 
-/// The result of a search.
+/// The result of judging a level. Transactions are named by their numbers in the [`Facts`].
 pub(super) enum SearchOutcome {
-    /// The transactions in an order that satisfies the level; empty where there is no single one.
+    /// An order that satisfies the level. It is empty if the level has no single order.
     Order(Vec<u32>),
     /// Transactions that contradict each other, in any order.
     Contradiction(Vec<u32>),
-    /// The budget ran out after so many choices.
+    /// The budget ran out. The number says how far the check got, for the report.
     Exhausted(Limit, usize),
 }
 
-/// Why an edge was added.
+/// Two nodes as `(earlier, later)`.
+type Edge = (u32, u32);
+
+/// Why the search added an edge.
 enum Reason {
-    /// A choice; the other pair is what is left if it fails.
-    Choice { other: (u32, u32), transactions: [u32; 3] },
-    /// It follows from other added pairs and these transactions.
-    Forced { transactions: Vec<u32>, pairs: Vec<u32> },
+    /// It is the first of two edges that repair a fault among `transactions`.
+    Choice { alternative: Edge, transactions: [u32; 3] },
+    /// Its alternative led to this conflict.
+    Forced(Conflict),
 }
 
-/// A contradiction: its transactions, and the added edges.
-#[derive(Default)]
+/// Everything that the refutation of an edge rests on.
 struct Conflict {
     transactions: Vec<u32>,
-    pairs: Vec<u32>,
+    /// The indexes of edges that the search added.
+    added_edges: Vec<u32>,
+}
+
+/// Why the search ended without an order.
+enum Stop {
+    Contradiction(Vec<u32>),
+    Exhausted(Limit),
 }
 
 struct Search<'a, 'b> {
     facts: &'a Facts,
     graph: &'a PrecedenceGraph,
     budget: &'a Budget<'b>,
-    reads: ReadsOfKey,
+    /// The reads of each register.
+    reads: Rows<RegisterRead>,
+    /// The writers of each key.
     writers: Rows<u32>,
     order: Order,
-    /// One for each added pair.
+    /// The reason for each added edge, by its index in `order`.
     reasons: Vec<Reason>,
+    /// How many choices were made, including those that were undone.
     choices: usize,
-    next_look: u64,
+    /// The step count at which the budget is checked next.
+    next_budget_check: u64,
 }
 
 /// Looks for an order that satisfies the level, and real time among the transactions that are
-/// marked `timely`.
+/// marked in `timely`.
 pub(super) fn search(
     history: &History,
     facts: &Facts,
@@ -69,50 +88,33 @@ pub(super) fn search(
     timely: Option<&[bool]>,
     budget: &Budget<'_>,
 ) -> SearchOutcome {
-    let (reads, writers) = (register_reads(facts), writers(facts));
+    let reads = register_reads(facts);
+    let writers = facts.writers_by_key();
     let graph = PrecedenceGraph::of(history, facts, level, timely, &reads, &writers);
-    let rank = |moment: u32| match graph.transaction(moment) {
-        None => i64::MIN,
-        Some(transaction) => {
-            let operation = &history.operations[facts.position[transaction as usize] as usize];
-            let reads = graph.shape == Shape::Snapshot && moment == graph.start(transaction);
-            if reads || operation.completed == NEVER {
-                operation.invoked
-            } else {
-                operation.completed
-            }
-        }
+    let first_guess = |successors: &Rows<u32>, predecessors: &Rows<u32>| {
+        schedule(history, facts, &graph, &reads, successors, predecessors)
     };
-    let scheduled =
-        |out: &Rows<u32>, into: &Rows<u32>| schedule(facts, &graph, &reads, out, into, rank);
-    let order = match Order::new(graph.moments, &graph.edges, scheduled) {
+    let order = match Order::new(graph.nodes, &graph.edges, first_guess) {
         Ok(order) => order,
-        Err(left) => {
-            let weight = |moment: u32| u32::from(graph.transaction(moment).is_some());
-            let cycle = short_cycle::shortest(graph.moments, &graph.edges, &left, weight);
-            return SearchOutcome::Contradiction(
-                cycle.iter().filter_map(|moment| graph.transaction(*moment)).collect(),
-            );
-        }
+        Err(cyclic) => return SearchOutcome::Contradiction(transactions_on_cycle(&graph, &cyclic)),
     };
     let mut search = Search {
         facts,
+        graph: &graph,
         budget,
         reads,
         writers,
         order,
         reasons: Vec::new(),
         choices: 0,
-        next_look: STEPS_BETWEEN_LOOKS,
-        graph: &graph,
+        next_budget_check: STEPS_BETWEEN_LOOKS,
     };
     match search.run() {
-        // Snapshots have no single order that could be shown.
+        // Snapshots overlap, so there is no single order of transactions to show.
         Ok(()) if graph.shape == Shape::Snapshot => SearchOutcome::Order(Vec::new()),
         Ok(()) => {
             let mut order: Vec<u32> = (0..facts.len() as u32).collect();
-            order
-                .sort_unstable_by_key(|transaction| search.order.place(graph.commit(*transaction)));
+            search.sort_by_commit(&mut order);
             SearchOutcome::Order(order)
         }
         Err(Stop::Contradiction(transactions)) => SearchOutcome::Contradiction(transactions),
@@ -120,170 +122,226 @@ pub(super) fn search(
     }
 }
 
-enum Stop {
-    Contradiction(Vec<u32>),
-    Exhausted(Limit),
+/// The transactions on a short cycle among the nodes `cyclic`.
+fn transactions_on_cycle(graph: &PrecedenceGraph, cyclic: &[u32]) -> Vec<u32> {
+    let is_transaction = |node: u32| graph.transaction(node).is_some();
+    let cycle = short_cycle::shortest(graph.nodes, &graph.edges, cyclic, is_transaction);
+    cycle.iter().filter_map(|&node| graph.transaction(node)).collect()
+}
+
+/// The keys that must be checked against the current order: a stack that holds each key once.
+struct PendingKeys {
+    stack: Vec<u32>,
+    is_pending: Vec<bool>,
+}
+
+impl PendingKeys {
+    fn all(keys: usize) -> PendingKeys {
+        PendingKeys { stack: (0..keys as u32).rev().collect(), is_pending: vec![true; keys] }
+    }
+
+    fn push(&mut self, key: u32) {
+        if !self.is_pending[key as usize] {
+            self.is_pending[key as usize] = true;
+            self.stack.push(key);
+        }
+    }
+
+    fn pop(&mut self) -> Option<u32> {
+        let key = self.stack.pop()?;
+        self.is_pending[key as usize] = false;
+        Some(key)
+    }
 }
 
 impl Search<'_, '_> {
+    /// Repairs the order until no key has a fault.
     fn run(&mut self) -> Result<(), Stop> {
-        let mut waiting: Vec<u32> = (0..self.facts.keys as u32).rev().collect();
-        let mut waits = vec![true; self.facts.keys];
-        let mut rank = vec![0u32; self.facts.len()];
-        while let Some(key) = waiting.pop() {
-            waits[key as usize] = false;
-            self.order.moved.clear();
-            if self.key(key, &mut rank)? && !waits[key as usize] {
-                waits[key as usize] = true;
-                waiting.push(key);
+        let mut pending = PendingKeys::all(self.facts.keys);
+        let mut writer_index = vec![0u32; self.facts.len()];
+        while let Some(key) = pending.pop() {
+            let edges_before = self.order.added_edges();
+            self.repair_key(key, &mut writer_index)?;
+            // The pass sorted the writers before its repairs, so it may have overlooked a fault.
+            if self.order.added_edges() != edges_before {
+                pending.push(key);
             }
-            // What moved may lie between a write and its reader now.
-            for moment in std::mem::take(&mut self.order.moved) {
-                let Some(transaction) = self.graph.transaction(moment) else { continue };
-                let read = self.facts.reads.row(transaction).iter().map(|read| read.key);
-                for key in read.chain(self.facts.writes.row(transaction).iter().copied()) {
-                    if !waits[key as usize] {
-                        waits[key as usize] = true;
-                        waiting.push(key);
-                    }
+            // A transaction that moved may now cause a fault at any key that it accesses.
+            for node in std::mem::take(&mut self.order.moved) {
+                let Some(transaction) = self.graph.transaction(node) else { continue };
+                for read in self.facts.reads.row(transaction) {
+                    pending.push(read.key);
+                }
+                for &written in self.facts.writes.row(transaction) {
+                    pending.push(written);
                 }
             }
         }
         Ok(())
     }
 
-    /// Goes over the writes and reads of a key as the order has them; whether something had to be
-    /// added.
-    fn key(&mut self, key: u32, rank: &mut [u32]) -> Result<bool, Stop> {
-        let mut writers = self.writers.row(key).to_vec();
-        if writers.len() < 2 {
-            return Ok(false);
+    fn sort_by_commit(&self, transactions: &mut [u32]) {
+        transactions.sort_unstable_by_key(|&one| self.order.place(self.graph.commit(one)));
+    }
+
+    /// Makes one pass over the writes and reads of a key. `writer_index` is scratch space, with an
+    /// entry for each transaction.
+    fn repair_key(&mut self, key: u32, writer_index: &mut [u32]) -> Result<(), Stop> {
+        // Both kinds of fault need two writers.
+        if self.writers.row(key).len() < 2 {
+            return Ok(());
         }
-        writers.sort_unstable_by_key(|writer| self.order.place(self.graph.commit(*writer)));
-        let added = self.order.added();
+        let mut writers = self.writers.row(key).to_vec();
+        self.sort_by_commit(&mut writers);
         if self.graph.shape == Shape::Snapshot {
             for pair in writers.windows(2) {
-                let [one, other] = [pair[0], pair[1]];
-                let forth = (self.graph.commit(one), self.graph.start(other));
-                if self.order.place(forth.0) > self.order.place(forth.1) {
-                    self.either(
-                        forth,
-                        (self.graph.commit(other), self.graph.start(one)),
-                        [one, other, one],
-                    )?;
-                }
+                self.separate_writers(pair[0], pair[1])?;
             }
         }
-        writers.iter().enumerate().for_each(|(at, writer)| rank[*writer as usize] = at as u32);
+
+        for (index, &writer) in (0u32..).zip(&writers) {
+            writer_index[writer as usize] = index;
+        }
         for at in 0..self.reads.row(key).len() {
-            let (from, reader) = self.reads.row(key)[at];
+            let RegisterRead { from, reader } = self.reads.row(key)[at];
+            // The graph has put readers of the initial value before all writers already.
             if from == INITIAL {
                 continue;
             }
-            let mut later = writers[rank[from as usize] as usize + 1..]
-                .iter()
-                .filter(|writer| **writer != reader);
-            let Some(&between) = later.next() else { continue };
-            let (written, replaced) = (self.graph.commit(from), self.graph.commit(between));
-            let read = self.graph.start(reader);
-            let [first, second, third] =
-                [written, replaced, read].map(|moment| self.order.place(moment));
-            if first < second && second < third {
-                let before = (replaced, self.graph.start(from));
-                let after = (read, replaced);
-                let transactions = [from, between, reader];
-                if third - second <= second - first {
-                    self.either(after, before, transactions)?;
-                } else {
-                    self.either(before, after, transactions)?;
-                }
+            let later_writers = &writers[writer_index[from as usize] as usize + 1..];
+            if let Some(&next) = later_writers.iter().find(|&&writer| writer != reader) {
+                self.clear_read(from, next, reader)?;
             }
         }
-        Ok(self.order.added() != added)
+        Ok(())
     }
 
-    /// One of two pairs must hold; the first unless it cannot.
-    fn either(
+    /// Under snapshot isolation two writers of one key must not overlap, or one update is lost.
+    fn separate_writers(&mut self, first: u32, second: u32) -> Result<(), Stop> {
+        let graph = self.graph;
+        let overlap = self.order.place(graph.commit(first)) > self.order.place(graph.start(second));
+        if !overlap {
+            return Ok(());
+        }
+        let in_commit_order = (graph.commit(first), graph.start(second));
+        let reversed = (graph.commit(second), graph.start(first));
+        self.add_either(in_commit_order, reversed, [first, second, first])
+    }
+
+    /// Moves the writer `other` away if it lies between `from` and `reader`, which would then have
+    /// read the value of `other`.
+    fn clear_read(&mut self, from: u32, other: u32, reader: u32) -> Result<(), Stop> {
+        let graph = self.graph;
+        let written_at = self.order.place(graph.commit(from));
+        let replaced_at = self.order.place(graph.commit(other));
+        let read_at = self.order.place(graph.start(reader));
+        let lies_between = written_at < replaced_at && replaced_at < read_at;
+        if !lies_between {
+            return Ok(());
+        }
+        let before_write = (graph.commit(other), graph.start(from));
+        let after_read = (graph.start(reader), graph.commit(other));
+        let transactions = [from, other, reader];
+        // Try the shorter move first, because it disturbs less of the order.
+        if read_at - replaced_at <= replaced_at - written_at {
+            self.add_either(after_read, before_write, transactions)
+        } else {
+            self.add_either(before_write, after_read, transactions)
+        }
+    }
+
+    /// Adds one of the two edges that repair a fault among `transactions`, if possible the first.
+    fn add_either(
         &mut self,
-        first: (u32, u32),
-        second: (u32, u32),
+        preferred: Edge,
+        alternative: Edge,
         transactions: [u32; 3],
     ) -> Result<(), Stop> {
-        self.look()?;
-        let Err(way) = self.order.add(first.0, first.1) else {
-            self.choices += 1;
-            self.reasons.push(Reason::Choice { other: second, transactions });
-            return Ok(());
-        };
-        let mut conflict = Conflict { transactions: transactions.to_vec(), pairs: Vec::new() };
-        self.note(&mut conflict, way);
-        self.force(second, conflict)
-    }
-
-    /// Adds a pair that a contradiction leaves as the only one; goes back as far as that needs.
-    fn force(&mut self, mut pair: (u32, u32), mut conflict: Conflict) -> Result<(), Stop> {
-        loop {
-            self.look()?;
-            let Err(way) = self.order.add(pair.0, pair.1) else {
-                let Conflict { mut transactions, mut pairs } = conflict;
-                [&mut transactions, &mut pairs].into_iter().for_each(|all| {
-                    all.sort_unstable();
-                    all.dedup();
-                });
-                self.reasons.push(Reason::Forced { transactions, pairs });
-                return Ok(());
-            };
-            self.note(&mut conflict, way);
-            pair = self.back(&mut conflict)?;
+        self.check_budget()?;
+        match self.order.add(preferred.0, preferred.1) {
+            Ok(()) => {
+                self.choices += 1;
+                self.reasons.push(Reason::Choice { alternative, transactions });
+                Ok(())
+            }
+            Err(path) => {
+                let mut conflict =
+                    Conflict { transactions: transactions.to_vec(), added_edges: Vec::new() };
+                self.blame(&mut conflict, path);
+                self.force(alternative, conflict)
+            }
         }
     }
 
-    fn note(&self, conflict: &mut Conflict, way: BlockingPath) {
-        conflict
-            .transactions
-            .extend(way.moments.iter().filter_map(|moment| self.graph.transaction(*moment)));
-        conflict.pairs.extend(way.added);
+    /// Adds an edge whose alternative `conflict` has refuted. While that fails too, undoes a choice
+    /// and continues with the alternative of that choice.
+    fn force(&mut self, mut edge: Edge, mut conflict: Conflict) -> Result<(), Stop> {
+        loop {
+            self.check_budget()?;
+            let Err(path) = self.order.add(edge.0, edge.1) else { break };
+            self.blame(&mut conflict, path);
+            edge = self.backjump(&mut conflict)?;
+        }
+        // Conflicts are merged into later ones, so duplicates would multiply.
+        sort_and_dedup(&mut conflict.transactions);
+        sort_and_dedup(&mut conflict.added_edges);
+        self.reasons.push(Reason::Forced(conflict));
+        Ok(())
     }
 
-    /// Takes back the latest choice in a contradiction and everything after it; returns what is
-    /// left of the choice.
-    fn back(&mut self, conflict: &mut Conflict) -> Result<(u32, u32), Stop> {
-        let mut pairs: BinaryHeap<u32> = std::mem::take(&mut conflict.pairs).into();
-        let mut last = u32::MAX;
-        while let Some(pair) = pairs.pop() {
-            if pair == last {
+    /// Adds to a conflict the path that made an edge impossible.
+    fn blame(&self, conflict: &mut Conflict, path: BlockingPath) {
+        let transactions = path.nodes.iter().filter_map(|&node| self.graph.transaction(node));
+        conflict.transactions.extend(transactions);
+        conflict.added_edges.extend(path.added_edges);
+    }
+
+    /// Undoes the latest choice that a conflict depends on, with all edges that were added after
+    /// it, and returns its alternative. The rest of the conflict is the reason for that
+    /// alternative.
+    fn backjump(&mut self, conflict: &mut Conflict) -> Result<Edge, Stop> {
+        let mut newest_first: BinaryHeap<u32> = std::mem::take(&mut conflict.added_edges).into();
+        let mut previous = None;
+        while let Some(edge) = newest_first.pop() {
+            // Duplicates leave the heap one after the other.
+            if previous == Some(edge) {
                 continue;
             }
-            last = pair;
-            match &self.reasons[pair as usize] {
-                Reason::Forced { transactions, pairs: more } => {
-                    conflict.transactions.extend(transactions);
-                    pairs.extend(more);
+            previous = Some(edge);
+            match &self.reasons[edge as usize] {
+                // A forced edge has no alternative left, so the blame passes to its causes.
+                Reason::Forced(causes) => {
+                    conflict.transactions.extend(&causes.transactions);
+                    newest_first.extend(&causes.added_edges);
                 }
-                Reason::Choice { other, transactions } => {
-                    let other = *other;
+                &Reason::Choice { alternative, transactions } => {
                     conflict.transactions.extend(transactions);
-                    conflict.pairs = pairs.into_vec();
-                    conflict.pairs.retain(|other| *other != pair);
-                    self.reasons.truncate(pair as usize);
-                    self.order.back_to(pair);
-                    return Ok(other);
+                    conflict.added_edges = newest_first.into_vec();
+                    conflict.added_edges.retain(|&other| other != edge);
+                    self.reasons.truncate(edge as usize);
+                    self.order.roll_back_to(edge);
+                    return Ok(alternative);
                 }
             }
         }
-        conflict.transactions.sort_unstable();
-        conflict.transactions.dedup();
+        sort_and_dedup(&mut conflict.transactions);
         Err(Stop::Contradiction(std::mem::take(&mut conflict.transactions)))
     }
 
-    fn look(&mut self) -> Result<(), Stop> {
-        if self.order.steps < self.next_look {
+    /// Checks the budget, but only at intervals, because that may read a clock.
+    fn check_budget(&mut self) -> Result<(), Stop> {
+        if self.order.steps < self.next_budget_check {
             return Ok(());
         }
-        self.next_look = self.order.steps + STEPS_BETWEEN_LOOKS;
+        self.next_budget_check = self.order.steps + STEPS_BETWEEN_LOOKS;
         match self.budget.over(self.order.steps, 0) {
             Some(limit) => Err(Stop::Exhausted(limit)),
             None => Ok(()),
         }
     }
+}
+
+fn sort_and_dedup(numbers: &mut Vec<u32>) {
+    numbers.sort_unstable();
+    numbers.dedup();
 }

@@ -1,101 +1,129 @@
-//! Finds a short cycle, because few transactions are easier to understand than many.
+//! Finds a short cycle in a graph, because few transactions are easier to understand than many.
+//!
+//! The *length* of a cycle is the number of its nodes that belong to transactions. The other nodes
+//! are *helpers*, which only stand for a bundle of edges: T1 → helper → T2 → T1 has length 2.
+//!
+//! A breadth-first search from a node finds the shortest cycle through it. Helpers go to the front
+//! of the queue, since they add no length (a 0-1 breadth-first search). One search is linear in the
+//! size of the graph. A search from every node would be quadratic, so their number is limited, and
+//! the result is not always the shortest cycle of all.
 
 use std::collections::VecDeque;
 
 use super::rows::Rows;
 
-/// How many moments are tried as the start of a cycle.
+/// How many moments are tried as the start of a cycle. A moment is a node of a transaction. More
+/// starts may find a shorter cycle; the verdict is the same.
 const STARTS_MAX: usize = 1000;
 
-/// How many moments all the searches together may look at.
+/// How many moments all the searches together may look at. Helpers for real time reach all later
+/// nodes, so a single search can cover most of the graph.
 const LOOKS_MAX: usize = 10_000_000;
 
-/// The cycle with the fewest transactions that was found through one of the moments `left`, each of
-/// which lies on one or between two.
-///
-/// `weight` is 1 for a transaction's moment and 0 for a helper. Helpers that stand for time reach
-/// everything later, so the searches are bounded, and a long cycle may be returned where a short
-/// one was too far to be found.
+/// The shortest cycle that was found among the nodes `candidates`, in the order of its edges and
+/// with its helpers. It is empty if none was found.
 pub(super) fn shortest(
-    moments: u32,
+    nodes: u32,
     edges: &[(u32, u32)],
-    left: &[u32],
-    weight: impl Fn(u32) -> u32,
+    candidates: &[u32],
+    is_transaction: impl Fn(u32) -> bool,
 ) -> Vec<u32> {
-    let mut among = vec![false; moments as usize];
-    left.iter().for_each(|moment| among[*moment as usize] = true);
-    let out = Rows::new(
-        moments as usize,
-        edges.iter().copied().filter(|(from, to)| among[*from as usize] && among[*to as usize]),
-    );
-    let mut search = Search {
-        out,
-        met: vec![0; moments as usize],
-        parent: vec![0; moments as usize],
-        number: 0,
-        looks: 0,
-    };
-    let mut best: Option<(u32, Vec<u32>)> = None;
-    let starts = left.iter().copied().filter(|moment| weight(*moment) > 0);
+    let mut search = Search::among(nodes, edges, candidates);
+    let mut best: Option<Cycle> = None;
+    let starts = candidates.iter().copied().filter(|&node| is_transaction(node));
     for start in starts.take(STARTS_MAX) {
-        let most = best.as_ref().map_or(u32::MAX, |(length, _)| *length);
-        if let Some(found) = search.from(start, most, &weight) {
-            best = Some(found);
+        let length_to_beat = best.as_ref().map_or(u32::MAX, |cycle| cycle.length);
+        if let Some(shorter) = search.cycle_through(start, length_to_beat, &is_transaction) {
+            best = Some(shorter);
         }
-        if best.as_ref().is_some_and(|(length, _)| *length <= 2)
-            || search.looks > LOOKS_MAX && best.is_some()
-        {
+        // The limit on work applies only once there is a cycle to show.
+        let Some(cycle) = &best else { continue };
+        let is_minimal = cycle.length <= 2;
+        if is_minimal || search.looks > LOOKS_MAX {
             break;
         }
     }
-    best.map(|(_, cycle)| cycle).unwrap_or_default()
+    best.map(|cycle| cycle.nodes).unwrap_or_default()
 }
 
+struct Cycle {
+    length: u32,
+    nodes: Vec<u32>,
+}
+
+/// The memory that all searches share.
 struct Search {
-    out: Rows<u32>,
-    met: Vec<u32>,
-    parent: Vec<u32>,
+    successors: Rows<u32>,
+    /// The number of the current search. Each search has a new one, so `visited_in` is never reset.
     number: u32,
+    /// For each node, the number of the last search that reached it.
+    visited_in: Vec<u32>,
+    /// For each node, the node from which that search reached it.
+    parent: Vec<u32>,
+    /// How many nodes all searches have taken from their queues.
     looks: usize,
 }
 
 impl Search {
-    /// A cycle through `start` of less weight than `most`.
-    fn from(
+    fn among(nodes: u32, edges: &[(u32, u32)], candidates: &[u32]) -> Search {
+        let nodes = nodes as usize;
+        let mut is_candidate = vec![false; nodes];
+        for &node in candidates {
+            is_candidate[node as usize] = true;
+        }
+        let is_inner =
+            |&(from, to): &(u32, u32)| is_candidate[from as usize] && is_candidate[to as usize];
+        Search {
+            successors: Rows::new(nodes, edges.iter().copied().filter(is_inner)),
+            number: 0,
+            visited_in: vec![0; nodes],
+            parent: vec![0; nodes],
+            looks: 0,
+        }
+    }
+
+    /// The shortest cycle through a transaction's node, if it is shorter than `length_to_beat`.
+    fn cycle_through(
         &mut self,
         start: u32,
-        most: u32,
-        weight: &impl Fn(u32) -> u32,
-    ) -> Option<(u32, Vec<u32>)> {
+        length_to_beat: u32,
+        is_transaction: &impl Fn(u32) -> bool,
+    ) -> Option<Cycle> {
         self.number += 1;
-        let mut queue = VecDeque::from([(start, weight(start))]);
-        while let Some((moment, length)) = queue.pop_front() {
+        let mut queue = VecDeque::from([(start, 1)]);
+        while let Some((node, length)) = queue.pop_front() {
             self.looks += 1;
-            if length >= most {
+            if length >= length_to_beat {
                 continue;
             }
-            for &later in self.out.row(moment) {
+            for &later in self.successors.row(node) {
                 if later == start {
-                    let mut cycle = vec![moment];
-                    let mut at = moment;
-                    while at != start {
-                        at = self.parent[at as usize];
-                        cycle.push(at);
-                    }
-                    cycle.reverse();
-                    return Some((length, cycle));
+                    return Some(Cycle { length, nodes: self.path(start, node) });
                 }
-                if self.met[later as usize] == self.number {
+                if self.visited_in[later as usize] == self.number {
                     continue;
                 }
-                self.met[later as usize] = self.number;
-                self.parent[later as usize] = moment;
-                match weight(later) {
-                    0 => queue.push_front((later, length)),
-                    more => queue.push_back((later, length + more)),
+                self.visited_in[later as usize] = self.number;
+                self.parent[later as usize] = node;
+                if is_transaction(later) {
+                    queue.push_back((later, length + 1));
+                } else {
+                    queue.push_front((later, length));
                 }
             }
         }
         None
+    }
+
+    /// The path on which the current search got from `start` to `end`.
+    fn path(&self, start: u32, end: u32) -> Vec<u32> {
+        let mut path = vec![end];
+        let mut node = end;
+        while node != start {
+            node = self.parent[node as usize];
+            path.push(node);
+        }
+        path.reverse();
+        path
     }
 }

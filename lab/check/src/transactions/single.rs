@@ -1,8 +1,11 @@
-//! The isolation levels of transactions that have one access each.
+//! The isolation levels of a history whose transactions have one access each.
 //!
-//! Importers store them as operations on registers, because more checkers and faster ones apply to
-//! those. If the registers are sequentially consistent, every isolation level holds. Otherwise the
-//! operations are converted back.
+//! Importers store such transactions as plain reads and writes of registers, because more checkers
+//! and faster ones apply to those. This module adds the levels that only transactions have.
+//!
+//! These levels ignore sessions and real time, so each read can be placed right after the write
+//! that it saw, and no cycle can form. Only a read of a value that no committed transaction wrote
+//! violates them, and it violates them all. So one check of read committed decides every level.
 
 use std::time::Duration;
 
@@ -10,51 +13,61 @@ use super::{ALGORITHM, Judge, uncommitted};
 use crate::budget::Budget;
 use crate::evidence::without_success;
 use crate::guarantees::finding::GuaranteeFinding;
-use crate::history::*;
+use crate::history::{Access, AccessKind, Call, History, ModelKind, Outcome, Reply};
 use crate::verdict::{Finding, Level, Report, Verdict};
 
-/// The levels that only transactions have, from strong to weak, and read uncommitted.
+/// Judges the levels that only transactions have, from strong to weak, and read uncommitted.
+/// `report` has the verdicts on the history as registers.
 pub(crate) fn judge(
     history: &History,
     report: &Report,
     budget: &Budget<'_>,
 ) -> (Vec<Finding>, GuaranteeFinding) {
-    let levels = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
-    let is_sequential = report.decided(Level::Sequential) == Some(true);
-    if let Some(verdict) = is_sequential.then(Verdict::holds).or_else(|| without_success(history)) {
-        let algorithm = if is_sequential { "implied by sequential" } else { "none" };
-        let finding = |level| Finding {
-            level,
-            verdict: verdict.clone(),
-            algorithm: algorithm.into(),
-            elapsed: Duration::ZERO,
-        };
-        return (levels.map(finding).collect(), uncommitted::judge(history, report, budget));
+    if let Some((verdict, algorithm)) = known_verdict(history, report) {
+        let findings = same_for_all_levels(&verdict, algorithm);
+        return (findings, uncommitted::judge(history, report, budget));
     }
+
     let transactions = as_transactions(history);
-    // A transaction of one access cannot take part in a cycle without sessions or real time: a read
-    // can be placed right after the write that it saw. So the weakest level decides them all.
     let begin = budget.watcher.now();
     let verdict = match Judge::new(&transactions, budget).level(Level::ReadCommitted) {
+        // An order that satisfies read committed is no witness for the stronger levels.
         Verdict::Holds(_) => Verdict::holds(),
         other => other,
     };
     let elapsed = budget.watcher.now().saturating_sub(begin);
-    let finding = |level| match level {
-        Level::ReadCommitted => {
-            Finding { level, verdict: verdict.clone(), algorithm: ALGORITHM.into(), elapsed }
-        }
-        _ => Finding {
-            level,
-            verdict: verdict.clone(),
-            algorithm: "as read committed".into(),
-            elapsed: Duration::ZERO,
-        },
-    };
-    (levels.map(finding).collect(), uncommitted::judge(&transactions, report, budget))
+
+    let mut findings = same_for_all_levels(&verdict, "as read committed");
+    if let Some(checked) = findings.iter_mut().find(|one| one.level == Level::ReadCommitted) {
+        checked.algorithm = ALGORITHM.into();
+        checked.elapsed = elapsed;
+    }
+    (findings, uncommitted::judge(&transactions, report, budget))
 }
 
-/// The same operations at the same positions, each as a transaction.
+/// The verdict on all levels and the name of its algorithm, if no check is needed.
+fn known_verdict(history: &History, report: &Report) -> Option<(Verdict, &'static str)> {
+    if report.decided(Level::Sequential) == Some(true) {
+        return Some((Verdict::holds(), "implied by sequential"));
+    }
+    let unknown = without_success(history)?;
+    Some((unknown, "none"))
+}
+
+/// A finding with this verdict for each level that only transactions have.
+fn same_for_all_levels(verdict: &Verdict, algorithm: &str) -> Vec<Finding> {
+    let levels = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
+    let finding = |level| Finding {
+        level,
+        verdict: verdict.clone(),
+        algorithm: algorithm.into(),
+        elapsed: Duration::ZERO,
+    };
+    levels.map(finding).collect()
+}
+
+/// The same operations, each as a transaction. They keep their positions, so evidence about the
+/// result is valid for the original too.
 fn as_transactions(history: &History) -> History {
     let mut transactions = History { model: ModelKind::TxnRegister, ..history.clone() };
     for operation in &mut transactions.operations {

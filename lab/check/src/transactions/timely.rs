@@ -1,107 +1,128 @@
-//! Uses real time as a heuristic, for levels that do not require it.
+//! Speeds up `search` by assuming real time, for levels that do not require it.
 //!
-//! An order that satisfies more than a level requires satisfies the level, and is found much
-//! sooner: most stores commit in the order of time, and real time leaves only concurrent operations
-//! open. Transactions with stale reads are exempt from the beginning. If time and replies still
-//! contradict each other, the few transactions in the contradiction are exempt, too, and the search
-//! starts again, unless they violate the level by themselves. If that does not succeed, the search
-//! runs without real time.
+//! An order that also respects real time satisfies the level, and is found much sooner: most stores
+//! commit in the order of time, and only concurrent transactions are left to order. A transaction
+//! is *timely* while real time is assumed for it, and is *let off* when that assumption is dropped.
+//!
+//! For example, R is invoked after W2 has replaced W1's value, but still reads W1's value.
+//! Serializability allows that, so R is let off, and all others stay timely. Such stale readers are
+//! let off from the start. If the search still finds a contradiction, its transactions are let off
+//! too, and the search is tried again. A contradiction is reported only if it needs no real time.
+//!
+//! This heuristic is our own. It costs a limited number of searches with a part of the budget each.
+//! If none decides, the search runs without real time and with the whole budget.
 
-use super::facts::{Facts, INITIAL};
+use super::facts::{Facts, INITIAL, Read};
 use super::piece::{Piece, with_sources};
-use super::precedence::writers;
 use super::search::{SearchOutcome, search};
 use crate::budget::Budget;
 use crate::history::{Clock, History, Time};
 use crate::verdict::Level;
 
-/// Below so many transactions a hint costs more than it saves.
+/// Fewer transactions are searched without real time, because repeated tries would cost more than
+/// they save.
 const TRANSACTIONS_MIN: usize = 32;
 
-/// How often transactions are let off.
+/// How often transactions are let off. More tries help a history with many stale reads, and delay
+/// the search without real time.
 const TRIES_MAX: usize = 200;
 
-/// How many transactions all tries together may look at.
+/// How many transactions all tries together may look at. Each try builds the whole graph again, so
+/// a long history gets fewer tries.
 const WORK_MAX: usize = 8_000_000;
 
-/// The share of the search's steps that each try has.
-const SHARE: u64 = 16;
+/// Each try gets the budget's steps divided by this. A try that needs more is no shortcut.
+const TRY_BUDGET_DIVISOR: u64 = 16;
 
-/// The share of the steps that strict serializability has here.
-const STRICT_SHARE: u64 = 4;
+/// Strict serializability gets the budget's steps divided by this. If they do not suffice, the
+/// caller turns to the general search for a linearization.
+const STRICT_BUDGET_DIVISOR: u64 = 4;
 
-/// Looks for an order that satisfies a level, with real time where that is asked for or helps.
-/// `breaks` judges the few transactions of a contradiction by themselves.
+/// Looks for an order that satisfies a level, with real time where that is required or helps.
+/// `violates` judges the few transactions of a contradiction by themselves.
 pub(super) fn find(
     history: &History,
     facts: &Facts,
     level: Level,
     budget: &Budget<'_>,
-    breaks: fn(&History, Level) -> bool,
+    violates: fn(&History, Level) -> bool,
 ) -> SearchOutcome {
+    // This level requires real time, so nobody is let off.
     if level == Level::Linearizable {
-        // What takes longer is left to the search that tries orders.
-        let part = Budget { steps_max: budget.steps_max / STRICT_SHARE, ..*budget };
-        return search(history, facts, level, Some(&vec![true; facts.len()]), &part);
+        let share = Budget { steps_max: budget.steps_max / STRICT_BUDGET_DIVISOR, ..*budget };
+        return search(history, facts, level, Some(&vec![true; facts.len()]), &share);
     }
-    // Lists spell out their order, so hardly anything is left to find.
-    if facts.len() < TRANSACTIONS_MIN || history.clock == Clock::PerProcess || facts.only_lists() {
+    // Lists show the order of their appends, so hardly anything is left to search.
+    let time_helps = facts.len() >= TRANSACTIONS_MIN
+        && history.clock == Clock::Shared
+        && !facts.reads_only_lists();
+    if !time_helps {
         return search(history, facts, level, None, budget);
     }
-    let mut timely = fresh(history, facts);
+
+    let mut timely = without_stale_reads(history, facts);
     let tries = (WORK_MAX / facts.len()).clamp(2, TRIES_MAX);
-    let part = Budget { steps_max: budget.steps_max / SHARE, ..*budget };
+    let share = Budget { steps_max: budget.steps_max / TRY_BUDGET_DIVISOR, ..*budget };
     for _ in 0..tries {
-        let transactions = match search(history, facts, level, Some(&timely), &part) {
+        let transactions = match search(history, facts, level, Some(&timely), &share) {
             SearchOutcome::Contradiction(transactions) => transactions,
             found @ SearchOutcome::Order(_) => return found,
             SearchOutcome::Exhausted(..) => break,
         };
-        let late: Vec<u32> = transactions
-            .iter()
-            .copied()
-            .filter(|transaction| timely[*transaction as usize])
-            .collect();
+        // A contradiction that is only due to the assumed real time would be a false violation.
+        let may_need_time = transactions.iter().any(|&one| timely[one as usize]);
         let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
-        if late.is_empty() || breaks(&piece.history, level) {
+        if !may_need_time || violates(&piece.history, level) {
             return SearchOutcome::Contradiction(transactions);
         }
-        late.into_iter().for_each(|transaction| timely[transaction as usize] = false);
+        for transaction in transactions {
+            timely[transaction as usize] = false;
+        }
     }
     search(history, facts, level, None, budget)
 }
 
-/// For each transaction whether nothing that it read had surely been replaced before it was called:
-/// by a write that had completed by then and was itself called after the one that was read had
-/// completed.
-fn fresh(history: &History, facts: &Facts) -> Vec<bool> {
-    let of = |transaction: u32| &history.operations[facts.position[transaction as usize] as usize];
-    let writers = writers(facts);
-    // For each key the completions of its writes, each with the latest call among those up to it.
-    let mut replaced: Vec<Vec<(Time, Time)>> = Vec::with_capacity(facts.keys);
-    for key in 0..facts.keys as u32 {
-        let mut writes: Vec<(Time, Time)> = writers
-            .row(key)
-            .iter()
-            .map(|writer| (of(*writer).completed, of(*writer).invoked))
-            .collect();
-        writes.sort_unstable();
-        let mut latest = Time::MIN;
-        for (_, invoked) in &mut writes {
-            latest = latest.max(*invoked);
-            *invoked = latest;
-        }
-        replaced.push(writes);
-    }
-    let stale = |reader: u32, key: u32, from: u32| {
-        let writes = &replaced[key as usize];
-        let before = writes.partition_point(|(completed, _)| *completed < of(reader).invoked);
-        let written = if from == INITIAL { Time::MIN } else { of(from).completed };
-        before > 0 && writes[before - 1].1 > written
+/// For each transaction, whether none of its reads is stale. A read is stale if another write of
+/// the key lies, in real time, wholly between the write that it saw and the read.
+fn without_stale_reads(history: &History, facts: &Facts) -> Vec<bool> {
+    let writers = facts.writers_by_key();
+    let timelines: Vec<Vec<Completion>> =
+        (0..facts.keys as u32).map(|key| timeline(history, facts, writers.row(key))).collect();
+
+    let is_stale = |reader: u32, read: &Read| {
+        let timeline = &timelines[read.key as usize];
+        let invoked = facts.operation(history, reader).invoked;
+        let completed_before = timeline.partition_point(|write| write.time < invoked);
+        let written = match read.from {
+            INITIAL => Time::MIN,
+            from => facts.operation(history, from).completed,
+        };
+        completed_before > 0 && timeline[completed_before - 1].latest_invocation > written
     };
-    (0..facts.len() as u32)
-        .map(|reader| {
-            !facts.reads.row(reader).iter().any(|read| stale(reader, read.key, read.from))
-        })
-        .collect()
+    let is_fresh = |reader: u32| !facts.reads.row(reader).iter().any(|read| is_stale(reader, read));
+    (0..facts.len() as u32).map(is_fresh).collect()
+}
+
+/// The completion of a write of some key.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Completion {
+    time: Time,
+    /// The latest invocation among this write and the key's writes that completed before it.
+    latest_invocation: Time,
+}
+
+/// The completions of the writers of one key, in the order of time.
+fn timeline(history: &History, facts: &Facts, writers: &[u32]) -> Vec<Completion> {
+    let mut timeline = Vec::with_capacity(writers.len());
+    for &writer in writers {
+        let write = facts.operation(history, writer);
+        timeline.push(Completion { time: write.completed, latest_invocation: write.invoked });
+    }
+    timeline.sort_unstable();
+    let mut latest = Time::MIN;
+    for completion in &mut timeline {
+        latest = latest.max(completion.latest_invocation);
+        completion.latest_invocation = latest;
+    }
+    timeline
 }

@@ -1,220 +1,257 @@
-//! The timed-out transfers of a bank, and the search for a few of them that explain a change of
-//! balances.
+//! Finds a few timed-out transfers of a bank that explain a change of balances. This is a step of
+//! the search in `ledger`.
 //!
-//! Transfers with the same accounts and amount form a class. They are interchangeable, so the one
-//! that was invoked first is always used first.
+//! An account's *residual* is the part of its change that is not explained yet. The residuals a=-5,
+//! b=+2, c=+3, for example, are explained by a transfer of 5 from a to b and one of 3 from b to c.
+//!
+//! Transfers with the same accounts and amount form a *class*. They are interchangeable, so the
+//! search chooses classes, and of each class the transfer that was invoked first is used first.
+//!
+//! This is a subset-sum problem, which is solved by a depth-first search with a limit on its steps.
+//! It takes the account with the largest residual, and tries each class that moves that account in
+//! the right direction.
 
 use std::collections::BTreeMap;
 
-use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
-use crate::history::{Call, History, Time};
+use super::effort::Effort;
+use crate::history::{Call, History, Time, Transfer};
 
-/// Search steps for each explanation that is wanted. Proving that none exists can take far more.
+/// The search steps for each explanation that is wanted. Proving that none exists can take far
+/// more, and is not worth it: `ledger` has other prefixes to try.
 const STEPS_PER_EXPLANATION: u64 = 20_000;
 
-/// The steps and the memory that a search has used.
-pub(super) struct Effort<'a> {
-    budget: Budget<'a>,
-    steps: u64,
-    memory: usize,
-    next_look: u64,
-    is_over: bool,
-}
-
-impl<'a> Effort<'a> {
-    pub(super) fn new(budget: Budget<'a>) -> Effort<'a> {
-        Effort { budget, steps: 0, memory: 0, next_look: 0, is_over: false }
-    }
-
-    pub(super) fn spend(&mut self, steps: usize) {
-        self.steps += steps as u64;
-        if self.steps >= self.next_look {
-            self.next_look = self.steps + STEPS_BETWEEN_LOOKS;
-            self.is_over = self.budget.over(self.steps, self.memory).is_some();
-        }
-    }
-
-    pub(super) fn hold(&mut self, bytes: usize) {
-        self.memory += bytes;
-    }
-
-    pub(super) fn is_over(&self) -> bool {
-        self.is_over
-    }
-}
-
-/// How many transfers of each class are used; empty if none is.
+/// For each class, how many of its transfers are used. It is empty while none is.
 pub(super) type Usage = Vec<u32>;
 
-struct Class {
+/// What the transfers of a class do. The amount is positive, and the accounts differ.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Effect {
     from: usize,
     to: usize,
-    /// Positive.
     amount: i64,
-    /// The position and the invocation time of each transfer.
-    members: Vec<(u32, Time)>,
 }
 
-/// All timed-out transfers.
+impl Effect {
+    /// Returns `None` for a transfer that changes nothing, and so explains nothing.
+    fn of(transfer: &Transfer) -> Option<Effect> {
+        let from = transfer.from.0 as usize;
+        let to = transfer.to.0 as usize;
+        if from == to || transfer.amount == 0 {
+            None
+        } else if transfer.amount > 0 {
+            Some(Effect { from, to, amount: transfer.amount })
+        } else {
+            Some(Effect { from: to, to: from, amount: -transfer.amount })
+        }
+    }
+}
+
+struct Class {
+    effect: Effect,
+    /// In the order of invocation.
+    members: Vec<Member>,
+}
+
+/// A timed-out transfer.
+struct Member {
+    /// Its position in the history.
+    position: u32,
+    invoked: Time,
+}
+
+/// The indexes of the classes that touch one account.
+#[derive(Clone, Default)]
+struct AccountClasses {
+    incoming: Vec<usize>,
+    outgoing: Vec<usize>,
+}
+
+/// All timed-out transfers that change some balance.
 pub(super) struct Pool {
     classes: Vec<Class>,
-    /// For each account: the classes that pay into it, and those that pay out of it.
-    by_account: Vec<[Vec<usize>; 2]>,
-    largest: i64,
-    count: usize,
+    by_account: Vec<AccountClasses>,
+    largest_amount: i64,
+    transfers: usize,
+}
+
+/// Which transfers an explanation may use, and how many explanations are wanted.
+pub(super) struct Query<'a> {
+    /// The transfers that are used up already.
+    pub(super) usage: &'a Usage,
+    /// A transfer that was invoked after this time cannot have taken effect yet.
+    pub(super) invoked_by: Time,
+    /// The most transfers in one explanation.
+    pub(super) allowance: usize,
+    /// The search stops when it has so many explanations.
+    pub(super) explanations: usize,
 }
 
 impl Pool {
     pub(super) fn of(history: &History) -> Pool {
-        let mut members: BTreeMap<(usize, usize, i64), Vec<(u32, Time)>> = BTreeMap::new();
-        for (i, operation) in
-            (0u32..).zip(&history.operations).filter(|(_, operation)| operation.is_unknown())
-        {
-            let Call::Transfer(transfer) = &operation.call else { continue };
-            let (from, to, amount) =
-                (transfer.from.0 as usize, transfer.to.0 as usize, transfer.amount);
-            if from != to && amount != 0 {
-                let class = if amount > 0 { (from, to, amount) } else { (to, from, -amount) };
-                members.entry(class).or_default().push((i, operation.invoked));
+        let mut by_effect: BTreeMap<Effect, Vec<Member>> = BTreeMap::new();
+        for (position, operation) in (0u32..).zip(&history.operations) {
+            if operation.is_unknown()
+                && let Call::Transfer(transfer) = &operation.call
+                && let Some(effect) = Effect::of(transfer)
+            {
+                let member = Member { position, invoked: operation.invoked };
+                by_effect.entry(effect).or_default().push(member);
             }
         }
-        let by_account = vec![Default::default(); history.keys.len()];
-        let mut pool = Pool { classes: Vec::new(), by_account, largest: 0, count: 0 };
-        for (class, ((from, to, amount), members)) in members.into_iter().enumerate() {
-            pool.by_account[to][0].push(class);
-            pool.by_account[from][1].push(class);
-            pool.largest = pool.largest.max(amount);
-            pool.count += members.len();
-            pool.classes.push(Class { from, to, amount, members });
+        let by_account = vec![AccountClasses::default(); history.keys.len()];
+        let mut pool = Pool { classes: Vec::new(), by_account, largest_amount: 0, transfers: 0 };
+        for (class, (effect, members)) in by_effect.into_iter().enumerate() {
+            pool.by_account[effect.to].incoming.push(class);
+            pool.by_account[effect.from].outgoing.push(class);
+            pool.largest_amount = pool.largest_amount.max(effect.amount);
+            pool.transfers += members.len();
+            pool.classes.push(Class { effect, members });
         }
         pool
     }
 
     /// The number of transfers.
     pub(super) fn len(&self) -> usize {
-        self.count
+        self.transfers
     }
 
     /// Uses the next transfer of a class, and returns its position in the history.
     pub(super) fn take(&self, usage: &mut Usage, class: usize) -> u32 {
         usage.resize(self.classes.len(), 0);
+        let member = &self.classes[class].members[usage[class] as usize];
         usage[class] += 1;
-        self.classes[class].members[usage[class] as usize - 1].0
+        member.position
     }
 
-    /// Up to `wanted` lists of at most `allowance` classes whose unused transfers, invoked by
-    /// `until`, have the effect `residual`.
+    /// Lists of classes whose transfers together change each account by its `residual`. A list
+    /// names a class once for each transfer of it. The search may miss some, or all.
     pub(super) fn explain(
         &self,
         residual: &[i64],
-        usage: &Usage,
-        until: Time,
-        allowance: usize,
-        wanted: usize,
+        query: Query<'_>,
         effort: &mut Effort<'_>,
     ) -> Vec<Vec<usize>> {
-        let steps_max = effort.steps + STEPS_PER_EXPLANATION * wanted as u64;
-        let (residual, chosen, excluded, found) =
-            (residual.to_vec(), Vec::new(), Vec::new(), Vec::new());
         let mut search = Search {
             pool: self,
-            usage,
-            until,
-            residual,
-            chosen,
-            excluded,
-            found,
-            wanted,
-            steps_max,
+            last_step: effort.steps() + STEPS_PER_EXPLANATION * query.explanations as u64,
+            query,
+            residual: residual.to_vec(),
+            chosen: Vec::new(),
+            excluded: Vec::new(),
+            found: Vec::new(),
         };
-        search.run(allowance, effort);
+        search.run(effort);
         search.found
     }
 }
 
 struct Search<'a> {
     pool: &'a Pool,
-    usage: &'a Usage,
-    until: Time,
+    query: Query<'a>,
+    /// The step count of the whole effort after which this search gives up.
+    last_step: u64,
+    /// By account, after the `chosen` transfers.
     residual: Vec<i64>,
+    /// The classes of the transfers on the current branch.
     chosen: Vec<usize>,
     /// Classes that an earlier branch has tried: choosing them now would only permute its lists.
     excluded: Vec<usize>,
     found: Vec<Vec<usize>>,
-    wanted: usize,
-    steps_max: u64,
 }
 
 impl Search<'_> {
-    fn is_available(&self, class: usize) -> bool {
-        let used = self.usage.get(class).map_or(0, |used| *used as usize)
-            + self.chosen.iter().filter(|chosen| **chosen == class).count();
-        self.pool.classes[class]
-            .members
-            .get(used)
-            .is_some_and(|(_, invoked)| *invoked <= self.until)
-            && !self.excluded.contains(&class)
-    }
-
-    fn apply(&mut self, class: usize, sign: i64) {
-        let Class { from, to, amount, .. } = self.pool.classes[class];
-        self.residual[from] += sign * amount;
-        self.residual[to] -= sign * amount;
-    }
-
-    /// A lower bound on the number of transfers that are still needed.
-    fn needed(&self) -> u64 {
-        let mut needed = [0, 0];
-        for rest in self.residual.iter().filter(|rest| **rest != 0) {
-            needed[usize::from(*rest < 0)] +=
-                rest.unsigned_abs().div_ceil(self.pool.largest.max(1) as u64);
-        }
-        needed[0].max(needed[1])
-    }
-
-    fn run(&mut self, allowance: usize, effort: &mut Effort<'_>) {
+    /// Finds the explanations that begin with the `chosen` classes.
+    fn run(&mut self, effort: &mut Effort<'_>) {
         effort.spend(self.residual.len());
-        match self.needed() {
-            0 => return self.found.push(self.chosen.clone()),
-            needed if needed > allowance as u64 => return,
-            _ => {}
-        }
-        // Some transfer must move the account with the largest residual in the right direction.
-        let Some((account, rest)) =
-            self.residual.iter().enumerate().max_by_key(|(_, rest)| rest.abs())
-        else {
+        let needed = self.fewest_transfers_needed();
+        if needed == 0 {
+            self.found.push(self.chosen.clone());
             return;
-        };
-        let candidates = &self.pool.by_account[account][usize::from(*rest < 0)];
-        effort.spend(candidates.len());
-        let growth = |class: usize| {
-            let Class { from, to, amount, .. } = self.pool.classes[class];
-            let (from, to) = (self.residual[from], self.residual[to]);
-            ((from + amount).abs() + (to - amount).abs() - from.abs() - to.abs(), class)
-        };
-        let is_last = |class: usize| {
-            let Class { from, to, amount, .. } = self.pool.classes[class];
-            self.residual[to] == amount && self.residual[from] == -amount
-        };
-        let usable = candidates
-            .iter()
-            .copied()
-            .filter(|&class| (allowance > 1 || is_last(class)) && self.is_available(class));
-        let mut ranked: Vec<(i64, usize)> = usable.map(growth).collect();
-        ranked.sort_unstable();
-        let excluded = self.excluded.len();
-        for (_, class) in ranked {
-            if self.found.len() >= self.wanted || effort.steps > self.steps_max || effort.is_over()
-            {
+        }
+        if needed > self.allowance_left() as u64 {
+            return;
+        }
+        let excluded_before = self.excluded.len();
+        for (_, class) in self.ranked_candidates(effort) {
+            let has_enough = self.found.len() >= self.query.explanations;
+            if has_enough || effort.steps() > self.last_step || effort.is_exhausted() {
                 break;
             }
-            self.apply(class, 1);
+            let Effect { from, to, amount } = self.pool.classes[class].effect;
+            self.residual[from] += amount;
+            self.residual[to] -= amount;
             self.chosen.push(class);
-            self.run(allowance - 1, effort);
+            self.run(effort);
             self.chosen.pop();
-            self.apply(class, -1);
+            self.residual[from] -= amount;
+            self.residual[to] += amount;
             self.excluded.push(class);
         }
-        self.excluded.truncate(excluded);
+        self.excluded.truncate(excluded_before);
+    }
+
+    fn allowance_left(&self) -> usize {
+        self.query.allowance - self.chosen.len()
+    }
+
+    /// A lower bound: each transfer pays into one account and out of one, at most the largest
+    /// amount.
+    fn fewest_transfers_needed(&self) -> u64 {
+        let largest_amount = self.pool.largest_amount.max(1) as u64;
+        let mut incoming = 0;
+        let mut outgoing = 0;
+        for &residual in self.residual.iter().filter(|&&residual| residual != 0) {
+            let transfers = residual.unsigned_abs().div_ceil(largest_amount);
+            if residual > 0 {
+                incoming += transfers;
+            } else {
+                outgoing += transfers;
+            }
+        }
+        incoming.max(outgoing)
+    }
+
+    /// The classes to try next, each after its [`Search::growth`], the most promising first.
+    fn ranked_candidates(&self, effort: &mut Effort<'_>) -> Vec<(i64, usize)> {
+        // Every explanation has a transfer that moves this account in the right direction.
+        let largest = self.residual.iter().enumerate().max_by_key(|(_, residual)| residual.abs());
+        let Some((account, &residual)) = largest else { return Vec::new() };
+        let classes = &self.pool.by_account[account];
+        let candidates = if residual < 0 { &classes.outgoing } else { &classes.incoming };
+        effort.spend(candidates.len());
+
+        // The last transfer must leave no residual, which is cheaper to test here than a level
+        // down.
+        let is_last = self.allowance_left() <= 1;
+        let mut ranked = Vec::new();
+        for &class in candidates {
+            let effect = self.pool.classes[class].effect;
+            if (!is_last || self.clears_both_accounts(effect)) && self.is_available(class) {
+                ranked.push((self.growth(effect), class));
+            }
+        }
+        ranked.sort_unstable();
+        ranked
+    }
+
+    fn clears_both_accounts(&self, Effect { from, to, amount }: Effect) -> bool {
+        self.residual[to] == amount && self.residual[from] == -amount
+    }
+
+    /// By how much a transfer would raise the sum of the absolute residuals. Negative is good.
+    fn growth(&self, Effect { from, to, amount }: Effect) -> i64 {
+        let before = self.residual[from].abs() + self.residual[to].abs();
+        let after = (self.residual[from] + amount).abs() + (self.residual[to] - amount).abs();
+        after - before
+    }
+
+    /// Whether the class may be chosen, and has an unused transfer that was invoked in time.
+    fn is_available(&self, class: usize) -> bool {
+        let used_before = self.query.usage.get(class).map_or(0, |&used| used as usize);
+        let used_here = self.chosen.iter().filter(|&&chosen| chosen == class).count();
+        let Some(next) = self.pool.classes[class].members.get(used_before + used_here) else {
+            return false;
+        };
+        next.invoked <= self.query.invoked_by && !self.excluded.contains(&class)
     }
 }

@@ -1,13 +1,17 @@
 //! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids
-//! G0).
+//! the dirty write, G0).
 //!
-//! Reads may return uncommitted and intermediate values. They still reveal the order of writes: a
-//! list has the order of its appends, and a transaction that reads a register and then writes it
-//! overwrites what it read. A read of a value that nobody wrote, or of an element twice, violates
-//! this level like every other. Only 0 is exempt: many stores return it for a missing key.
+//! At this level reads may return uncommitted and intermediate values, so the facts on which the
+//! other levels are judged may not exist. Reads still reveal the order of writes: a list has the
+//! order of its appends, and a transaction that reads a register and then writes it overwrites what
+//! it read. For example, the reads x=[1 2] and y=[4 3] are a dirty write if one transaction
+//! appended 1 and 3, and another 2 and 4.
+//!
+//! A read of a value that nobody wrote, or of an element twice, violates this level like every
+//! other. The check is one pass over the history and a topological sort, so it is about linear.
+//! Transactions are named by their positions in the history.
 
-use super::order::{Order, any_order};
-use super::short_cycle;
+use super::{short_cycle, topological};
 use crate::budget::Budget;
 use crate::evidence::{evidence, who};
 use crate::explain::words::quoted;
@@ -30,28 +34,43 @@ pub(crate) fn judge(history: &History, report: &Report, budget: &Budget<'_>) -> 
             Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress })
         })
     } else {
-        run("write dependencies", |history| {
-            check(history).map_or_else(Verdict::Violated, |()| Verdict::holds())
+        run("write dependencies", |history| match check(history) {
+            Ok(()) => Verdict::holds(),
+            Err(evidence) => Verdict::Violated(evidence),
         })
     }
 }
 
-/// The writes of one value to one key.
+/// All writes of one value to one key, whatever their outcome.
 #[derive(Clone, Copy)]
 struct Writes {
     count: u32,
-    /// The transaction, if there is just one write, it committed, and it was not overwritten within
-    /// the transaction.
+    /// The committed transaction that a read of this value identifies, if there is one. Only such
+    /// values give edges: a guess at the writer could close a false cycle.
     installed_by: Option<u32>,
 }
 
-/// The write of `earlier` precedes that of `later`, as the transaction `shown_by` read.
+/// A value and the transaction that wrote it.
+#[derive(Clone, Copy)]
+struct Version {
+    writer: u32,
+    value: Value,
+}
+
+/// An edge: one version of a key precedes another, as a read by `shown_by` proves.
 #[derive(Clone, Copy)]
 struct Overwrite {
-    earlier: (u32, Value),
-    later: (u32, Value),
+    earlier: Version,
+    later: Version,
     key: Key,
     shown_by: u32,
+}
+
+/// The longest read of a list so far.
+#[derive(Clone, Copy)]
+struct LongestRead<'a> {
+    list: &'a [Value],
+    reader: u32,
 }
 
 struct Graph<'a> {
@@ -61,151 +80,178 @@ struct Graph<'a> {
 }
 
 fn check(history: &History) -> Result<(), Evidence> {
-    let mut graph = Graph { history, writes: writes(history), edges: Vec::new() };
-    // Most reads of a list are prefixes of the longest one, and add nothing to it.
-    let mut longest: Vec<(&[Value], u32)> = vec![(&[], 0); history.keys.len()];
-    for i in
-        (0..history.operations.len() as u32).filter(|&i| history.operations[i as usize].is_ok())
-    {
-        graph.registers(i)?;
-        for Access { key, kind } in history.accesses(i) {
+    let mut graph = Graph { history, writes: index_writes(history), edges: Vec::new() };
+    let mut longest_reads = vec![LongestRead { list: &[], reader: 0 }; history.keys.len()];
+    for (reader, operation) in (0u32..).zip(&history.operations) {
+        if !operation.is_ok() {
+            continue;
+        }
+        graph.add_registers(reader)?;
+        for Access { key, kind } in history.accesses(reader) {
             let AccessKind::ReadList(Some(list)) = kind else { continue };
-            let known = &mut longest[key.0 as usize];
-            if list.len() > known.0.len() && list.starts_with(known.0) {
-                *known = (list, i);
-            } else if !known.0.starts_with(list) {
-                graph.list(*key, list, i)?;
+            // A prefix of the longest read adds no edge to it. A read that diverges is no violation
+            // by itself: it may contain appends that were rolled back.
+            let longest = &mut longest_reads[key.0 as usize];
+            if list.len() > longest.list.len() && list.starts_with(longest.list) {
+                *longest = LongestRead { list, reader };
+            } else if !longest.list.starts_with(list) {
+                graph.add_list(*key, list, reader)?;
             }
         }
     }
-    for (key, (list, i)) in (0..).map(Key).zip(longest) {
-        graph.list(key, list, i)?;
+    for (key, longest) in (0..).map(Key).zip(longest_reads) {
+        graph.add_list(key, longest.list, longest.reader)?;
     }
-    graph.cycle().map_or(Ok(()), Err)
+    match graph.cycle() {
+        Some(cycle) => Err(graph.dirty_write(&cycle)),
+        None => Ok(()),
+    }
 }
 
-fn writes(history: &History) -> Map<(Key, Value), Writes> {
-    let mut writes: Map<(Key, Value), Writes> = Map::default();
+fn index_writes(history: &History) -> Map<(Key, Value), Writes> {
+    let mut index: Map<(Key, Value), Writes> = Map::default();
     let mut last_writer = vec![u32::MAX; history.keys.len()];
-    for (i, operation) in (0u32..).zip(&history.operations) {
-        for Access { key, kind } in history.accesses(i).iter().rev() {
-            let (value, is_installed) = match *kind {
+    for (writer, operation) in (0u32..).zip(&history.operations) {
+        // Backwards, so that the first write met of each key is the final one.
+        for Access { key, kind } in history.accesses(writer).iter().rev() {
+            let (value, is_version) = match *kind {
                 AccessKind::Write(value) => {
-                    let is_last = std::mem::replace(&mut last_writer[key.0 as usize], i) != i;
-                    (value, is_last && value != history.initial && value != Value::NIL)
+                    let is_final = last_writer[key.0 as usize] != writer;
+                    last_writer[key.0 as usize] = writer;
+                    (value, is_final && !is_initial(history, value))
                 }
                 AccessKind::Append(value) => (value, true),
                 _ => continue,
             };
-            let known =
-                writes.entry((*key, value)).or_insert(Writes { count: 0, installed_by: None });
-            known.count += 1;
-            known.installed_by =
-                (known.count == 1 && is_installed && operation.is_ok()).then_some(i);
+            let writes =
+                index.entry((*key, value)).or_insert(Writes { count: 0, installed_by: None });
+            writes.count += 1;
+            let identifies_writer = writes.count == 1 && is_version && operation.is_ok();
+            writes.installed_by = identifies_writer.then_some(writer);
         }
     }
-    writes
+    index
+}
+
+/// Whether a register can hold this value without any write.
+fn is_initial(history: &History, value: Value) -> bool {
+    value == history.initial || value == Value::NIL
 }
 
 impl Graph<'_> {
+    /// The writes of a value that `reader` read. Fails if there is none.
     fn writes_of(&self, key: Key, value: Value, reader: u32) -> Result<Writes, Evidence> {
-        let never = || {
-            self.bad_read(key, value, reader, ", but no transaction wrote that value to that key")
-        };
-        self.writes.get(&(key, value)).copied().ok_or_else(never)
+        match self.writes.get(&(key, value)) {
+            Some(&writes) => Ok(writes),
+            None => {
+                let fault = ", but no transaction wrote that value to that key";
+                Err(self.bad_read(key, value, reader, fault))
+            }
+        }
     }
 
-    fn bad_read(&self, key: Key, value: Value, reader: u32, rest: &str) -> Evidence {
-        let (value, key) = (quoted(self.history.value(value)), quoted(self.history.key(key)));
-        evidence([reader], format!("{} read {value} in key {key}{rest}", who(self.history, reader)))
+    fn bad_read(&self, key: Key, value: Value, reader: u32, fault: &str) -> Evidence {
+        let name = who(self.history, reader);
+        let value = quoted(self.history.value(value));
+        let key = quoted(self.history.key(key));
+        evidence([reader], format!("{name} read {value} in key {key}{fault}"))
     }
 
-    /// Adds the edges from the writers of the registers that a transaction read before it wrote
-    /// them.
-    fn registers(&mut self, i: u32) -> Result<(), Evidence> {
-        let mut last_writes: Map<Key, Value> = Map::default();
-        for &Access { key, ref kind } in self.history.accesses(i).iter().rev() {
-            match *kind {
-                AccessKind::Write(value) => _ = last_writes.entry(key).or_insert(value),
-                AccessKind::Read(Some(value))
-                    if *self.history.value(value) == Datum::Int(0)
-                        && !self.writes.contains_key(&(key, value)) => {}
-                AccessKind::Read(Some(value))
-                    if value != self.history.initial && value != Value::NIL =>
-                {
-                    let writer =
-                        self.writes_of(key, value, i)?.installed_by.filter(|writer| *writer != i);
-                    if let (Some(writer), Some(&own)) = (writer, last_writes.get(&key)) {
-                        self.edges.push(Overwrite {
-                            earlier: (writer, value),
-                            later: (i, own),
-                            key,
-                            shown_by: i,
-                        });
-                    }
+    /// Adds an edge for each register that a transaction read and later wrote.
+    fn add_registers(&mut self, transaction: u32) -> Result<(), Evidence> {
+        let history = self.history;
+        // Backwards, so that at each read this has the final write of each key that follows it.
+        let mut later_writes: Map<Key, Value> = Map::default();
+        for &Access { key, ref kind } in history.accesses(transaction).iter().rev() {
+            let value = match *kind {
+                AccessKind::Read(Some(value)) => value,
+                AccessKind::Write(value) => {
+                    later_writes.entry(key).or_insert(value);
+                    continue;
                 }
-                _ => {}
+                _ => continue,
+            };
+            // Many stores return 0 for a missing key, which is not an invented value.
+            let is_default_zero =
+                *history.value(value) == Datum::Int(0) && !self.writes.contains_key(&(key, value));
+            if is_default_zero || is_initial(history, value) {
+                continue;
+            }
+            if let Some(writer) = self.writes_of(key, value, transaction)?.installed_by
+                && writer != transaction
+                && let Some(&own_value) = later_writes.get(&key)
+            {
+                let earlier = Version { writer, value };
+                let later = Version { writer: transaction, value: own_value };
+                self.edges.push(Overwrite { earlier, later, key, shown_by: transaction });
             }
         }
         Ok(())
     }
 
-    /// Adds the edges between the committed appends in a list.
-    fn list(&mut self, key: Key, list: &[Value], reader: u32) -> Result<(), Evidence> {
-        let mut counts: Map<Value, u32> = Map::default();
-        let mut previous = None;
+    /// Adds the edges between neighbouring committed appends in a list that `reader` read.
+    fn add_list(&mut self, key: Key, list: &[Value], reader: u32) -> Result<(), Evidence> {
+        let mut occurrences: Map<Value, u32> = Map::default();
+        let mut previous: Option<Version> = None;
         for &value in list {
             let writes = self.writes_of(key, value, reader)?;
-            let count = counts.entry(value).or_default();
+            let count = occurrences.entry(value).or_default();
             *count += 1;
             if *count > writes.count {
-                return Err(self.bad_read(
-                    key,
-                    value,
-                    reader,
-                    " more often than it was appended: duplicate element",
-                ));
+                let fault = " more often than it was appended: duplicate element";
+                return Err(self.bad_read(key, value, reader, fault));
             }
-            let Some(later) = writes.installed_by.map(|writer| (writer, value)) else { continue };
-            if let Some(earlier) = previous.replace(later).filter(|earlier| earlier.0 != later.0) {
+            let Some(writer) = writes.installed_by else { continue };
+            let later = Version { writer, value };
+            if let Some(earlier) = previous
+                && earlier.writer != writer
+            {
                 self.edges.push(Overwrite { earlier, later, key, shown_by: reader });
             }
+            previous = Some(later);
         }
         Ok(())
     }
 
-    fn cycle(&self) -> Option<Evidence> {
-        let history = self.history;
-        let count = history.operations.len() as u32;
+    /// The edges of a short cycle, if there is a cycle.
+    fn cycle(&self) -> Option<Vec<&Overwrite>> {
+        let nodes = self.history.operations.len() as u32;
         let pairs: Vec<(u32, u32)> =
-            self.edges.iter().map(|edge| (edge.earlier.0, edge.later.0)).collect();
-        let cycle = short_cycle::shortest(
-            count,
-            &pairs,
-            &Order::new(count, &pairs, any_order).err()?,
-            |_| 1,
-        );
-        let by_pair: Map<(u32, u32), &Overwrite> =
-            pairs.iter().copied().zip(&self.edges).rev().collect();
-        let next = cycle.iter().cycle().skip(1);
-        let edges: Vec<&Overwrite> = cycle
-            .iter()
-            .zip(next)
-            .filter_map(|(from, to)| by_pair.get(&(*from, *to)).copied())
-            .collect();
-        let write = |(by, value): (u32, Value)| {
-            format!("{}'s write of {}", who(history, by), quoted(history.value(value)))
+            self.edges.iter().map(|edge| (edge.earlier.writer, edge.later.writer)).collect();
+        let cyclic = topological::cyclic_nodes(nodes, &pairs);
+        if cyclic.is_empty() {
+            return None;
+        }
+        let writers = short_cycle::shortest(nodes, &pairs, &cyclic, |_| true);
+
+        let mut first_edge: Map<(u32, u32), &Overwrite> = Map::default();
+        for (&pair, edge) in pairs.iter().zip(&self.edges) {
+            first_edge.entry(pair).or_insert(edge);
+        }
+        let mut cycle = Vec::new();
+        for (at, &earlier) in writers.iter().enumerate() {
+            let later = writers[(at + 1) % writers.len()];
+            cycle.push(first_edge[&(earlier, later)]);
+        }
+        Some(cycle)
+    }
+
+    /// The evidence for a cycle: its writers, and the readers that show its edges.
+    fn dirty_write(&self, cycle: &[&Overwrite]) -> Evidence {
+        let clauses: Vec<String> = cycle.iter().map(|edge| self.clause(edge)).collect();
+        let reason = format!("{}: dirty write (G0)", clauses.join("; "));
+        evidence(cycle.iter().flat_map(|edge| [edge.earlier.writer, edge.shown_by]), reason)
+    }
+
+    fn clause(&self, edge: &Overwrite) -> String {
+        let history = self.history;
+        let write = |Version { writer, value }| {
+            format!("{}'s write of {}", who(history, writer), quoted(history.value(value)))
         };
-        let step = |edge: &&Overwrite| {
-            let (key, reader) = (quoted(history.key(edge.key)), who(history, edge.shown_by));
-            format!(
-                "in key {key}, a read by {reader} puts {} before {}",
-                write(edge.earlier),
-                write(edge.later)
-            )
-        };
-        let reason =
-            format!("{}: dirty write (G0)", edges.iter().map(step).collect::<Vec<_>>().join("; "));
-        Some(evidence(edges.iter().flat_map(|edge| [edge.earlier.0, edge.shown_by]), reason))
+        let key = quoted(history.key(edge.key));
+        let reader = who(history, edge.shown_by);
+        let earlier = write(edge.earlier);
+        let later = write(edge.later);
+        format!("in key {key}, a read by {reader} puts {earlier} before {later}")
     }
 }

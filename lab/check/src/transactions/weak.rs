@@ -1,194 +1,155 @@
-//! The levels without a search: read committed, read atomic, and causal consistency.
+//! Decides the levels that need no search: read committed, read atomic and causal consistency.
 //!
-//! Each requires an order of all writes that contains certain pairs, and such an order exists
-//! exactly if the pairs have no cycle (Biswas and Enea 2019). Read committed: each reader after the
-//! writers that it read, appends in their order. Read atomic: besides, if a transaction saw one
-//! write of another, then that one's writes of the other keys that it read come before (or are)
-//! what it read. Causal: the same for its whole causal past. For one reader that needs a scan of
-//! the smaller of two sets of keys, or at the newest write of each session by vector clocks, as in
-//! AWDIT (Møldrup and Pavlogiannis 2025): `n^1.5` and `n k`, for k sessions.
+//! Each level requires one order of all transactions that contains certain edges. These edges do
+//! not depend on the order itself, so the level holds exactly if they have no cycle (Biswas and
+//! Enea 2019).
+//!
+//! - Read committed: a writer precedes its readers, and appends are in the order that lists show.
+//!   This takes linear time.
+//! - Read atomic (`atomic`) adds: if a reader saw one write of W, then no value that it read is
+//!   older than W's write of that key.
+//! - Causal (`causes`) adds sessions, and the same rule for every W in the reader's causal past.
+//!
+//! For example, W1 writes x=1 and y=1, and W2 reads x=1 and writes x=2 and y=2. R reads x=2 and
+//! y=1. Read committed holds. Under read atomic R saw W2, so the y=1 that it read must be newer
+//! than y=2. That edge W2→W1 closes a cycle with W1→W2.
+//!
+//! The nodes are the transaction numbers, followed by *helpers* that stand for prefixes of lists.
 
-use super::causes::{Causes, earlier_of, way};
+use super::causes::{self, CausalOrder, PrefixRead};
+use super::edges::RequiredEdges;
 use super::facts::{Facts, INITIAL};
-use super::order::{Order, any_order};
-use super::pairs::{NONE, Pairs};
-use super::precedence::{sessions, writers};
 use super::rows::Rows;
 use super::search::SearchOutcome;
-use super::short_cycle;
+use super::{atomic, short_cycle, topological};
 use crate::budget::Budget;
 use crate::history::History;
 use crate::verdict::Level;
 
-/// Judges one of the three levels.
+/// Judges one of the three levels. If it holds, the returned order is empty.
 pub(super) fn check(
     history: &History,
     facts: &Facts,
     level: Level,
     budget: &Budget<'_>,
 ) -> SearchOutcome {
-    let count = facts.len() as u32;
-    let mut pairs = Pairs { pairs: Vec::with_capacity(2 * facts.len()), because: Vec::new() };
-    for reader in 0..count {
+    // First come the edges along which a transaction learns of another.
+    let mut edges = RequiredEdges::with_capacity(2 * facts.len());
+    let mut nodes = facts.len() as u32;
+    for reader in 0..facts.len() as u32 {
         for read in facts.reads.row(reader).iter().filter(|read| read.from != INITIAL) {
-            pairs.add(read.from, reader, NONE);
+            edges.add(read.from, reader);
         }
     }
-    let mut moments = count;
-    let mut shown = Rows::default();
+    let mut prefixes = Rows::default();
     if level == Level::Causal {
-        sessions(history, facts, &mut |earlier, later| pairs.add(earlier, later, NONE));
-        (moments, shown) = beginnings(facts, &mut pairs);
+        facts.visit_session_order(history, &mut |earlier, later| edges.add(earlier, later));
+        prefixes = add_list_prefixes(facts, &mut nodes, &mut edges);
     }
-    let seen = pairs.pairs.len();
-    lists(facts, &mut pairs);
-    let through = match level {
-        Level::ReadAtomic => atomic(facts, &mut pairs),
-        Level::Causal => {
-            let caused = Causes::new(facts, moments, &pairs.pairs[..seen]);
-            match caused.and_then(|causes| causes.check(history, &shown, budget, &mut pairs)) {
-                Ok(()) => Ok(()),
-                Err(found) => return found,
-            }
-        }
+    let causal_edges = edges.all().len();
+
+    // The remaining edges order writes. They pass on no knowledge: an append can follow another
+    // without having seen it.
+    add_append_orders(facts, &mut edges);
+    let inferred = match level {
+        Level::ReadAtomic => atomic::infer_edges(facts, &mut edges),
+        Level::Causal => CausalOrder::new(facts, nodes, &edges.all()[..causal_edges])
+            .and_then(|order| order.infer_edges(history, &prefixes, budget, &mut edges)),
         _ => Ok(()),
     };
-    if let Err(transactions) = through {
-        return SearchOutcome::Contradiction(transactions);
+    if let Err(outcome) = inferred {
+        return outcome;
     }
-    let Err(left) = Order::new(moments, &pairs.pairs, any_order) else {
+
+    let cyclic = topological::cyclic_nodes(nodes, edges.all());
+    if cyclic.is_empty() {
         return SearchOutcome::Order(Vec::new());
-    };
-    let cycle =
-        short_cycle::shortest(moments, &pairs.pairs, &left, |moment| u32::from(moment < count));
-    let mut transactions = cycle.clone();
+    }
+    SearchOutcome::Contradiction(proof(facts, nodes, &edges, causal_edges, &cyclic))
+}
+
+/// The transactions of a short cycle among the nodes `cyclic`, with those that justify its inferred
+/// edges. The first `causal_edges` edges are those along which a transaction learns of another.
+fn proof(
+    facts: &Facts,
+    nodes: u32,
+    edges: &RequiredEdges,
+    causal_edges: usize,
+    cyclic: &[u32],
+) -> Vec<u32> {
+    let is_transaction = |node: u32| (node as usize) < facts.len();
+    let cycle = short_cycle::shortest(nodes, edges.all(), cyclic, is_transaction);
+    let mut proof = cycle.clone();
     for (at, &earlier) in cycle.iter().enumerate() {
         let later = cycle[(at + 1) % cycle.len()];
-        let of_pair = |(pair, _): &(&(u32, u32), &u32)| **pair == (earlier, later);
-        let reasons =
-            pairs.pairs.iter().zip(&pairs.because).filter(of_pair).map(|(_, because)| *because);
-        // A pair that needs no reader says it best.
-        let Some(reader) = reasons.max().filter(|reader| *reader != NONE) else { continue };
-        transactions.extend(way(&earlier_of(moments, &pairs.pairs[..seen]), earlier, reader));
+        let Some(reader) = edges.reader_behind((earlier, later)) else { continue };
+        let predecessors = topological::predecessors(nodes, &edges.all()[..causal_edges]);
+        proof.extend(causes::causal_path(&predecessors, earlier, reader));
     }
-    SearchOutcome::Contradiction(of_transactions(count, transactions))
+    proof.retain(|&node| is_transaction(node));
+    proof
 }
 
-fn of_transactions(count: u32, mut moments: Vec<u32>) -> Vec<u32> {
-    moments.retain(|moment| *moment < count);
-    moments
-}
-
-/// A reader of a list sees every transaction in it. A helper for each length that was read stands
-/// for all of them. Returns the number of moments, and for each reader the keys with their helpers.
-fn beginnings(facts: &Facts, pairs: &mut Pairs) -> (u32, Rows<(u32, u32)>) {
-    let mut helpers = facts.len() as u32;
-    let mut shown = Vec::new();
+/// Makes every transaction in a list a cause of the list's readers, and returns the prefixes that
+/// each transaction read.
+///
+/// An edge from each writer to each reader would be quadratic. So each length that was read gets a
+/// new helper node, which follows the helper of the next shorter length and the writers in between.
+fn add_list_prefixes(
+    facts: &Facts,
+    nodes: &mut u32,
+    edges: &mut RequiredEdges,
+) -> Rows<PrefixRead> {
+    let mut prefixes = Vec::new();
     for list in &facts.lists {
         let mut reads = list.reads.clone();
-        reads.sort_unstable_by_key(|(_, length)| *length);
-        let mut known = 0;
-        for group in reads.chunk_by(|one, other| one.1 == other.1).filter(|group| group[0].1 > 0) {
-            let length = group[0].1 as usize;
-            if known > 0 {
-                pairs.add(helpers - 1, helpers, NONE);
-            }
-            list.order[known..length].iter().for_each(|writer| pairs.add(*writer, helpers, NONE));
-            for &(reader, _) in group {
-                pairs.add(helpers, reader, NONE);
-                shown.push((reader, (list.key, helpers)));
-            }
-            known = length;
-            helpers += 1;
-        }
-    }
-    (helpers, Rows::new(facts.len(), shown.iter().copied()))
-}
-
-/// Appends in the order that was read, then those that were never seen.
-fn lists(facts: &Facts, pairs: &mut Pairs) {
-    let writers = if facts.lists.is_empty() { Rows::default() } else { writers(facts) };
-    let mut shown = vec![NONE; facts.len()];
-    for list in &facts.lists {
-        list.order.windows(2).for_each(|pair| pairs.add(pair[0], pair[1], NONE));
-        list.order.iter().for_each(|writer| shown[*writer as usize] = list.key);
-        let Some(&newest) = list.order.last() else { continue };
-        for &writer in
-            writers.row(list.key).iter().filter(|writer| shown[**writer as usize] != list.key)
-        {
-            pairs.add(newest, writer, NONE);
-        }
-    }
-}
-
-/// For each reader and each transaction that it saw: the keys that the one read and the other
-/// wrote.
-fn atomic(facts: &Facts, pairs: &mut Pairs) -> Result<(), Vec<u32>> {
-    let lists = facts.lists.iter().enumerate().flat_map(|(at, list)| {
-        list.reads.iter().map(move |&(reader, length)| (reader, (at as u32, length)))
-    });
-    let lists = Rows::new(facts.len(), lists);
-    // Who was seen by the reader last looked at, and in which of its lists.
-    let mut seen_by = vec![(NONE, 0u64); facts.len()];
-    let mut seen: Vec<u32> = Vec::new();
-    for reader in 0..facts.len() as u32 {
-        let reads = facts.reads.row(reader);
-        seen.clear();
-        let mut see = |writer: u32, bit: u64| {
-            let known = &mut seen_by[writer as usize];
-            if known.0 != reader {
-                *known = (reader, 0);
-                seen.push(writer);
-            }
-            known.1 |= bit;
-        };
-        reads.iter().filter(|read| read.from != INITIAL).for_each(|read| see(read.from, 0));
-        // Only the first lists of a transaction have a bit; in the others one has to look.
-        let bit = |at: usize| if at < 64 { 1u64 << at } else { 0 };
-        for (at, &(list, length)) in lists.row(reader).iter().enumerate() {
-            let shown = &facts.lists[list as usize].order[..length as usize];
-            shown
-                .iter()
-                .filter(|writer| **writer != reader)
-                .for_each(|writer| see(*writer, bit(at)));
-        }
-        for &writer in &seen {
-            for (at, &(list, length)) in lists.row(reader).iter().enumerate() {
-                let list = &facts.lists[list as usize];
-                let shown = seen_by[writer as usize].1 & bit(at) != 0
-                    || at >= 64 && list.order[..length as usize].contains(&writer);
-                if !shown && facts.wrote(writer, list.key) {
-                    return Err(vec![writer, reader]);
-                }
-            }
-            let older = |read: &&super::facts::Read| read.from != writer;
-            let mut pair = |read: &super::facts::Read| match read.from {
-                INITIAL => Err(vec![writer, reader]),
-                from => {
-                    pairs.add(writer, from, reader);
-                    Ok(())
-                }
-            };
-            let wrote = facts.writes.row(writer);
-            if lists.row(reader).len() == reads.len() {
+        reads.sort_unstable_by_key(|read| read.length);
+        let mut previous_length = 0;
+        for same_length in reads.chunk_by(|one, other| one.length == other.length) {
+            let length = same_length[0].length as usize;
+            if length == 0 {
                 continue;
             }
-            let register = |key: u32| {
-                lists.row(reader).iter().all(|(list, _)| facts.lists[*list as usize].key != key)
-            };
-            if reads.len() <= 4 * wrote.len() {
-                let both = reads.iter().filter(older).filter(|read| facts.wrote(writer, read.key));
-                both.filter(|read| register(read.key)).try_for_each(&mut pair)?;
-            } else {
-                for key in wrote.iter().filter(|key| register(**key)) {
-                    reads
-                        .iter()
-                        .filter(older)
-                        .filter(|read| read.key == *key)
-                        .try_for_each(&mut pair)?;
-                }
+            let helper = *nodes;
+            *nodes += 1;
+            if previous_length > 0 {
+                edges.add(helper - 1, helper);
+            }
+            for &writer in &list.order[previous_length..length] {
+                edges.add(writer, helper);
+            }
+            for read in same_length {
+                edges.add(helper, read.reader);
+                prefixes.push((read.reader, PrefixRead { key: list.key, helper }));
+            }
+            previous_length = length;
+        }
+    }
+    Rows::new(facts.len(), prefixes.iter().copied())
+}
+
+/// Orders the appends to each list as its longest read shows them. An append that no read returned
+/// can only have come after all of those.
+fn add_append_orders(facts: &Facts, edges: &mut RequiredEdges) {
+    if facts.lists.is_empty() {
+        return;
+    }
+    let writers = facts.writers_by_key();
+    // For each transaction, the key of the last list that showed one of its appends.
+    let mut last_list_of = vec![u32::MAX; facts.len()];
+    for list in &facts.lists {
+        let Some(&newest) = list.order.last() else { continue };
+        for pair in list.order.windows(2) {
+            edges.add(pair[0], pair[1]);
+        }
+        for &writer in &list.order {
+            last_list_of[writer as usize] = list.key;
+        }
+        for &writer in writers.row(list.key) {
+            let is_unread = last_list_of[writer as usize] != list.key;
+            if is_unread {
+                edges.add(newest, writer);
             }
         }
     }
-    Ok(())
 }

@@ -1,8 +1,16 @@
-//! Describes a cycle of dependencies among transactions in one sentence, and each of its steps.
+//! Writes the sentence for a cycle of dependencies among transactions, and for a single step.
+//!
+//! A step names two transactions, by their positions in the history, and a key. The values that
+//! were read and written are looked up here. A function returns `None` if the history has no such
+//! access, and the caller then uses a general sentence.
+//!
+//! In an *anti-dependency* (`Why::Overwrites`), the first transaction read a key and missed the
+//! second's write of it. Well-known anomalies get a sentence of their own; any other cycle is told
+//! step by step.
 
 use super::anomaly::{Anomaly, Step, of_cycle};
 use super::phrases::{KeyRead, Phrases};
-use crate::history::{AccessKind, Clock, History, Key, Value};
+use crate::history::{Access, AccessKind, Clock, History, Key, Value};
 use crate::verdict::{Edge, Why};
 
 /// What a sentence adds if another order of versions would give another anomaly.
@@ -11,36 +19,23 @@ pub(super) const AS_WRITTEN: &str = " (with versions in the order in which they 
 /// What a sentence adds if a read in the cycle can have seen several writes.
 pub(super) const AMBIGUOUS: &str = " (a value was written twice; its other source fails too)";
 
-/// The sentence for a cycle, with a note, and the name of the anomaly at the end.
+/// The sentence for a cycle, followed by `note` and the name of the anomaly.
 pub(super) fn describe(history: &History, cycle: &[Step], note: &str) -> Option<String> {
     let phrases = Phrases { history, among: cycle.iter().map(|step| step.before).collect() };
     let anomaly = of_cycle(cycle);
-    let missed: Vec<&Step> = cycle.iter().filter(|step| step.why == Why::Overwrites).collect();
-    let story = match (anomaly, &missed[..]) {
+    let anti_dependencies: Vec<&Step> =
+        cycle.iter().filter(|step| step.why == Why::Overwrites).collect();
+    let story = match (anomaly, &anti_dependencies[..]) {
         (Anomaly::LostUpdate, [one, other]) => lost_update(&phrases, one, other)?,
         (Anomaly::WriteSkew, [one, other]) => {
-            let half = |mine: &Step, theirs: &Step| {
-                let wrote = phrases.wrote(mine.before, theirs.key?, last_write(&phrases, theirs)?);
-                Some(format!(
-                    "{} read {} and {wrote}",
-                    phrases.name(mine.before),
-                    old_read(&phrases, mine)?
-                ))
-            };
-            format!(
-                "{}, {}; both saw the old value and both wrote",
-                half(one, other)?,
-                half(other, one)?
-            )
+            let first = skewed_writer(&phrases, one, other)?;
+            let second = skewed_writer(&phrases, other, one)?;
+            format!("{first}, {second}; both saw the old value and both wrote")
         }
         (Anomaly::LongFork, [one, other]) => {
-            let half = |mine: &Step| {
-                let saw = cycle.iter().find(|step| step.after == mine.before)?;
-                let (new, old) =
-                    (phrases.read(&new_read(&phrases, saw)?.0), old_read(&phrases, mine)?);
-                Some(format!("{} read {new} and {old}", phrases.name(mine.before)))
-            };
-            format!("{}, {}: each saw one write and not the other", half(one)?, half(other)?)
+            let first = forked_reader(&phrases, cycle, one)?;
+            let second = forked_reader(&phrases, cycle, other)?;
+            format!("{first}, {second}: each saw one write and not the other")
         }
         _ => step_by_step(&phrases, cycle)?,
     };
@@ -52,100 +47,143 @@ fn last_write(phrases: &Phrases<'_>, step: &Step) -> Option<Value> {
     phrases.written(step.after, step.key?).last().copied()
 }
 
-/// The read of an anti-dependency: it lacks what the second transaction wrote.
+/// "process 2's write of x=1", for the last write of the second transaction of a step.
+fn last_write_by(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
+    Some(phrases.write_by(step.after, step.key?, last_write(phrases, step)?))
+}
+
+/// "x=0", for the read of an anti-dependency, which lacks what the second transaction wrote.
 fn old_read(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
     let missed = last_write(phrases, step)?;
     let reads = phrases.external_reads(step.before, step.key?);
+    // If the missed write repeats an older value, every read may contain that value.
     let read = reads.iter().find(|read| !read.values.contains(&missed)).or(reads.first())?;
     Some(phrases.read(read))
 }
 
-/// The read of a read dependency, and the value in it that the first transaction wrote.
+/// The read in which the second transaction of a step saw the first, and the value that it saw.
 fn new_read<'a>(phrases: &Phrases<'a>, step: &Step) -> Option<(KeyRead<'a>, Value)> {
     let written = phrases.written(step.before, step.key?);
-    phrases.external_reads(step.after, step.key?).into_iter().find_map(|read| {
-        let value = written.iter().copied().rfind(|value| read.values.contains(value))?;
-        Some((read, value))
-    })
+    for read in phrases.external_reads(step.after, step.key?) {
+        if let Some(&value) = written.iter().rfind(|value| read.values.contains(value)) {
+            return Some((read, value));
+        }
+    }
+    None
 }
 
+/// "process 0 and process 1 both read x=0, and both replaced it".
 fn lost_update(phrases: &Phrases<'_>, one: &Step, other: &Step) -> Option<String> {
-    let (first, second) = (old_read(phrases, one)?, old_read(phrases, other)?);
+    let first_read = old_read(phrases, one)?;
+    let second_read = old_read(phrases, other)?;
     let changed = if phrases.appends(one.before, one.key?) { "appended to" } else { "replaced" };
-    let (one, other) = (phrases.name(one.before), phrases.name(other.before));
-    Some(if first == second {
-        format!("{one} and {other} both read {first}, and both {changed} it")
-    } else {
-        format!(
-            "{one} read {first} and {other} read {second}, and neither saw what the other wrote there"
-        )
-    })
+    let first = phrases.name(one.before);
+    let second = phrases.name(other.before);
+    if first_read == second_read {
+        return Some(format!("{first} and {second} both read {first_read}, and both {changed} it"));
+    }
+    Some(format!(
+        "{first} read {first_read} and {second} read {second_read}, and neither saw what the other \
+         wrote there"
+    ))
 }
 
-/// Any other cycle: what each step says, with the surprising one last.
+/// "process 0 read x=0 and wrote y=1": the half of a write skew that is the reader in the
+/// anti-dependency `as_reader`, and the writer in `as_writer`.
+fn skewed_writer(phrases: &Phrases<'_>, as_reader: &Step, as_writer: &Step) -> Option<String> {
+    let transaction = as_reader.before;
+    let read = old_read(phrases, as_reader)?;
+    let wrote = phrases.wrote(transaction, as_writer.key?, last_write(phrases, as_writer)?);
+    Some(format!("{} read {read} and {wrote}", phrases.name(transaction)))
+}
+
+/// "process 2 read x=1 and y=0": the reader of a long fork that has the anti-dependency `missed`.
+fn forked_reader(phrases: &Phrases<'_>, cycle: &[Step], missed: &Step) -> Option<String> {
+    let reader = missed.before;
+    let seen = cycle.iter().find(|step| step.after == reader)?;
+    let (new, _) = new_read(phrases, seen)?;
+    let old = old_read(phrases, missed)?;
+    Some(format!("{} read {} and {old}", phrases.name(reader), phrases.read(&new)))
+}
+
+/// "A, B, but C", with a clause for each step.
 fn step_by_step(phrases: &Phrases<'_>, cycle: &[Step]) -> Option<String> {
+    // A missed write is the surprise, so it belongs at the end, after the "but".
     let mut steps: Vec<Step> = cycle.to_vec();
     if let Some(last) = steps.iter().rposition(|step| step.why == Why::Overwrites) {
         steps.rotate_left((last + 1) % cycle.len());
     }
-    if let [first, missed] = steps[..]
+    if let [first, missed] = &steps[..]
         && missed.why == Why::Overwrites
+        && matches!(first.why, Why::Session | Why::RealTime | Why::ReadsFrom)
     {
-        let (reader, read) = (phrases.name(missed.before), old_read(phrases, &missed)?);
-        let (writer, key, value) = (missed.after, missed.key?, last_write(phrases, &missed)?);
-        let write = phrases.write_by(writer, key, value);
-        match first.why {
-            Why::Session => return Some(format!("{reader} read {read} after {write}")),
-            Why::RealTime => {
-                return Some(format!("{reader} read {read} after {write} had completed"));
-            }
-            Why::ReadsFrom => {
-                let saw = phrases.write_by(writer, first.key?, new_read(phrases, &first)?.1);
-                let write = phrases.write(writer, key, value);
-                return Some(format!("{reader} saw {saw} but not its {write} (it read {read})"));
-            }
-            _ => {}
-        }
+        return missed_predecessor(phrases, first, missed);
     }
-    let clauses: Vec<String> =
-        steps.iter().map(|step| clause(phrases, step)).collect::<Option<_>>()?;
+    let mut clauses = Vec::new();
+    for step in &steps {
+        clauses.push(clause(phrases, step)?);
+    }
     let (last, others) = clauses.split_last()?;
     Some(format!("{}, but {last}", others.join(", ")))
 }
 
-/// Why one transaction comes before another.
+/// The shorter sentence for two transactions: the step `first` puts a writer before a reader, which
+/// still missed one of its writes.
+fn missed_predecessor(phrases: &Phrases<'_>, first: &Step, missed: &Step) -> Option<String> {
+    let reader = phrases.name(missed.before);
+    let read = old_read(phrases, missed)?;
+    let writer = missed.after;
+    match first.why {
+        Why::Session => {
+            Some(format!("{reader} read {read} after {}", last_write_by(phrases, missed)?))
+        }
+        Why::RealTime => {
+            let write = last_write_by(phrases, missed)?;
+            Some(format!("{reader} read {read} after {write} had completed"))
+        }
+        _ => {
+            let (_, seen) = new_read(phrases, first)?;
+            let saw = phrases.write_by(writer, first.key?, seen);
+            let write = phrases.write(writer, missed.key?, last_write(phrases, missed)?);
+            Some(format!("{reader} saw {saw} but not its {write} (it read {read})"))
+        }
+    }
+}
+
+/// Says why the first transaction of a step comes before the second.
 fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
-    let (first, second) = (phrases.name(step.before), phrases.name(step.after));
-    let last = || Some(phrases.write_by(step.after, step.key?, last_write(phrases, step)?));
-    Some(match step.why {
+    let first = phrases.name(step.before);
+    let second = phrases.name(step.after);
+    let clause = match step.why {
         Why::ReadsFrom => {
             let (read, value) = new_read(phrases, step)?;
-            match read.is_list {
-                true => format!("{second} saw {}", phrases.write_by(step.before, step.key?, value)),
-                false => format!("{second} read {} from {first}", phrases.read(&read)),
+            // A list has many writers, so name the one element that matters.
+            if read.is_list {
+                format!("{second} saw {}", phrases.write_by(step.before, step.key?, value))
+            } else {
+                format!("{second} read {} from {first}", phrases.read(&read))
             }
         }
-        Why::Overwrites => format!("{first} read {} without {}", old_read(phrases, step)?, last()?),
+        Why::Overwrites => {
+            let read = old_read(phrases, step)?;
+            format!("{first} read {read} without {}", last_write_by(phrases, step)?)
+        }
         Why::WriteOrder => {
             // Appends of two transactions can alternate, but the first of one precedes the last of
-            // the other.
-            let written = phrases.written(step.before, step.key?);
-            let value = if phrases.appends(step.before, step.key?) {
-                written.first()
-            } else {
-                written.last()
-            };
+            // the other. Of a register, only the last write is a version.
+            let key = step.key?;
+            let written = phrases.written(step.before, key);
+            let is_list = phrases.appends(step.before, key);
+            let value = if is_list { written.first()? } else { written.last()? };
+            let earlier = phrases.write_by(step.before, key, *value);
             let came = if step.inferred { "must come" } else { "came" };
-            format!(
-                "{} {came} before {}",
-                phrases.write_by(step.before, step.key?, *value?),
-                last()?
-            )
+            format!("{earlier} {came} before {}", last_write_by(phrases, step)?)
         }
         Why::RealTime => format!("{first} had completed before {second} was called"),
         Why::Session => format!("{second} followed {first} in its session"),
         Why::Revision | Why::Causality => return None,
-    })
+    };
+    Some(clause)
 }
 
 /// One step of a proof about transactions, with the key that shows it.
@@ -157,27 +195,24 @@ fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
 /// {"process":0,"f":"txn","value":[["w","x",1]],"start":0,"end":1}
 /// {"process":1,"f":"txn","value":[["r","x",1],["r","y",null]],"start":2,"end":3}
 /// "#;
-/// let history = formats::read_all(text.as_bytes(), "two", &formats::Options::default()).unwrap().remove(0);
+/// let options = formats::Options::default();
+/// let history = formats::read_all(text.as_bytes(), "two", &options).unwrap().remove(0);
 /// let edge = Edge { before: 0, after: 1, why: Why::ReadsFrom };
 /// assert_eq!(transactions::step(&history, &edge), "process 1 read x=1 from process 0");
 /// ```
 pub fn step(history: &History, edge: &Edge) -> String {
     let phrases = Phrases { history, among: vec![edge.before, edge.after] };
-    let on = |key: Key| Step::new(edge.before, edge.after, edge.why, Some(key));
-    let mut keys: Vec<Key> =
-        history.accesses(edge.before).iter().map(|access| access.key).collect();
-    keys.sort_unstable();
-    keys.dedup();
-    let best = keys.into_iter().filter_map(|key| Some((support(&phrases, &on(key))?, key))).max();
-    let inferred = best.is_none_or(|(support, _)| support != Support::Shown);
-    let step =
-        Step { inferred, ..Step::new(edge.before, edge.after, edge.why, best.map(|(_, key)| key)) };
+    let mut step = Step::new(edge.before, edge.after, edge.why, None);
+    let best = best_key(&phrases, &step);
+    step.key = best.map(|(_, key)| key);
+    // Say "came before" only of an order that the history shows, and otherwise "must come before".
+    step.inferred = !matches!(best, Some((Support::Shown, _)));
     clause(&phrases, &step).unwrap_or_else(|| {
         format!("{} comes before {}", phrases.name(edge.before), phrases.name(edge.after))
     })
 }
 
-/// How well the accesses of one key show a step. An [`Edge`] does not record its key.
+/// How well the accesses of one key show a step, from worst to best.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 enum Support {
     Contradicted,
@@ -185,62 +220,90 @@ enum Support {
     Shown,
 }
 
-/// `None` if the step cannot be about its key.
+/// The key that shows a step best. It has to be found again, because an [`Edge`] has no key.
+fn best_key(phrases: &Phrases<'_>, step: &Step) -> Option<(Support, Key)> {
+    let accesses = phrases.history.accesses(step.before);
+    let mut keys: Vec<Key> = accesses.iter().map(|access| access.key).collect();
+    keys.sort_unstable();
+    keys.dedup();
+    let mut best = None;
+    for key in keys {
+        if let Some(support) = support(phrases, &Step { key: Some(key), ..*step }) {
+            best = best.max(Some((support, key)));
+        }
+    }
+    best
+}
+
+/// How well a step's key shows it, or `None` if the step cannot be about that key.
 fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
-    let (history, key) = (phrases.history, step.key?);
+    let history = phrases.history;
+    let key = step.key?;
     match step.why {
         Why::ReadsFrom => new_read(phrases, step).map(|_| Support::Shown),
         Why::WriteOrder => {
-            let (older, newer) =
-                (*phrases.written(step.before, key).first()?, last_write(phrases, step)?);
-            Some(order_in_lists(history, key, older, newer).unwrap_or_else(|| order(phrases, step)))
+            let older = *phrases.written(step.before, key).first()?;
+            let newer = last_write(phrases, step)?;
+            let in_lists = order_in_lists(history, key, older, newer);
+            Some(in_lists.unwrap_or_else(|| order(phrases, step.before, step.after)))
         }
         Why::Overwrites => {
             let missed = last_write(phrases, step)?;
             let reads = phrases.external_reads(step.before, key);
             let read = reads.iter().find(|read| !read.values.contains(&missed))?;
-            let wrote_it = |&i: &u32| {
-                let mut accesses = history.accesses(i).iter();
-                accesses.any(|access| {
-                    access.key == key && access.kind == AccessKind::Write(read.values[0])
-                })
-            };
-            let source =
-                (0..history.operations.len() as u32).filter(|_| !read.is_list).find(wrote_it);
-            Some(
-                source.map_or(Support::Shown, |source| {
-                    order(phrases, &Step { before: source, ..*step })
-                }),
-            )
+            if read.is_list {
+                return Some(Support::Shown);
+            }
+            // A register's value lacks older writes too. The write was missed only if it is newer
+            // than the value that was read, which is certain if that is the initial value.
+            match first_writer(history, key, read.values[0]) {
+                Some(source) => Some(order(phrases, source, step.after)),
+                None => Some(Support::Shown),
+            }
         }
         _ => None,
     }
 }
 
-/// Whether reads or real time show that the first transaction of a step comes before the second.
-fn order(phrases: &Phrases<'_>, step: &Step) -> Support {
-    let history = phrases.history;
-    let shown = |before: u32, after: u32| {
-        let saw = |key: Key| {
-            new_read(phrases, &Step::new(before, after, Why::ReadsFrom, Some(key))).is_some()
-        };
-        let of = |i: u32| &history.operations[i as usize];
-        (history.clock == Clock::Shared && of(before).precedes(of(after)))
-            || history.accesses(after).iter().any(|access| saw(access.key))
-    };
-    match (shown(step.before, step.after), shown(step.after, step.before)) {
-        (true, _) => Support::Shown,
-        (false, true) => Support::Contradicted,
-        (false, false) => Support::Possible,
+/// The position of the first transaction that writes a value to a register.
+fn first_writer(history: &History, key: Key, value: Value) -> Option<u32> {
+    let write = Access { key, kind: AccessKind::Write(value) };
+    (0..history.operations.len() as u32).find(|&i| history.accesses(i).contains(&write))
+}
+
+/// How well reads or real time show that one transaction comes before another.
+fn order(phrases: &Phrases<'_>, before: u32, after: u32) -> Support {
+    if visibly_precedes(phrases, before, after) {
+        Support::Shown
+    } else if visibly_precedes(phrases, after, before) {
+        Support::Contradicted
+    } else {
+        Support::Possible
     }
 }
 
-/// Whether the first list that has one of two elements has `older` first.
+/// Whether `before` completed before `after` was invoked, or `after` read one of its writes.
+fn visibly_precedes(phrases: &Phrases<'_>, before: u32, after: u32) -> bool {
+    let history = phrases.history;
+    let earlier = &history.operations[before as usize];
+    if history.clock == Clock::Shared && earlier.precedes(&history.operations[after as usize]) {
+        return true;
+    }
+    history.accesses(after).iter().any(|access| {
+        let reads_from = Step::new(before, after, Why::ReadsFrom, Some(access.key));
+        new_read(phrases, &reads_from).is_some()
+    })
+}
+
+/// Whether `older` comes first, in the first read of a list that has one of the two elements.
+/// Returns `None` if no read has either.
 fn order_in_lists(history: &History, key: Key, older: Value, newer: Value) -> Option<Support> {
     let accesses = (0..history.operations.len() as u32).flat_map(|i| history.accesses(i));
-    accesses.filter(|access| access.key == key).find_map(|access| {
-        let AccessKind::ReadList(Some(list)) = &access.kind else { return None };
-        let first = list.iter().find(|value| [older, newer].contains(value))?;
-        Some(if *first == older { Support::Shown } else { Support::Contradicted })
-    })
+    for access in accesses.filter(|access| access.key == key) {
+        let AccessKind::ReadList(Some(list)) = &access.kind else { continue };
+        if let Some(&first) = list.iter().find(|&&element| element == older || element == newer) {
+            return Some(if first == older { Support::Shown } else { Support::Contradicted });
+        }
+    }
+    None
 }

@@ -1,142 +1,150 @@
-//! The writer of each value, and whether it was the transaction's last write of that key.
+//! An index from each key and value to the transactions that wrote it.
+//!
+//! `extract` looks up every read here, to find the write that it saw. Writes that nobody may see,
+//! because their transaction failed or overwrote them, are indexed too: they give a wrong read its
+//! name. An append to a list counts as a write of the appended element.
 
 use hashbrown::HashMap;
+use hashbrown::hash_map::Entry;
 
 use super::anomaly::FactsError;
 use crate::history::{AccessKind, Call, History, Outcome, Value};
 
-/// No such number.
-pub(super) const NONE: u32 = u32::MAX;
+/// No index, or no position in the history.
+const NONE: u32 = u32::MAX;
 
-/// The status of a written value.
+/// Whether other transactions may see a write as the latest one of its key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum WriteStatus {
-    /// The last one that its transaction wrote to the key.
+    /// They may: it is its transaction's last write of the key.
     Final,
-    /// The same transaction wrote the key again.
+    /// They may not: the same transaction wrote the key again.
     Overwritten,
-    /// The transaction failed.
+    /// They may not: the transaction failed.
     Failed,
 }
 
 /// One value written by one transaction.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Write {
-    /// Position in the history.
-    pub(super) by: u32,
-    pub(super) fate: WriteStatus,
-    /// Another one of the same key and value.
+    /// The transaction's position in the history.
+    pub(super) writer: u32,
+    pub(super) status: WriteStatus,
+    /// The index of another write of the same key and value, or [`NONE`].
     next: u32,
 }
 
-/// All written values.
-pub(super) struct Written {
+/// All writes of a history.
+pub(super) struct WriteIndex {
+    /// The writes of one key and value form a linked list. Most values are written once, so a
+    /// vector for each would waste an allocation.
     writes: Vec<Write>,
-    first: HashMap<(u32, Value), u32, foldhash::fast::FixedState>,
-    /// For each key whether it is a list.
-    list: Vec<bool>,
-    /// Whether any is.
-    pub(super) lists: bool,
+    /// For each key and value, the index at which its linked list begins.
+    heads: HashMap<(u32, Value), u32, foldhash::fast::FixedState>,
+    /// For each key, whether it is a list and not a register.
+    is_list: Vec<bool>,
 }
 
-impl Written {
-    /// Collects them. A key is a list where something is appended to it, or where only lists were
-    /// read and nothing was written.
-    pub(super) fn of(history: &History) -> Result<Written, FactsError> {
-        let keys = history.keys.len();
-        let count = history.operations.len();
+impl WriteIndex {
+    /// Indexes the writes, and decides which keys are lists. Fails if an operation is not a
+    /// transaction, or if a key is both written and appended to.
+    pub(super) fn of(history: &History) -> Result<WriteIndex, FactsError> {
         if !history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_))) {
             return Err(FactsError::Unclear("some operations are no transactions"));
         }
-        let mut written = Written {
+        let keys = history.keys.len();
+        let count = history.operations.len();
+        let mut index = WriteIndex {
             writes: Vec::with_capacity(count),
-            first: HashMap::with_capacity_and_hasher(count, foldhash::fast::FixedState::default()),
-            list: vec![false; keys],
-            lists: false,
+            heads: HashMap::with_capacity_and_hasher(count, foldhash::fast::FixedState::default()),
+            is_list: vec![false; keys],
         };
-        let mut register = vec![false; keys];
-        let mut last_by = vec![NONE; keys];
-        for i in 0..count as u32 {
-            let failed = history.operations[i as usize].outcome == Outcome::Failed;
-            for access in history.accesses(i).iter().rev() {
+        let mut is_register = vec![false; keys];
+        let mut last_writer = vec![NONE; keys];
+        for writer in 0..count as u32 {
+            let has_failed = history.operations[writer as usize].outcome == Outcome::Failed;
+            // Backwards, so that the first write met of each key is the final one.
+            for access in history.accesses(writer).iter().rev() {
                 let key = access.key.0;
                 let value = match access.kind {
                     AccessKind::Append(value) => {
-                        written.list[key as usize] = true;
+                        index.is_list[key as usize] = true;
                         value
                     }
                     AccessKind::Write(value) => {
-                        register[key as usize] = true;
+                        is_register[key as usize] = true;
                         value
                     }
                     AccessKind::Read(_) | AccessKind::ReadList(_) => continue,
                 };
-                let fate = match last_by[key as usize] == i {
-                    _ if failed => WriteStatus::Failed,
-                    true => WriteStatus::Overwritten,
-                    false => WriteStatus::Final,
+                let status = if has_failed {
+                    WriteStatus::Failed
+                } else if last_writer[key as usize] == writer {
+                    WriteStatus::Overwritten
+                } else {
+                    WriteStatus::Final
                 };
-                last_by[key as usize] = i;
-                written.insert(key, value, i, fate);
+                last_writer[key as usize] = writer;
+                index.insert(key, value, writer, status);
             }
         }
-        if register.iter().zip(&written.list).any(|(register, list)| *register && *list) {
+        if (0..keys).any(|key| is_register[key] && index.is_list[key]) {
             return Err(FactsError::Unclear(
                 "one key is written as a register and appended to as a list",
             ));
         }
-        for operation in 0..count as u32 {
-            for access in history.accesses(operation) {
-                let only_read = !register[access.key.0 as usize];
-                if only_read && matches!(access.kind, AccessKind::ReadList(Some(_))) {
-                    written.list[access.key.0 as usize] = true;
+        index.mark_keys_read_as_lists(history, &is_register);
+        Ok(index)
+    }
+
+    /// A key that nobody wrote is a list if it was read as one. Otherwise a read of elements that
+    /// were never appended would be reported as unclear, and not as a violation.
+    fn mark_keys_read_as_lists(&mut self, history: &History, is_register: &[bool]) {
+        for reader in 0..history.operations.len() as u32 {
+            for access in history.accesses(reader) {
+                let key = access.key.0 as usize;
+                if !is_register[key] && matches!(access.kind, AccessKind::ReadList(Some(_))) {
+                    self.is_list[key] = true;
                 }
             }
         }
-        written.lists = written.list.contains(&true);
-        Ok(written)
     }
 
-    fn insert(&mut self, key: u32, value: Value, by: u32, fate: WriteStatus) {
-        let list = self.list[key as usize];
-        let next = self.writes.len() as u32;
-        match self.first.entry((key, value)) {
-            hashbrown::hash_map::Entry::Vacant(entry) => {
-                entry.insert(next);
-                self.writes.push(Write { by, fate, next: NONE });
+    fn insert(&mut self, key: u32, value: Value, writer: u32, status: WriteStatus) {
+        let index = self.writes.len() as u32;
+        match self.heads.entry((key, value)) {
+            Entry::Vacant(head) => {
+                head.insert(index);
+                self.writes.push(Write { writer, status, next: NONE });
             }
-            hashbrown::hash_map::Entry::Occupied(mut entry) => {
-                // Later writes of a transaction come first here: a register written twice with one
-                // value holds it in the end.
-                let known = self.writes[*entry.get() as usize];
-                if !list && known.by == by {
+            Entry::Occupied(mut head) => {
+                // If a transaction writes one value to a register twice, only the later write
+                // matters, and that was inserted first. In a list, both elements remain.
+                let is_repeated = self.writes[*head.get() as usize].writer == writer;
+                if is_repeated && !self.is_list[key as usize] {
                     return;
                 }
-                let first = entry.insert(next);
-                self.writes.push(Write { by, fate, next: first });
+                let next = head.insert(index);
+                self.writes.push(Write { writer, status, next });
             }
         }
     }
 
     pub(super) fn is_list(&self, key: u32) -> bool {
-        self.list[key as usize]
+        self.is_list[key as usize]
     }
 
-    /// Every write of a value to a key.
-    pub(super) fn of_value(&self, key: u32, value: Value) -> impl Iterator<Item = Write> + '_ {
-        let mut at = self.first.get(&(key, value)).copied().unwrap_or(NONE);
+    pub(super) fn has_lists(&self) -> bool {
+        self.is_list.contains(&true)
+    }
+
+    /// Every write of a value to a key, beginning with the transaction that was invoked last.
+    pub(super) fn writes_of(&self, key: u32, value: Value) -> impl Iterator<Item = Write> + '_ {
+        let mut index = self.heads.get(&(key, value)).copied().unwrap_or(NONE);
         std::iter::from_fn(move || {
-            let write = *self.writes.get(at as usize)?;
-            at = write.next;
+            let write = *self.writes.get(index as usize)?;
+            index = write.next;
             Some(write)
         })
-    }
-
-    /// Whether a transaction appends to a key at all.
-    pub(super) fn appends_later(&self, history: &History, i: u32, key: u32) -> bool {
-        history
-            .accesses(i)
-            .iter()
-            .any(|access| access.key.0 == key && matches!(access.kind, AccessKind::Append(_)))
     }
 }

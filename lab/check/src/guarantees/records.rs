@@ -1,0 +1,70 @@
+//! How the operations on a Kafka-style log are stored in a history. `log` has the guarantees.
+//!
+//! A history knows lists, but not offsets. So a message together with its offset is interned as one
+//! value, a *record*. A send is a transaction whose call appends the message, and whose reply
+//! appends the record. A poll is a transaction that reads a list of records for each key.
+
+use crate::builder::Builder;
+use crate::explain::words::quoted;
+use crate::history::{Access, AccessKind, Datum, Key, Process, Time, Value};
+
+type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
+
+/// The table of all records, in both directions.
+#[derive(Clone, Debug, Default)]
+pub(super) struct Records {
+    /// The offset and the message of each record.
+    contents: Map<Value, (i64, Value)>,
+    by_content: Map<(i64, Value), Value>,
+}
+
+/// An `assign` operation: a process chooses the keys that it polls, and may start at any offset.
+#[derive(Clone, Debug)]
+pub(crate) struct Assignment {
+    pub(crate) process: Process,
+    pub(crate) invoked: Time,
+    pub(crate) keys: Box<[Key]>,
+}
+
+/// A message at an offset, as the reply to one send or poll reports it.
+#[derive(Clone, Copy)]
+pub(super) struct Observation {
+    /// The position of that operation in the history.
+    pub(super) operation: u32,
+    pub(super) key: Key,
+    pub(super) offset: i64,
+    pub(super) message: Value,
+    pub(super) is_send: bool,
+}
+
+impl Records {
+    /// The record for a message at an offset. It is displayed as `[offset message]`.
+    pub(super) fn intern(&mut self, builder: &mut Builder, offset: i64, message: Value) -> Value {
+        *self.by_content.entry((offset, message)).or_insert_with(|| {
+            let text = format!("[{offset} {}]", quoted(builder.history_mut().value(message)));
+            let record = builder.value(Datum::text(text));
+            self.contents.insert(record, (offset, message));
+            record
+        })
+    }
+
+    /// The messages that one access of an operation reports, in its order. A value that is no
+    /// record has no known offset, and is skipped.
+    pub(super) fn observations<'a>(
+        &'a self,
+        operation: u32,
+        access: &'a Access,
+    ) -> impl Iterator<Item = Observation> + 'a {
+        let key = access.key;
+        let is_send = matches!(access.kind, AccessKind::Append(_));
+        let values: &[Value] = match &access.kind {
+            AccessKind::Append(value) => std::slice::from_ref(value),
+            AccessKind::ReadList(Some(values)) => values,
+            _ => &[],
+        };
+        values.iter().filter_map(move |value| {
+            let &(offset, message) = self.contents.get(value)?;
+            Some(Observation { operation, key, offset, message, is_send })
+        })
+    }
+}

@@ -1,0 +1,418 @@
+//! Derives the [`Facts`] of a history, by matching each read with the write of its value.
+//!
+//! - A successful transaction took effect, and a failed one did not. One of unknown outcome counts
+//!   exactly if one of its writes was read. Nothing proves that the others took effect, and every
+//!   level is easier to satisfy without them.
+//! - A read saw the write of its value. If several transactions wrote that value, or one wrote the
+//!   initial value, the read is *ambiguous*. The caller can choose its writer.
+//! - A list shows the order of its appends, as in Elle: a read of `[1 2]` proves that 1 was
+//!   appended before 2. So all reads of a list must be prefixes of the longest one.
+//!
+//! A read that no write explains is a [`Contradiction`], and violates every level. Examples are the
+//! aborted and the intermediate read (Adya's G1a and G1b), and a value that was never written.
+//!
+//! If values are unique, the cost is linear in the size of the history. Transactions are named by
+//! their positions in the history until the last step, which numbers them for the facts.
+
+use hashbrown::HashSet;
+
+use super::anomaly::{Anomaly, Contradiction, FactsError};
+use super::facts::{
+    AmbiguousRead, AppendOrder, ChosenWriters, Facts, INITIAL, ListRead, Read, ReadId, Snapshots,
+};
+use super::rows::Rows;
+use super::written::{Write, WriteIndex, WriteStatus};
+use crate::history::{AccessKind, History, Value};
+
+/// No transaction.
+const NONE: u32 = u32::MAX;
+
+/// Derives the facts. An ambiguous read that is not in `chosen` gets its likeliest writer.
+pub(super) fn facts_of(history: &History, chosen: &ChosenWriters) -> Result<Facts, FactsError> {
+    let index = WriteIndex::of(history)?;
+    let keys = history.keys.len();
+    let mut extractor = Extractor {
+        history,
+        chosen,
+        own: vec![OwnAccesses::of(NONE); keys],
+        lists: vec![ListReads::default(); if index.has_lists() { keys } else { 0 }],
+        reads: Vec::with_capacity(history.operations.len()),
+        unrepeatable: None,
+        ambiguous: Vec::new(),
+        index,
+    };
+    for (position, operation) in (0u32..).zip(&history.operations) {
+        if operation.is_ok() {
+            extractor.add_transaction(position)?;
+        }
+    }
+    extractor.finish()
+}
+
+/// The reads of one list so far.
+#[derive(Clone, Default)]
+struct ListReads<'a> {
+    longest: &'a [Value],
+    longest_reader: u32,
+    reads: Vec<ListRead>,
+}
+
+/// What one transaction has done with one key so far.
+#[derive(Clone, Copy)]
+struct OwnAccesses {
+    /// Whose accesses these are. The next transaction that uses the key starts over, which spares
+    /// clearing all keys after each transaction.
+    transaction: u32,
+    /// The number of its writes or appends.
+    writes: u32,
+    /// The last value that it wrote to a register.
+    last_written: Value,
+    /// The writer that its first read of the key saw.
+    first_seen: Option<u32>,
+}
+
+impl OwnAccesses {
+    fn of(transaction: u32) -> OwnAccesses {
+        OwnAccesses { transaction, writes: 0, last_written: Value::NIL, first_seen: None }
+    }
+}
+
+struct Extractor<'a> {
+    history: &'a History,
+    index: WriteIndex,
+    chosen: &'a ChosenWriters,
+    /// By key.
+    own: Vec<OwnAccesses>,
+    /// By key. It is empty if the history has no lists.
+    lists: Vec<ListReads<'a>>,
+    /// Each read with its reader.
+    reads: Vec<(u32, Read)>,
+    unrepeatable: Option<Contradiction>,
+    ambiguous: Vec<AmbiguousRead>,
+}
+
+impl<'a> Extractor<'a> {
+    /// Finds the writers for the reads of one successful transaction.
+    fn add_transaction(&mut self, transaction: u32) -> Result<(), FactsError> {
+        let history = self.history;
+        for access in history.accesses(transaction) {
+            let key = access.key.0;
+            let own = &mut self.own[key as usize];
+            if own.transaction != transaction {
+                *own = OwnAccesses::of(transaction);
+            }
+            let is_list = self.index.is_list(key);
+            match &access.kind {
+                AccessKind::Write(value) => {
+                    own.last_written = *value;
+                    own.writes += 1;
+                }
+                AccessKind::Append(_) => own.writes += 1,
+                AccessKind::Read(None) | AccessKind::ReadList(None) => {}
+                AccessKind::Read(Some(value)) if !is_list => {
+                    self.add_register_read(transaction, key, *value)?;
+                }
+                AccessKind::ReadList(Some(list)) if is_list => {
+                    self.add_list_read(transaction, key, list)?;
+                }
+                // Both nil and the empty list mean that the key was never written.
+                AccessKind::Read(Some(Value::NIL)) => self.add_list_read(transaction, key, &[])?,
+                AccessKind::ReadList(Some(list)) if list.is_empty() => {
+                    self.add_register_read(transaction, key, Value::NIL)?;
+                }
+                _ => {
+                    return Err(FactsError::Unclear("one key is read as a list and as a register"));
+                }
+            }
+        }
+        Ok(())
+    }
+
+    fn add_register_read(&mut self, reader: u32, key: u32, value: Value) -> Result<(), FactsError> {
+        // After its own write a transaction must read that write, which says nothing about others.
+        let own = self.own[key as usize];
+        if own.writes > 0 {
+            if own.last_written == value {
+                return Ok(());
+            }
+            return Err(Contradiction::new(Anomaly::Internal, &[reader], key).into());
+        }
+
+        let read = ReadId { reader, key, value };
+        let from = match self.possible_writers(read)? {
+            PossibleWriters::One(writer) => writer,
+            PossibleWriters::Several(writers) => {
+                let writer = match self.chosen.get(&read) {
+                    Some(&writer) => writer,
+                    None => self.likeliest_writer(reader, &writers),
+                };
+                self.ambiguous.push(AmbiguousRead { read, writers });
+                writer
+            }
+        };
+        self.record_read(reader, key, from);
+        Ok(())
+    }
+
+    /// The transactions whose write a read of a register may have seen. Fails if there is none.
+    fn possible_writers(&self, read: ReadId) -> Result<PossibleWriters, Contradiction> {
+        let ReadId { reader, key, value } = read;
+        let is_initial = value == self.history.initial || value == Value::NIL;
+        let mut possible = if is_initial { Some(PossibleWriters::One(INITIAL)) } else { None };
+        // The anomaly and the writer to report if no write explains the read.
+        let mut forbidden = None;
+        for Write { writer, status, .. } in self.index.writes_of(key, value) {
+            if writer == reader {
+                // The reader has not written the key yet, so this write comes after the read.
+                forbidden.get_or_insert((Anomaly::FutureRead, reader));
+                continue;
+            }
+            match status {
+                WriteStatus::Overwritten => forbidden = Some((Anomaly::Intermediate, writer)),
+                WriteStatus::Failed => forbidden = Some((Anomaly::Aborted, writer)),
+                WriteStatus::Final => match &mut possible {
+                    Some(possible) => possible.push(writer),
+                    None => possible = Some(PossibleWriters::One(writer)),
+                },
+            }
+        }
+        if let Some(possible) = possible {
+            return Ok(possible);
+        }
+        let (anomaly, writer) = forbidden.unwrap_or((Anomaly::NeverWritten, reader));
+        Err(Contradiction::new(anomaly, &[reader, writer], key))
+    }
+
+    /// The latest writer that was invoked before the reader completed, because most stores return
+    /// recent values. A wrong guess costs only time: `explore` then tries the other writers.
+    fn likeliest_writer(&self, reader: u32, writers: &[u32]) -> u32 {
+        let operations = &self.history.operations;
+        let completed = operations[reader as usize].completed;
+        let was_invoked =
+            |&writer: &u32| writer != INITIAL && operations[writer as usize].invoked <= completed;
+        writers.iter().copied().filter(was_invoked).max().unwrap_or(writers[0])
+    }
+
+    fn record_read(&mut self, reader: u32, key: u32, from: u32) {
+        match self.own[key as usize].first_seen {
+            None => self.own[key as usize].first_seen = Some(from),
+            Some(first) if first == from => return,
+            // This is not an error, because read committed allows it and must still be judged.
+            Some(first) if self.unrepeatable.is_none() => {
+                // The initial value has no operation to show, and a repeated position is dropped.
+                let shown = |writer: u32| if writer == INITIAL { reader } else { writer };
+                let operations = [reader, shown(first), shown(from)];
+                self.unrepeatable =
+                    Some(Contradiction::new(Anomaly::Unrepeatable, &operations, key));
+            }
+            Some(_) => {}
+        }
+        self.reads.push((reader, Read { key, from }));
+    }
+
+    fn add_list_read(
+        &mut self,
+        reader: u32,
+        key: u32,
+        list: &'a [Value],
+    ) -> Result<(), FactsError> {
+        // A list only grows, so of any two reads one must be a prefix of the other.
+        let known = &mut self.lists[key as usize];
+        let is_longest = list.len() > known.longest.len();
+        let is_compatible = if is_longest {
+            list.starts_with(known.longest)
+        } else {
+            known.longest.starts_with(list)
+        };
+        if !is_compatible {
+            let readers = [known.longest_reader, reader];
+            return Err(Contradiction::new(Anomaly::TwoOrders, &readers, key).into());
+        }
+        if is_longest {
+            known.longest = list;
+            known.longest_reader = reader;
+        }
+
+        let of_others = self.without_own_appends(reader, key, list)?;
+        let from = match of_others.last() {
+            None => INITIAL,
+            Some(&last) => {
+                // A list that ends between two appends of one transaction shows half of it.
+                let append = self.append_of(reader, key, last)?;
+                if append.status != WriteStatus::Final {
+                    let operations = [reader, append.writer];
+                    return Err(Contradiction::new(Anomaly::Intermediate, &operations, key).into());
+                }
+                append.writer
+            }
+        };
+        let read = ListRead { reader, length: of_others.len() as u32 };
+        let reads = &mut self.lists[key as usize].reads;
+        if reads.last() != Some(&read) {
+            reads.push(read);
+        }
+        self.record_read(reader, key, from);
+        Ok(())
+    }
+
+    /// Removes the reader's own appends from the end of a list that it read. Fails unless the list
+    /// has as many of the reader's elements as the reader has appended so far.
+    fn without_own_appends(
+        &self,
+        reader: u32,
+        key: u32,
+        list: &'a [Value],
+    ) -> Result<&'a [Value], Contradiction> {
+        // Spare the lookup of each element if none can be the reader's.
+        let appended = self.own[key as usize].writes as usize;
+        if appended == 0 && !self.ever_appends(reader, key) {
+            return Ok(list);
+        }
+        let is_own =
+            |value: Value| self.index.writes_of(key, value).any(|write| write.writer == reader);
+        // Count in the whole list: appends of others may have come after the reader's.
+        let seen = list.iter().filter(|&&value| is_own(value)).count();
+        if seen != appended {
+            let anomaly = if seen < appended { Anomaly::Internal } else { Anomaly::FutureRead };
+            return Err(Contradiction::new(anomaly, &[reader], key));
+        }
+        let own_at_end = list.iter().rev().take_while(|&&value| is_own(value)).count();
+        Ok(&list[..list.len() - own_at_end])
+    }
+
+    fn ever_appends(&self, transaction: u32, key: u32) -> bool {
+        let mut accesses = self.history.accesses(transaction).iter();
+        accesses.any(|access| access.key.0 == key && matches!(access.kind, AccessKind::Append(_)))
+    }
+
+    /// The append of an element that `reader` saw. Fails unless exactly one may have taken effect.
+    fn append_of(&self, reader: u32, key: u32, element: Value) -> Result<Write, FactsError> {
+        let appends = || self.index.writes_of(key, element);
+        let mut possible = appends().filter(|write| write.status != WriteStatus::Failed);
+        let Some(append) = possible.next() else {
+            let contradiction = match appends().next() {
+                Some(failed) => Contradiction::new(Anomaly::Aborted, &[reader, failed.writer], key),
+                None => Contradiction::new(Anomaly::NeverWritten, &[reader], key),
+            };
+            return Err(contradiction.into());
+        };
+        // The order of a list is known only if each element identifies its transaction.
+        if possible.next().is_some() {
+            return Err(FactsError::Unclear("an element was appended twice"));
+        }
+        Ok(append)
+    }
+
+    /// The writer of each element in the longest read of a list. All other reads are its prefixes,
+    /// so this checks their elements too.
+    fn append_order(&self, key: u32) -> Result<Vec<u32>, FactsError> {
+        let ListReads { longest, longest_reader, .. } = self.lists[key as usize];
+        let mut order = Vec::with_capacity(longest.len());
+        let mut elements: HashSet<Value, foldhash::fast::FixedState> = HashSet::default();
+        for &element in longest {
+            let writer = self.append_of(longest_reader, key, element)?.writer;
+            if !elements.insert(element) {
+                let operations = [longest_reader, writer];
+                return Err(Contradiction::new(Anomaly::Duplicate, &operations, key).into());
+            }
+            order.push(writer);
+        }
+        Ok(order)
+    }
+
+    /// Numbers the transactions that took effect, and replaces positions by those numbers.
+    fn finish(mut self) -> Result<Facts, FactsError> {
+        let history = self.history;
+        let mut lists = Vec::new();
+        for key in 0..self.lists.len() as u32 {
+            if self.lists[key as usize].reads.is_empty() {
+                continue;
+            }
+            let order = self.append_order(key)?;
+            let ListReads { longest_reader, reads, .. } =
+                std::mem::take(&mut self.lists[key as usize]);
+            lists.push(AppendOrder { key, order, reads, longest_reader });
+        }
+
+        let position = self.positions_that_took_effect(&lists);
+        let mut numbers = vec![NONE; history.operations.len()];
+        for (number, &at) in (0u32..).zip(&position) {
+            numbers[at as usize] = number;
+        }
+        let number_of = |at: u32| if at == INITIAL { INITIAL } else { numbers[at as usize] };
+
+        for list in &mut lists {
+            for writer in &mut list.order {
+                *writer = number_of(*writer);
+            }
+            for read in &mut list.reads {
+                read.reader = number_of(read.reader);
+            }
+            list.longest_reader = number_of(list.longest_reader);
+        }
+        for (reader, read) in &mut self.reads {
+            *reader = number_of(*reader);
+            read.from = number_of(read.from);
+        }
+        Ok(Facts {
+            lists,
+            is_unknown: position.iter().map(|&i| !history.operations[i as usize].is_ok()).collect(),
+            writes: written_keys(history, &position),
+            reads: Rows::new(position.len(), self.reads.iter().copied()),
+            keys: history.keys.len(),
+            unrepeatable: self.unrepeatable,
+            ambiguous: self.ambiguous,
+            snapshots: Snapshots::AnyAge,
+            position,
+        })
+    }
+
+    /// The positions of the transactions that succeeded or whose writes were read, ascending.
+    fn positions_that_took_effect(&self, lists: &[AppendOrder]) -> Vec<u32> {
+        let mut took_effect: Vec<bool> =
+            self.history.operations.iter().map(|operation| operation.is_ok()).collect();
+        for (_, read) in &self.reads {
+            if read.from != INITIAL {
+                took_effect[read.from as usize] = true;
+            }
+        }
+        for &writer in lists.iter().flat_map(|list| &list.order) {
+            took_effect[writer as usize] = true;
+        }
+        (0..took_effect.len() as u32).filter(|&i| took_effect[i as usize]).collect()
+    }
+}
+
+/// The writers that can explain a read. Nearly all reads have one, which needs no allocation.
+enum PossibleWriters {
+    One(u32),
+    Several(Vec<u32>),
+}
+
+impl PossibleWriters {
+    fn push(&mut self, writer: u32) {
+        match self {
+            PossibleWriters::One(first) => *self = PossibleWriters::Several(vec![*first, writer]),
+            PossibleWriters::Several(writers) => writers.push(writer),
+        }
+    }
+}
+
+/// For each of the transactions at `positions`, the keys that it wrote, ascending and each once.
+fn written_keys(history: &History, positions: &[u32]) -> Rows<u32> {
+    let mut writes: Vec<(u32, u32)> = Vec::with_capacity(positions.len());
+    let mut last_writer = vec![NONE; history.keys.len()];
+    for (transaction, &position) in (0u32..).zip(positions) {
+        for access in history.accesses(position) {
+            let key = access.key.0;
+            let is_write = matches!(access.kind, AccessKind::Write(_) | AccessKind::Append(_));
+            if is_write && last_writer[key as usize] != transaction {
+                last_writer[key as usize] = transaction;
+                writes.push((transaction, key));
+            }
+        }
+    }
+    let mut rows = Rows::new(positions.len(), writes.iter().copied());
+    rows.sort_rows();
+    rows
+}

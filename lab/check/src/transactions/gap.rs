@@ -1,0 +1,355 @@
+//! Extends a partial linearization of a bank by one read. This is a step of the search in `ledger`.
+//!
+//! The *gap* is the set of transfers between the previous read and the new one. Their sum must be
+//! the difference between the two reads. An account's *residual* is the part of its difference that
+//! the transfers chosen so far do not explain. The gap is filled in three stages:
+//!
+//! 1. Transfers that completed before the read was invoked must be in it.
+//! 2. Each transfer that is concurrent with the read is tried both outside and inside.
+//! 3. Timed-out transfers must bring all residuals to zero (`timeouts`).
+//!
+//! Stage 2 is exponential, so a branch is cut as soon as it contradicts real time, or leaves more
+//! residuals than stage 3 could remove. Operations are named by their positions in the history.
+
+use std::rc::Rc;
+
+use super::effort::Effort;
+use super::timeouts::{Pool, Query, Usage};
+use crate::history::{Call, History, Key, NEVER, Operation, Reply, Time};
+
+/// How many transfers may be concurrent with one read; beyond that the search gives up. Stage 2
+/// recurses once for each, so this also bounds the stack.
+const CONCURRENT_MAX: usize = 512;
+
+/// The steps that building a prefix counts as, besides copying its open operations. They stand for
+/// its allocations.
+const STEPS_PER_PREFIX: usize = 16;
+
+/// The balances that an operation returned, if it is a successful read.
+pub(super) fn balances(operation: &Operation) -> Option<&[(Key, i64)]> {
+    match operation.reply() {
+        Some(Reply::Balances(balances)) => Some(balances),
+        _ => None,
+    }
+}
+
+/// A partial linearization that is empty or ends with a read.
+#[derive(Clone, Default)]
+pub(super) struct Prefix {
+    /// How many successful operations, counted in the order of invocation, are placed or open.
+    pub(super) opened: usize,
+    /// The operations among those that are not placed yet, in the order of invocation.
+    pub(super) open: Vec<u32>,
+    last_read: Option<u32>,
+    /// The timed-out transfers that it has placed. Most extensions place none, and share this.
+    pub(super) usage: Rc<Usage>,
+    /// The number of those transfers.
+    pub(super) cost: usize,
+    /// The last gap and the last read, in order, until `ledger` moves them to its trail.
+    pub(super) segment: Vec<u32>,
+    /// The index in that trail of the operations before `segment`.
+    pub(super) parent: Option<usize>,
+}
+
+impl Prefix {
+    /// The first completion of an open read. An operation that is invoked later follows that read,
+    /// so it is neither in the next gap nor the next read.
+    pub(super) fn horizon(&self, history: &History) -> Time {
+        let open = self.open.iter().map(|&position| &history.operations[position as usize]);
+        let reads = open.filter(|operation| balances(operation).is_some());
+        reads.map(|read| read.completed).min().unwrap_or(NEVER)
+    }
+}
+
+/// A gap while it is being filled.
+struct Gap<'a> {
+    prefix: &'a Prefix,
+    read: u32,
+    /// The transfers that may precede or follow the read, in the order in which they are decided.
+    concurrent: Vec<Concurrent>,
+    /// By account.
+    residual: Vec<i64>,
+    /// The successful transfers that are in the gap so far.
+    chosen: Vec<u32>,
+    /// How many timed-out transfers the gap may have.
+    allowance: usize,
+    /// How many sets of timed-out transfers are wanted for one choice of the others.
+    explanations: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Concurrent {
+    transfer: u32,
+    /// Its accounts that no transfer decided later touches. Their residuals are *settled* once this
+    /// transfer is decided.
+    settles: [Option<Key>; 2],
+}
+
+/// What the decisions about concurrent transfers so far imply.
+#[derive(Clone, Copy)]
+struct Bounds {
+    /// The latest invocation among the read and the transfers in the gap.
+    last_invocation: Time,
+    /// The earliest completion among the open reads and the transfers left for later.
+    first_completion: Time,
+    /// How many accounts are settled with a positive residual.
+    surpluses: usize,
+    /// How many accounts are settled with a negative residual.
+    deficits: usize,
+}
+
+impl Bounds {
+    fn count_settled(&mut self, residual: i64) {
+        self.surpluses += usize::from(residual > 0);
+        self.deficits += usize::from(residual < 0);
+    }
+
+    /// These bounds after `decided` was put inside or outside the gap.
+    fn after_deciding(mut self, decided: Concurrent, residual: &[i64]) -> Bounds {
+        for account in decided.settles.into_iter().flatten() {
+            self.count_settled(residual[account.0 as usize]);
+        }
+        self
+    }
+}
+
+/// Produces the extensions of prefixes.
+pub(super) struct Extender<'a, 'b> {
+    history: &'a History,
+    pool: Pool,
+    pub(super) effort: Effort<'b>,
+    /// How many extensions of the empty prefix are enough.
+    first_candidates: usize,
+}
+
+impl<'a, 'b> Extender<'a, 'b> {
+    pub(super) fn new(history: &'a History, effort: Effort<'b>, first_candidates: usize) -> Self {
+        Extender { history, pool: Pool::of(history), effort, first_candidates }
+    }
+
+    pub(super) fn timed_out_transfers(&self) -> usize {
+        self.pool.len()
+    }
+
+    fn operation(&self, position: u32) -> &'a Operation {
+        &self.history.operations[position as usize]
+    }
+
+    /// Adds to `longer` the extensions of a prefix by one read, with at most `allowance` timed-out
+    /// transfers. For each choice of the other transfers, it adds at most `explanations`.
+    pub(super) fn extend(
+        &mut self,
+        prefix: &Prefix,
+        allowance: usize,
+        explanations: usize,
+        longer: &mut Vec<Prefix>,
+    ) {
+        // Placing a read of the current balances rules out no order of the rest, so no other
+        // extension need be tried. A higher allowance would only find the same one again.
+        if let Some(read) = self.read_of_current_balances(prefix) {
+            if allowance == 0 {
+                longer.push(self.extended(prefix, read, &[], &[]));
+            }
+            return;
+        }
+        let horizon = prefix.horizon(self.history);
+        for &read in &prefix.open {
+            let operation = self.operation(read);
+            if balances(operation).is_none() || operation.invoked > horizon {
+                continue;
+            }
+            self.effort.spend(prefix.open.len() + self.history.keys.len());
+            let mut gap = Gap {
+                prefix,
+                read,
+                concurrent: Vec::new(),
+                residual: self.difference(prefix.last_read, read),
+                chosen: Vec::new(),
+                allowance,
+                explanations,
+            };
+            self.add_open_transfers(&mut gap, horizon);
+            if gap.concurrent.len() <= CONCURRENT_MAX {
+                let bounds = self.plan_decisions(&mut gap, horizon);
+                self.decide(&mut gap, 0, bounds, longer);
+            }
+        }
+    }
+
+    /// An open read that repeats the last one, and that no open operation has to precede.
+    fn read_of_current_balances(&self, prefix: &Prefix) -> Option<u32> {
+        let current = balances(self.operation(prefix.last_read?))?;
+        let first_completion = prefix.open.iter().map(|&i| self.operation(i).completed).min()?;
+        prefix.open.iter().copied().find(|&position| {
+            let operation = self.operation(position);
+            operation.invoked <= first_completion && balances(operation) == Some(current)
+        })
+    }
+
+    /// By how much each account changed from one read to the next.
+    fn difference(&self, previous: Option<u32>, read: u32) -> Vec<i64> {
+        let mut difference = vec![0; self.history.keys.len()];
+        if let Some(previous) = previous {
+            for (account, balance) in balances(self.operation(previous)).unwrap_or_default() {
+                difference[account.0 as usize] -= balance;
+            }
+        }
+        for (account, balance) in balances(self.operation(read)).unwrap_or_default() {
+            difference[account.0 as usize] += balance;
+        }
+        difference
+    }
+
+    /// Stage 1: puts the transfers that precede the read into the gap, and lists the concurrent
+    /// ones.
+    fn add_open_transfers(&self, gap: &mut Gap<'_>, horizon: Time) {
+        let read = self.operation(gap.read);
+        for &transfer in &gap.prefix.open {
+            let operation = self.operation(transfer);
+            if balances(operation).is_some() || operation.invoked > horizon {
+                continue;
+            }
+            if operation.precedes(read) {
+                self.choose(gap, transfer);
+            } else {
+                gap.concurrent.push(Concurrent { transfer, settles: [None; 2] });
+            }
+        }
+    }
+
+    fn accounts(&self, transfer: u32) -> Option<[Key; 2]> {
+        let Call::Transfer(transfer) = &self.operation(transfer).call else { return None };
+        Some([transfer.from, transfer.to])
+    }
+
+    /// Puts a transfer into the gap, so that its effect is no longer a residual.
+    fn choose(&self, gap: &mut Gap<'_>, transfer: u32) {
+        gap.chosen.push(transfer);
+        if let Call::Transfer(transfer) = &self.operation(transfer).call {
+            gap.residual[transfer.from.0 as usize] += transfer.amount;
+            gap.residual[transfer.to.0 as usize] -= transfer.amount;
+        }
+    }
+
+    fn undo_last_choice(&self, gap: &mut Gap<'_>) {
+        let Some(last) = gap.chosen.pop() else { return };
+        if let Call::Transfer(transfer) = &self.operation(last).call {
+            gap.residual[transfer.from.0 as usize] -= transfer.amount;
+            gap.residual[transfer.to.0 as usize] += transfer.amount;
+        }
+    }
+
+    /// Sorts the concurrent transfers by account, so that residuals are settled early and wrong
+    /// branches are cut early. Returns the bounds before the first decision.
+    fn plan_decisions(&self, gap: &mut Gap<'_>, horizon: Time) -> Bounds {
+        gap.concurrent
+            .sort_by_key(|one| self.accounts(one.transfer).map(|[from, to]| from.min(to)));
+        let mut is_touched = vec![false; gap.residual.len()];
+        for concurrent in gap.concurrent.iter_mut().rev() {
+            let Some(accounts) = self.accounts(concurrent.transfer) else { continue };
+            for (settles, account) in concurrent.settles.iter_mut().zip(accounts) {
+                if !is_touched[account.0 as usize] {
+                    is_touched[account.0 as usize] = true;
+                    *settles = Some(account);
+                }
+            }
+        }
+
+        let last_invocation = self.operation(gap.read).invoked;
+        let mut bounds =
+            Bounds { last_invocation, first_completion: horizon, surpluses: 0, deficits: 0 };
+        for (&residual, is_touched) in gap.residual.iter().zip(is_touched) {
+            if !is_touched {
+                bounds.count_settled(residual);
+            }
+        }
+        bounds
+    }
+
+    /// Stage 2: decides in both ways, for each concurrent transfer from the index `next` on,
+    /// whether it is in the gap.
+    fn decide(&mut self, gap: &mut Gap<'_>, next: usize, bounds: Bounds, longer: &mut Vec<Prefix>) {
+        self.effort.spend(1);
+        let is_pointless = if gap.prefix.last_read.is_none() {
+            // The first read defines the balances, so any choice explains it.
+            longer.len() >= self.first_candidates
+        } else {
+            // One timed-out transfer removes at most one surplus and one deficit.
+            bounds.surpluses.max(bounds.deficits) > gap.allowance
+        };
+        // An operation that is left for later must not have completed before one that is placed.
+        let contradicts_real_time = bounds.first_completion < bounds.last_invocation;
+        if is_pointless || contradicts_real_time || self.effort.is_exhausted() {
+            return;
+        }
+        let Some(&concurrent) = gap.concurrent.get(next) else {
+            self.close(gap, bounds.first_completion, longer);
+            return;
+        };
+        let transfer = self.operation(concurrent.transfer);
+
+        let mut outside = bounds.after_deciding(concurrent, &gap.residual);
+        outside.first_completion = outside.first_completion.min(transfer.completed);
+        self.decide(gap, next + 1, outside, longer);
+
+        self.choose(gap, concurrent.transfer);
+        let mut inside = bounds.after_deciding(concurrent, &gap.residual);
+        inside.last_invocation = inside.last_invocation.max(transfer.invoked);
+        self.decide(gap, next + 1, inside, longer);
+        self.undo_last_choice(gap);
+    }
+
+    /// Stage 3: completes the gap with timed-out transfers that were invoked by `invoked_by`.
+    fn close(&mut self, gap: &Gap<'_>, invoked_by: Time, longer: &mut Vec<Prefix>) {
+        // Without an allowance, stage 2 has let through only gaps that need nothing more.
+        if gap.allowance == 0 {
+            longer.push(self.extended(gap.prefix, gap.read, &gap.chosen, &[]));
+            return;
+        }
+        // The first read has no difference to explain.
+        if gap.prefix.last_read.is_none() {
+            return;
+        }
+        let query = Query {
+            usage: &gap.prefix.usage,
+            invoked_by,
+            allowance: gap.allowance,
+            explanations: gap.explanations,
+        };
+        for classes in self.pool.explain(&gap.residual, query, &mut self.effort) {
+            longer.push(self.extended(gap.prefix, gap.read, &gap.chosen, &classes));
+        }
+    }
+
+    /// The prefix, followed by the `chosen` transfers, one timed-out transfer for each entry of
+    /// `classes`, and the read.
+    fn extended(
+        &mut self,
+        prefix: &Prefix,
+        read: u32,
+        chosen: &[u32],
+        classes: &[usize],
+    ) -> Prefix {
+        self.effort.spend(STEPS_PER_PREFIX + prefix.open.len());
+        let mut usage = prefix.usage.clone();
+        let mut segment = chosen.to_vec();
+        for &class in classes {
+            segment.push(self.pool.take(Rc::make_mut(&mut usage), class));
+        }
+        // Positions are in the order of invocation, which respects real time.
+        segment.sort_unstable();
+        let stays_open =
+            |position: &u32| *position != read && segment.binary_search(position).is_err();
+        let open = prefix.open.iter().copied().filter(stays_open).collect();
+        segment.push(read);
+        Prefix {
+            opened: prefix.opened,
+            open,
+            last_read: Some(read),
+            usage,
+            cost: prefix.cost + classes.len(),
+            segment,
+            parent: prefix.parent,
+        }
+    }
+}

@@ -1,0 +1,328 @@
+//! Picks the cycle of dependencies that best explains a violation. The verdict is decided already;
+//! without a cycle, the report only says that the transactions have no valid order.
+//!
+//! The method is our own. `relations` builds up the *version order*, the order of the writes of
+//! each key, one inference at a time. After each, all paths of length 2, 3 and so on are tried. The
+//! search stops at the first cycle that the level forbids, because anything at all could be
+//! inferred from that contradiction. Trying all paths is exponential, so the steps are limited.
+//!
+//! The name of a cycle must not claim too much. "Read skew", for example, says that snapshot
+//! isolation is violated. If the transactions satisfy it with another version order, the cycle does
+//! not *deserve* its name. It is used only if no other is found, and the sentence then says that it
+//! assumes the versions in the order in which they were written.
+
+use std::cell::OnceCell;
+
+use super::anomaly::{Anomaly, Step, count_steps, of_cycle};
+use super::explore::violates;
+use super::facts::Facts;
+use super::piece::Piece;
+use super::relations::Relations;
+use super::words;
+use crate::history::{Access, AccessKind, History, Time};
+use crate::verdict::{Edge, Level, Why};
+
+/// Above so many transactions no cycle is looked for. The relations have a size quadratic in it.
+const TRANSACTIONS_MAX: usize = 64;
+
+/// How many steps the search for cycles of one length may take. Short lengths must leave steps for
+/// the longer ones.
+const STEPS_MAX: u32 = 200_000;
+
+/// How many steps the searches for cycles of all lengths may take together. This bounds the time
+/// that an explanation adds to a verdict.
+const ALL_STEPS_MAX: u32 = 4_000_000;
+
+/// How many pairs of writes are ordered by inference before the search for a cycle is given up.
+/// Each inference repeats the search, and makes the explanation harder to verify.
+const INFERENCES_MAX: usize = 32;
+
+/// What the version order starts from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Versions {
+    /// The order in which they were written, unless reads contradict that.
+    AsWritten,
+    /// Only what the reads and the level require.
+    AsRequired,
+}
+
+/// Which cycles a search accepts, among those that the level forbids.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Names {
+    Deserved,
+    Any,
+}
+
+/// A cycle that the level forbids.
+struct Cycle {
+    steps: Vec<Step>,
+    /// Whether another version order, against real time or sessions, avoids its anomaly.
+    needs_time: bool,
+}
+
+/// The sentence for the cycle with which a piece violates a level, and the cycle's edges between
+/// positions in the `whole` history. `facts` are those of the piece.
+pub(super) fn describe(
+    piece: &Piece,
+    whole: &History,
+    facts: &Facts,
+    level: Level,
+) -> Option<(String, Vec<Edge>)> {
+    if facts.len() > TRANSACTIONS_MAX {
+        return None;
+    }
+    let committed: Vec<Time> = piece.origin.iter().map(|&i| committed_by(whole, i)).collect();
+    let mut finder = Finder {
+        history: &piece.history,
+        facts,
+        level,
+        committed: &committed,
+        steps_left: ALL_STEPS_MAX,
+        violates_read_committed: OnceCell::new(),
+        violates_snapshot_isolation: OnceCell::new(),
+        violates_serializable: OnceCell::new(),
+    };
+    let cycle = finder.find(Versions::AsWritten).or_else(|| finder.find(Versions::AsRequired))?;
+
+    let mut steps = cycle.steps;
+    let in_whole = |transaction: u32| piece.origin[facts.position[transaction as usize] as usize];
+    for step in &mut steps {
+        step.before = in_whole(step.before);
+        step.after = in_whole(step.after);
+        step.key = step.key.map(|key| piece.keys[key.0 as usize]);
+    }
+    let mut note = String::new();
+    if cycle.needs_time {
+        note.push_str(words::AS_WRITTEN);
+    }
+    if !facts.ambiguous.is_empty() {
+        note.push_str(words::AMBIGUOUS);
+    }
+    let sentence = words::describe(whole, &steps, &note)?;
+    let edges =
+        steps.iter().map(|step| Edge { before: step.before, after: step.after, why: step.why });
+    Some((sentence, edges.collect()))
+}
+
+/// The time by which the transaction at a position had certainly taken effect: its reply, or if it
+/// got none, the first reply to a read of one of its writes.
+fn committed_by(history: &History, position: u32) -> Time {
+    let operation = &history.operations[position as usize];
+    let mut time = operation.completed;
+    if !operation.is_unknown() {
+        return time;
+    }
+    let own_accesses = history.accesses(position);
+    // Only registers matter, because a list shows the order of its appends by itself.
+    let sees_it = |access: &Access| {
+        let AccessKind::Read(Some(value)) = access.kind else { return false };
+        own_accesses.contains(&Access { key: access.key, kind: AccessKind::Write(value) })
+    };
+    for later in position + 1..history.operations.len() as u32 {
+        let reader = &history.operations[later as usize];
+        // Operations are sorted by invocation, so none of the rest can complete earlier.
+        if reader.invoked > time {
+            break;
+        }
+        if reader.is_ok() && history.accesses(later).iter().any(sees_it) {
+            time = time.min(reader.completed);
+        }
+    }
+    time
+}
+
+/// The state that all searches in one piece share.
+struct Finder<'a> {
+    history: &'a History,
+    facts: &'a Facts,
+    level: Level,
+    /// For each operation of the piece, the result of [`committed_by`].
+    committed: &'a [Time],
+    steps_left: u32,
+    // Each of these takes a whole check of the piece, so it is computed only when a name needs it.
+    violates_read_committed: OnceCell<bool>,
+    violates_snapshot_isolation: OnceCell<bool>,
+    violates_serializable: OnceCell<bool>,
+}
+
+/// A depth-first search through all cycles of one length.
+struct PathSearch<'a> {
+    relations: &'a Relations<'a>,
+    names: Names,
+    length: usize,
+    path: Vec<Step>,
+    steps_left: u32,
+    best: Option<Vec<Step>>,
+}
+
+impl Finder<'_> {
+    /// Builds up the version order until a cycle appears.
+    fn find(&mut self, versions: Versions) -> Option<Cycle> {
+        let mut relations = Relations::of(self.history, self.facts, self.level);
+        // Every write would be older than every other on such a cycle, so nothing is inferred.
+        if relations.has_cyclic_version_order() {
+            return self.best(&relations, Names::Any);
+        }
+        if versions == Versions::AsWritten {
+            relations.order_as_written(self.committed);
+        }
+        let mut fallback = Names::Any;
+        for _ in 0..=INFERENCES_MAX {
+            relations.add_version_dependencies();
+            if let Some(cycle) = self.best(&relations, fallback) {
+                return Some(cycle);
+            }
+            // An undeserved name may from here on be due to this inference. The note that blames
+            // the order of writing would then be false.
+            if relations.infer_version_order()? == Level::Serializable {
+                fallback = Names::Deserved;
+            }
+        }
+        None
+    }
+
+    /// A cycle that deserves its name, or else any cycle, if `fallback` allows that.
+    fn best(&mut self, relations: &Relations<'_>, fallback: Names) -> Option<Cycle> {
+        if let Some(steps) = self.simplest(relations, Names::Deserved) {
+            return Some(Cycle { steps, needs_time: false });
+        }
+        if fallback == Names::Deserved {
+            return None;
+        }
+        let steps = self.simplest(relations, Names::Any)?;
+        Some(Cycle { steps, needs_time: true })
+    }
+
+    /// A lost update, or else the easiest of the shortest cycles that the level forbids.
+    fn simplest(&mut self, relations: &Relations<'_>, names: Names) -> Option<Vec<Step>> {
+        if let Some(cycle) = self.lost_update(relations, names) {
+            return Some(cycle);
+        }
+        for length in 2..=relations.count as usize {
+            let allowed = STEPS_MAX.min(self.steps_left);
+            let path = Vec::new();
+            let mut search =
+                PathSearch { relations, names, length, path, steps_left: allowed, best: None };
+            for start in 0..relations.count {
+                self.extend(&mut search, start, start);
+            }
+            self.steps_left -= allowed - search.steps_left;
+            if search.best.is_some() {
+                return search.best;
+            }
+        }
+        None
+    }
+
+    /// Two transactions that each missed the other's write of one key. The search through paths
+    /// would not find it reliably: that knows one key for each pair, and does not see snapshot
+    /// isolation's rule against two concurrent writers.
+    fn lost_update(&self, relations: &Relations<'_>, names: Names) -> Option<Vec<Step>> {
+        let is_allowed =
+            matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
+        if is_allowed {
+            return None;
+        }
+        for &step in &relations.anti_dependencies {
+            let reverse = Step { before: step.after, after: step.before, ..step };
+            let is_mutual =
+                step.before < step.after && relations.anti_dependencies.contains(&reverse);
+            if is_mutual && self.accepts_name(&[step, reverse], names) {
+                return Some(vec![step, reverse]);
+            }
+        }
+        None
+    }
+
+    /// Continues in every way a path from `start` that has reached `at`.
+    fn extend(&self, search: &mut PathSearch<'_>, start: u32, at: u32) {
+        if search.steps_left == 0 {
+            return;
+        }
+        search.steps_left -= 1;
+        let relations = search.relations;
+        let is_last_step = search.path.len() + 1 == search.length;
+        // Each cycle is found once, from its lowest transaction.
+        for next in start..relations.count {
+            let closes_cycle = next == start;
+            if closes_cycle != is_last_step || search.path.iter().any(|step| step.after == next) {
+                continue;
+            }
+            for &step in relations.between(at, next) {
+                search.path.push(step);
+                if closes_cycle {
+                    self.keep_if_best(search);
+                } else {
+                    self.extend(search, start, next);
+                }
+                search.path.pop();
+            }
+        }
+    }
+
+    fn keep_if_best(&self, search: &mut PathSearch<'_>) {
+        let cycle = &search.path;
+        if !forbids(self.level, cycle) {
+            return;
+        }
+        let is_easier =
+            search.best.as_ref().is_none_or(|best| difficulty(cycle) < difficulty(best));
+        if is_easier && self.accepts_name(cycle, search.names) {
+            search.best = Some(cycle.clone());
+        }
+    }
+
+    fn accepts_name(&self, cycle: &[Step], names: Names) -> bool {
+        names == Names::Any || self.deserves_name(cycle)
+    }
+
+    /// Whether the piece violates the level that the name of this cycle says it does.
+    fn deserves_name(&self, cycle: &[Step]) -> bool {
+        let (claimed, is_violated) = match of_cycle(cycle) {
+            Anomaly::DirtyWrite | Anomaly::CircularFlow => {
+                (Level::ReadCommitted, &self.violates_read_committed)
+            }
+            Anomaly::LostUpdate | Anomaly::ReadSkew | Anomaly::LongFork => {
+                (Level::SnapshotIsolation, &self.violates_snapshot_isolation)
+            }
+            Anomaly::WriteSkew | Anomaly::AntiDependencies => {
+                (Level::Serializable, &self.violates_serializable)
+            }
+            // The other names are about real time or sessions, and claim nothing about isolation.
+            _ => return true,
+        };
+        // The piece violates `self.level`, and with it every stronger level.
+        claimed.implies(self.level) || *is_violated.get_or_init(|| violates(self.history, claimed))
+    }
+}
+
+/// Whether a level forbids a cycle. Its steps of sessions or real time are ones that the level
+/// requires, because the relations contain no others.
+fn forbids(level: Level, cycle: &[Step]) -> bool {
+    let is_anti_dependency = |at: usize| cycle[at % cycle.len()].why == Why::Overwrites;
+    match (level, count_steps(cycle, Why::Overwrites)) {
+        // Adya's G0 and G1c.
+        (_, 0) => true,
+        // It allows a cycle with two anti-dependencies in a row (Cerone and Gotsman 2016).
+        (Level::SnapshotIsolation, _) => {
+            !(0..cycle.len()).any(|at| is_anti_dependency(at) && is_anti_dependency(at + 1))
+        }
+        // A reader missed a write of a transaction that it read from.
+        (Level::ReadAtomic, 1) => cycle.len() == 2 && count_steps(cycle, Why::ReadsFrom) == 1,
+        // A reader missed a write in its causal past, to which overwriting adds nothing.
+        (Level::Causal, 1) => count_steps(cycle, Why::WriteOrder) == 0,
+        (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
+        _ => true,
+    }
+}
+
+/// How hard a cycle is to verify for a person: its numbers of steps of each kind, the hardest kind
+/// first. A plain read is the easiest step, and does not count.
+fn difficulty(cycle: &[Step]) -> [usize; 4] {
+    [
+        cycle.iter().filter(|step| step.inferred).count(),
+        count_steps(cycle, Why::RealTime) + count_steps(cycle, Why::Session),
+        count_steps(cycle, Why::Overwrites),
+        count_steps(cycle, Why::WriteOrder),
+    ]
+}
