@@ -1,4 +1,8 @@
-//! The flags that all subjects share: the load, the faults, the seeds and the output.
+//! The flags that all subjects of `synod test` share: the load, the faults, the seeds and the
+//! output. As in Jepsen, the *nemesis* is the part of a test that injects faults.
+//!
+//! The doc comments of the fields of [`Common`] are the text of `--help`. A flag is an `Option` if
+//! its default depends on the subject or on other flags.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -76,17 +80,17 @@ pub struct Common {
     pub junit: Option<PathBuf>,
 }
 
-/// A number of clients.
+/// The value of `--concurrency`: how many clients send requests.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Concurrency {
-    /// So many in all.
+    /// This many clients in all, written as `12`.
     Total(usize),
-    /// So many for each node.
+    /// This many clients for each node, written as `4n`.
     PerNode(usize),
 }
 
 impl Concurrency {
-    /// The number of clients for so many nodes.
+    /// The total number of clients in a run with this number of nodes.
     ///
     /// # Errors
     /// If it exceeds [`CLIENTS_MAX`].
@@ -103,14 +107,14 @@ impl Concurrency {
     }
 }
 
-/// A word of `--nemesis`.
+/// One item of the list in `--nemesis`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Nemesis {
-    /// No fault.
+    /// No fault. It overrides the default of a subject that injects faults without being asked.
     None,
-    /// Every fault that the subject supports.
+    /// Every kind in the subject's [`fault_kinds`](crate::subject::Subject::fault_kinds).
     All,
-    /// One kind.
+    /// One kind, given by its name.
     Kind(FaultKind),
 }
 

@@ -1,12 +1,16 @@
-//! Runs a subject with one or many seeds, stores and prints the results, and shrinks a failure.
+//! A *campaign* is all runs of one `synod test` command. This module runs a subject with one or
+//! many seeds, stores and prints the results, and shrinks a failure.
+//!
+//! Each run gets a line in the terminal, and a directory in the store. One run, the *reported* one,
+//! also gets a full report and decides the exit status.
 //!
 //! A seed fixes the faults and the random choices of the clients. It cannot fix the timers and
 //! threads of a real program, so a failure may not recur. Replay and shrinking therefore run a
-//! schedule several times and count.
+//! schedule several times and count. `shrink` chooses the smaller schedules to try.
 
 use std::io::Write;
 use std::ops::ControlFlow;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::time::{Duration, Instant, SystemTime};
 
 use anyhow::{Context, bail, ensure};
@@ -16,13 +20,19 @@ use synod_rig::interrupted;
 
 use crate::args::{Common, Nemesis};
 use crate::outcome::{Outcome, TrialVerdict, Validity, counted};
-use crate::schedule::{Aim, FaultKind};
+use crate::schedule::{Aim, Fault, FaultKind};
 use crate::store::Store;
 use crate::subject::{Subject, Trial};
 use crate::{junit, page, report, shrink};
 
-/// How often a replay runs its schedule.
+/// How often a replay runs its schedule. More runs would show a rare failure again, but each takes
+/// the whole time limit.
 const REPLAYS: usize = 5;
+
+// The exit status for each verdict.
+const EXIT_VALID: u8 = 0;
+const EXIT_INVALID: u8 = 1;
+const EXIT_UNKNOWN: u8 = 3;
 
 /// A run that has ended, and whose files are written.
 #[derive(Clone)]
@@ -31,6 +41,7 @@ struct FinishedRun {
     verdict: TrialVerdict,
     /// The report for the terminal.
     text: String,
+    /// The contents of `results.json`.
     json: serde_json::Value,
     warnings: Vec<String>,
     /// The shell command that repeats the run.
@@ -109,6 +120,7 @@ struct Campaign<'a> {
     store: Store,
     /// The number of runs that may be in progress at once.
     jobs: usize,
+    /// The words of the user's command, from which the replay command is derived.
     command_line: Vec<String>,
     /// The environment that a replay needs, as the start of a shell command.
     assignments: String,
@@ -116,7 +128,8 @@ struct Campaign<'a> {
 
 /// Runs all that the flags ask for, and returns the exit status.
 pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
-    let kinds = fault_kinds(args, subject)?;
+    let kinds = requested_kinds(args, subject);
+    check_faults(&kinds, args, subject)?;
     let cores = std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let campaign = Campaign {
         args,
@@ -126,64 +139,65 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
         command_line: std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect(),
         assignments: report::assignments(&subject.variables()),
     };
-    // A wrong path must not show only after the runs, and the report of an earlier test must not
-    // stay.
+    // Write an empty report first. A wrong path then fails before the runs, and CI cannot take the
+    // report of an earlier test for that of this one.
     campaign.write_junit(&[])?;
     let mut cases = Vec::new();
     let reported = campaign.run_seeds(&kinds, &mut cases);
     if let Err(error) = &reported {
-        let output = format!("{error:#}");
-        let message = output.lines().next().unwrap_or_default().to_owned();
-        let problem = Some(junit::Problem { is_failure: false, class: "could not run", message });
-        cases.push(junit::Case {
-            name: "test".to_owned(),
-            duration: Duration::ZERO,
-            problem,
-            output,
-        });
+        cases.push(junit_case_of_error(error));
     }
     campaign.write_junit(&cases)?;
     let reported = reported?;
     campaign.show(&reported);
     match reported.verdict.validity {
-        Validity::Valid => Ok(0),
-        Validity::Unknown => Ok(3),
+        Validity::Valid => Ok(EXIT_VALID),
+        Validity::Unknown => Ok(EXIT_UNKNOWN),
         Validity::Invalid(_) => {
             campaign.shrink_if_requested(reported)?;
-            Ok(1)
+            Ok(EXIT_INVALID)
         }
     }
 }
 
-/// The kinds that `--nemesis` asks for. Fails if it or `--schedule` names what the subject does not
-/// have.
-fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<FaultKind>> {
-    let supported = subject.fault_kinds();
-    let mut kinds = Vec::new();
+/// The JUnit case of a test that could not run. Without it, the report would show no problem.
+fn junit_case_of_error(error: &anyhow::Error) -> junit::Case {
+    let output = format!("{error:#}");
+    let message = output.lines().next().unwrap_or_default().to_owned();
+    let problem = Some(junit::Problem { is_failure: false, class: "could not run", message });
+    junit::Case { name: "test".to_owned(), duration: Duration::ZERO, problem, output }
+}
+
+/// The kinds that `--nemesis` asks for. They are sorted, so that the schedule of a seed does not
+/// depend on their order in the flag.
+fn requested_kinds(args: &Common, subject: &dyn Subject) -> Vec<FaultKind> {
     let default = [subject.default_nemesis()];
     let requested = if args.nemesis.is_empty() { &default[..] } else { &args.nemesis };
+    let mut kinds = Vec::new();
     for nemesis in requested {
         match nemesis {
             Nemesis::None => {}
-            Nemesis::All => kinds.extend(supported),
+            Nemesis::All => kinds.extend(subject.fault_kinds()),
             Nemesis::Kind(kind) => kinds.push(*kind),
         }
     }
     kinds.sort_unstable();
     kinds.dedup();
-    let scheduled = args.schedule.as_ref().map_or(&[][..], |schedule| &schedule.0);
-    let drawn = kinds.iter().map(|kind| (*kind, &Aim::Random));
-    for (kind, aim) in drawn.chain(scheduled.iter().map(|fault| (fault.kind, &fault.aim))) {
-        if matches!(kind, FaultKind::Command(_)) && !supported.contains(&kind) {
-            bail!(FaultKind::unknown(kind.name(), supported));
-        }
-        if let Some(reason) = subject.obstacle(kind, aim) {
-            bail!(
-                "the fault `{}` is not available in this test: {reason}; use {}",
-                kind.name(),
-                FaultKind::list(supported)
-            );
-        }
+    kinds
+}
+
+/// Fails if one of `kinds`, or a fault in `--schedule`, could not be injected. A run without that
+/// fault might pass, and the user would believe that the fault is tolerated.
+fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> anyhow::Result<()> {
+    let scheduled: &[Fault] = match &args.schedule {
+        Some(schedule) => &schedule.0,
+        None => &[],
+    };
+    for &kind in kinds {
+        check_available(kind, &Aim::Random, subject)?;
+    }
+    for fault in scheduled {
+        check_available(fault.kind, &fault.aim, subject)?;
     }
     let nodes = subject.nodes();
     for fault in scheduled {
@@ -191,14 +205,32 @@ fn fault_kinds(args: &Common, subject: &dyn Subject) -> anyhow::Result<Vec<Fault
             fault.at < args.time_limit,
             "--schedule: {fault} starts after the time limit; raise --time-limit"
         );
-        if matches!(&fault.aim, Aim::Node(name) if !nodes.contains(name)) {
+        if let Aim::Node(name) = &fault.aim
+            && !nodes.contains(name)
+        {
             bail!(
                 "--schedule: {fault} has an unknown target; use busiest, ack, new-leader, mid-write, random, all, {}",
                 nodes.join(", ")
             );
         }
     }
-    Ok(kinds)
+    Ok(())
+}
+
+fn check_available(kind: FaultKind, aim: &Aim, subject: &dyn Subject) -> anyhow::Result<()> {
+    let supported = subject.fault_kinds();
+    // Every unknown word was parsed as the name of a fault in the server file, even a misspelling.
+    if matches!(kind, FaultKind::Command(_)) && !supported.contains(&kind) {
+        bail!(FaultKind::unknown(kind.name(), supported));
+    }
+    if let Some(reason) = subject.obstacle(kind, aim) {
+        bail!(
+            "the fault `{}` is not available in this test: {reason}; use {}",
+            kind.name(),
+            FaultKind::list(supported)
+        );
+    }
+    Ok(())
 }
 
 impl Campaign<'_> {
@@ -236,36 +268,20 @@ impl Campaign<'_> {
         cases: &mut Vec<junit::Case>,
     ) -> anyhow::Result<FinishedRun> {
         let args = self.args;
-        let first = args.seed.unwrap_or_else(random_seed);
+        let first_seed = args.seed.unwrap_or_else(random_seed);
         let count = args.seeds.or(args.test_count).or(args.repeat).unwrap_or(1);
         // `--test-count` runs its seeds one after another, unless `--jobs` says otherwise.
         let jobs = if args.test_count.is_some() { args.jobs.unwrap_or(1) } else { self.jobs };
         let jobs = jobs.min(count);
-        let trials = (0..count as u64).map(|number| {
-            let seed = if args.repeat.is_some() { first } else { first.wrapping_add(number) };
-            let drawn = || self.subject.draw(seed, kinds, args.nemesis_interval, args.time_limit);
-            let schedule = args.schedule.clone().unwrap_or_else(drawn);
-            Trial { seed, schedule, time_limit: args.time_limit, directory: PathBuf::new() }
-        });
-        let nodes = counted(self.subject.nodes().len() as u64, "node");
-        let seconds = args.time_limit.as_secs_f64();
-        let runs =
-            if count > 1 { format!(", {count} runs, {jobs} at a time") } else { String::new() };
-        self.say(&format!(
-            "Testing {} on {nodes} for {seconds} s, seed {first}{runs}",
-            self.subject.name()
-        ));
+        let trials = (0..count as u64).map(|number| self.trial(first_seed, number, kinds));
+        self.announce(first_seed, count, jobs);
 
         let mut counts = RunCounts::default();
         let mut reported: Option<FinishedRun> = None;
         self.side_by_side(trials, jobs, |run| {
             self.print_json(&run.json);
             if count > 1 {
-                self.say(&format!("seed {}: {}", run.trial.seed, run.verdict.headline()));
-                // Only one run gets a full report.
-                for warning in &run.warnings {
-                    self.say(&format!("  warning: {warning}"));
-                }
+                self.say_briefly(&run);
             }
             counts.add(run.verdict.validity);
             if args.junit.is_some() {
@@ -287,6 +303,36 @@ impl Campaign<'_> {
         Ok(reported)
     }
 
+    /// The trial with this number, counted from 0. It gets its directory when it starts.
+    fn trial(&self, first_seed: u64, number: u64, kinds: &[FaultKind]) -> Trial {
+        let args = self.args;
+        let seed = if args.repeat.is_some() { first_seed } else { first_seed.wrapping_add(number) };
+        let schedule = match &args.schedule {
+            Some(schedule) => schedule.clone(),
+            None => self.subject.draw(seed, kinds, args.nemesis_interval, args.time_limit),
+        };
+        Trial { seed, schedule, time_limit: args.time_limit, directory: PathBuf::new() }
+    }
+
+    /// Prints what is about to run. It has the seed, which the user needs even if a run hangs.
+    fn announce(&self, first_seed: u64, count: usize, jobs: usize) {
+        let nodes = counted(self.subject.nodes().len() as u64, "node");
+        let seconds = self.args.time_limit.as_secs_f64();
+        let runs =
+            if count > 1 { format!(", {count} runs, {jobs} at a time") } else { String::new() };
+        let name = self.subject.name();
+        self.say(&format!("Testing {name} on {nodes} for {seconds} s, seed {first_seed}{runs}"));
+    }
+
+    /// Prints the verdict on one of several runs. The warnings are included, because the run may
+    /// get no full report.
+    fn say_briefly(&self, run: &FinishedRun) {
+        self.say(&format!("seed {}: {}", run.trial.seed, run.verdict.headline()));
+        for warning in &run.warnings {
+            self.say(&format!("  warning: {warning}"));
+        }
+    }
+
     /// Prints how the `planned` runs have ended. The report of `seed` follows this summary.
     fn summarize(&self, counts: &RunCounts, planned: usize, seed: u64) {
         let RunCounts { valid, invalid, unknown } = counts;
@@ -304,8 +350,8 @@ impl Campaign<'_> {
         }
     }
 
-    /// Runs trials on `jobs` threads. After an error, or after `on_finished` breaks, no new trial
-    /// starts, but the running ones complete.
+    /// Runs trials on `jobs` threads, and calls `on_finished` for one finished run at a time. After
+    /// an error, or after `on_finished` breaks, no new trial starts, but the running ones complete.
     fn side_by_side(
         &self,
         trials: impl Iterator<Item = Trial> + Send,
@@ -315,6 +361,7 @@ impl Campaign<'_> {
         let queue = Mutex::new(TrialQueue { trials: Some(trials), on_finished });
         let work = || -> anyhow::Result<()> {
             loop {
+                // The lock is released before the run, or the runs would not be parallel.
                 let next = queue.lock().trials.as_mut().and_then(Iterator::next);
                 let Some(trial) = next else { return Ok(()) };
                 let result = self.run_one(trial);
@@ -333,9 +380,10 @@ impl Campaign<'_> {
         };
         std::thread::scope(|scope| {
             let threads: Vec<_> = (0..jobs).map(|_| scope.spawn(work)).collect();
-            threads.into_iter().try_for_each(|thread| {
-                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))
-            })
+            for thread in threads {
+                thread.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
+            }
+            Ok(())
         })
     }
 
@@ -344,27 +392,29 @@ impl Campaign<'_> {
         ensure!(!interrupted(), "interrupted");
         let start = Instant::now();
         trial.directory = self.store.create_run()?;
-        // An empty directory is of no use; one with logs stays.
-        let mut outcome =
-            self.subject.run(&trial).inspect_err(|_| _ = std::fs::remove_dir(&trial.directory))?;
+        let mut outcome = match self.subject.run(&trial) {
+            Ok(outcome) => outcome,
+            Err(error) => {
+                // This removes only an empty directory. One with logs may explain the error.
+                _ = std::fs::remove_dir(&trial.directory);
+                return Err(error);
+            }
+        };
+        // Ctrl-C stops the nodes, which the verdict would blame on the subject.
         ensure!(!interrupted(), "interrupted");
         if !outcome.faults.is_empty() && outcome.faults.iter().all(|fault| fault.effect.is_none()) {
             let advice =
                 "no fault had any effect, so this run does not show that faults are tolerated";
             outcome.warnings.push(advice.to_owned());
         }
+
         let replay =
             self.assignments.clone() + &report::replay_command(&self.command_line, &trial, REPLAYS);
         let text = report::text(&outcome);
         let json = report::json(&trial, &outcome, &replay);
-        for (name, contents) in [
-            ("results.json", format!("{json:#}\n")),
-            ("run.html", page::page(&mut outcome, &replay)),
-        ] {
-            let file = trial.directory.join(name);
-            std::fs::write(&file, contents)
-                .with_context(|| format!("cannot write {}", file.display()))?;
-        }
+        let page = page::page(&mut outcome, &replay);
+        write_file(&trial.directory.join("results.json"), &format!("{json:#}\n"))?;
+        write_file(&trial.directory.join("run.html"), &page)?;
         let Outcome { verdict, warnings, .. } = outcome;
         Ok(FinishedRun { trial, verdict, text, json, warnings, replay, duration: start.elapsed() })
     }
@@ -436,19 +486,25 @@ impl Campaign<'_> {
             }
             if failed.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
+        // Runs that were in progress at the first failure may have failed too.
         failed.sort_by_key(|run| {
             std::cmp::Reverse((run.trial.schedule.0.len(), run.trial.time_limit))
         });
         let smallest = failed.pop();
-        failed.iter().for_each(discard);
+        for larger in &failed {
+            discard(larger);
+        }
         Ok(smallest)
     }
 
     /// Repeats a failed trial, and reports how often it fails in the same way.
     fn count_recurrence(&self, failure: &FinishedRun) -> anyhow::Result<()> {
         let mut recurred = 0;
-        self.side_by_side(std::iter::repeat_n(failure.trial.clone(), REPLAYS), self.jobs, |run| {
-            recurred += usize::from(run.verdict.validity == failure.verdict.validity);
+        let trials = std::iter::repeat_n(failure.trial.clone(), REPLAYS);
+        self.side_by_side(trials, self.jobs, |run| {
+            if run.verdict.validity == failure.verdict.validity {
+                recurred += 1;
+            }
             discard(&run);
             ControlFlow::Continue(())
         })?;
@@ -460,12 +516,16 @@ impl Campaign<'_> {
     }
 }
 
+fn write_file(file: &Path, contents: &str) -> anyhow::Result<()> {
+    std::fs::write(file, contents).with_context(|| format!("cannot write {}", file.display()))
+}
+
 /// Deletes the files of a run that will not be reported.
 fn discard(run: &FinishedRun) {
     _ = std::fs::remove_dir_all(&run.trial.directory);
 }
 
-/// A seed that is short enough to type.
+/// A seed that is short enough to type. Tests that start at the same time differ by their process.
 fn random_seed() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     Rng::new(now.as_nanos() as u64 ^ u64::from(std::process::id())).below(1_000_000)

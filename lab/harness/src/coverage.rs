@@ -1,6 +1,11 @@
-//! What each fault has tested: the requests that each node got meanwhile, and what was missing.
+//! Finds out what each fault has tested, after the run.
 //!
-//! The test does not know the protocol, so it judges a failover by what the clients saw: a write
+//! A valid run proves little if its faults missed. For example, a leader that is cut off can serve
+//! stale reads only if some client still asks it. So this module counts the requests that each node
+//! got during a fault, and lists the fault's *shortcomings*: it had no effect, a running node got
+//! no request, or no other node took over from an isolated one. They never change the verdict.
+//!
+//! The test does not know the protocol, so it judges a *failover* by what the clients saw: a write
 //! that another node acknowledged in the second half of the fault.
 
 use std::collections::BTreeMap;
@@ -17,7 +22,11 @@ const LONG_SILENCE: Duration = Duration::from_secs(4);
 /// In a fault of at least this duration, every running node should get a request.
 const BRIEF_FAULT: Duration = Duration::from_secs(1);
 
-const LONGER_FAULTS: &str = "if the cluster should fail over, raise --nemesis-interval (or the duration in --schedule) and --time-limit";
+/// A `leader` fault that moves to another node is recorded as two faults, of which one ends when
+/// the other starts. Their times may differ by less than this.
+const LEADER_MOVE_GAP: Duration = Duration::from_millis(10);
+
+const ADVICE_ON_FAILOVER: &str = "if the cluster should fail over, raise --nemesis-interval (or the duration in --schedule) and --time-limit";
 
 /// Whether the system under test may have a leader that another node replaces.
 #[derive(Clone, Copy, PartialEq, Eq)]
@@ -26,8 +35,8 @@ pub(crate) enum Failover {
     NotExpected,
 }
 
-/// Fills in the requests and the shortcomings of each fault. The first rows of `events` are the
-/// nodes.
+/// Fills in the requests and the shortcomings of each fault. The first `nodes` rows of `events` are
+/// the nodes.
 pub(crate) fn assess(
     faults: &mut [InjectedFault],
     events: &EventLog,
@@ -36,26 +45,44 @@ pub(crate) fn assess(
 ) {
     let mut exchanges: Vec<&Exchange> = events.exchanges.iter().collect();
     exchanges.sort_by_key(|exchange| exchange.time.start);
-    let position = |time| exchanges.partition_point(|exchange| exchange.time.start < time);
     for number in 0..faults.len() {
-        let first = position(faults[number].from);
-        let during = &exchanges[first..position(faults[number].to).max(first)];
+        let during = sent_during(&faults[number], &exchanges);
         faults[number].nodes = count_requests(&faults[number], during, events, nodes);
-        let fault = &faults[number];
-        let mut shortcomings = Vec::new();
-        if fault.effect.is_none() {
-            shortcomings.push(format!("it tested nothing; {}", remedy(fault)));
-        } else if fault.planned.kind != FaultKind::StartupPower {
-            shortcomings.extend(silent_node(fault, during, faults));
-            if failover == Failover::Possible {
-                shortcomings.extend(missing_failover(fault, during, faults));
-            }
-        }
-        faults[number].shortcomings = shortcomings;
+        faults[number].shortcomings = shortcomings(&faults[number], during, faults, failover);
     }
 }
 
-/// One warning for each kind of fault that had a shortcoming.
+/// The requests that were sent during a fault. `exchanges` are sorted by their start.
+fn sent_during<'a>(fault: &InjectedFault, exchanges: &'a [&'a Exchange]) -> &'a [&'a Exchange] {
+    let start = exchanges.partition_point(|exchange| exchange.time.start < fault.from);
+    let end = exchanges.partition_point(|exchange| exchange.time.start < fault.to);
+    &exchanges[start..end.max(start)]
+}
+
+/// What a fault has failed to test. Here and below, `during` are the requests sent during it.
+fn shortcomings(
+    fault: &InjectedFault,
+    during: &[&Exchange],
+    all_faults: &[InjectedFault],
+    failover: Failover,
+) -> Vec<String> {
+    if fault.effect.is_none() {
+        return vec![format!("it tested nothing; {}", remedy(fault))];
+    }
+    // This fault strikes before the load, when no client sends requests.
+    if fault.planned.kind == FaultKind::StartupPower {
+        return Vec::new();
+    }
+    let mut shortcomings = Vec::new();
+    shortcomings.extend(unasked_node(fault, during, all_faults));
+    if failover == Failover::Possible {
+        shortcomings.extend(missing_failover(fault, during, all_faults));
+    }
+    shortcomings
+}
+
+/// One warning for each kind of fault that had a shortcoming, with the longest such fault as the
+/// example.
 pub(crate) fn warnings(faults: &[InjectedFault]) -> Vec<String> {
     let mut by_kind: BTreeMap<&str, Vec<&InjectedFault>> = BTreeMap::new();
     for fault in faults {
@@ -63,14 +90,11 @@ pub(crate) fn warnings(faults: &[InjectedFault]) -> Vec<String> {
     }
     let mut warnings = Vec::new();
     for (kind, mut faults) in by_kind {
-        let all = counted(faults.len() as u64, &format!("{kind} fault"));
+        let total = counted(faults.len() as u64, &format!("{kind} fault"));
         faults.retain(|fault| !fault.shortcomings.is_empty());
-        let Some(longest) = faults.iter().max_by_key(|fault| fault.to.saturating_sub(fault.from))
-        else {
-            continue;
-        };
+        let Some(longest) = faults.iter().max_by_key(|fault| duration(fault)) else { continue };
         warnings.push(format!(
-            "{} of {all} tested too little; at {:.2} s, {}",
+            "{} of {total} tested too little; at {:.2} s, {}",
             faults.len(),
             longest.from.as_secs_f64(),
             longest.shortcomings.join("; ")
@@ -79,12 +103,14 @@ pub(crate) fn warnings(faults: &[InjectedFault]) -> Vec<String> {
     warnings
 }
 
-/// A warning if at most a tenth of the writes, or of the reads, succeeded.
+/// A warning if at most a tenth of the writes, or of the reads, succeeded. A history of failures
+/// satisfies every consistency model, so such a run is valid but shows little.
 pub(crate) fn few_successes(events: &EventLog) -> Option<String> {
     for (what, is_write) in [("writes", true), ("reads", false)] {
         let requests = events.exchanges.iter().filter(|exchange| exchange.is_write == is_write);
         let all = requests.clone().count();
         let succeeded = requests.filter(|exchange| exchange.answer == Answer::Ok).count();
+        // If none succeeded, the verdict itself reports that.
         if succeeded > 0 && succeeded * 10 <= all {
             return Some(format!(
                 "nearly all {what} failed: only {succeeded} of {all} succeeded; use fewer faults, or set --availability to fail such a run"
@@ -94,35 +120,51 @@ pub(crate) fn few_successes(events: &EventLog) -> Option<String> {
     None
 }
 
+fn duration(fault: &InjectedFault) -> Duration {
+    fault.to.saturating_sub(fault.from)
+}
+
+fn overlaps(fault: &InjectedFault, from: Duration, to: Duration) -> bool {
+    from < fault.to && fault.from < to
+}
+
 fn count_requests(
     fault: &InjectedFault,
     during: &[&Exchange],
     events: &EventLog,
-    nodes: usize,
+    node_count: usize,
 ) -> Vec<NodeRequests> {
-    let unasked = |name: &String| NodeRequests { node: name.clone(), ..NodeRequests::default() };
-    let mut nodes: Vec<NodeRequests> = events.rows[..nodes].iter().map(unasked).collect();
+    let mut nodes = Vec::new();
+    for name in &events.rows[..node_count] {
+        nodes.push(NodeRequests { node: name.clone(), ..NodeRequests::default() });
+    }
     for &(node, from, to) in &events.downtimes {
-        nodes[node].down |= from < fault.to && fault.from < to;
+        nodes[node].down |= overlaps(fault, from, to);
     }
     for exchange in during {
         let node = &mut nodes[exchange.node];
         let counts = if exchange.is_write { &mut node.writes } else { &mut node.reads };
         counts.sent += 1;
-        if exchange.time.end <= fault.to {
-            counts.ok += u64::from(exchange.answer == Answer::Ok);
-            counts.refused += u64::from(exchange.answer == Answer::Refused);
+        // A reply after the fault says nothing about what the node could do during it.
+        if exchange.time.end > fault.to {
+            continue;
+        }
+        match exchange.answer {
+            Answer::Ok => counts.ok += 1,
+            Answer::Refused => counts.refused += 1,
+            Answer::Unknown => {}
         }
     }
     nodes
 }
 
-/// What to change about a fault that had no effect.
+/// What the user can change about a fault that had no effect.
 fn remedy(fault: &InjectedFault) -> &'static str {
+    let found_no_target = fault.target.starts_with("no node");
+    if found_no_target {
+        return "give it another time or target, or raise --nemesis-interval";
+    }
     match fault.planned.kind {
-        _ if fault.target.starts_with("no node") => {
-            "give it another time or target, or raise --nemesis-interval"
-        }
         FaultKind::Command(_) => "check its command and its log in node-logs/",
         FaultKind::Clock => "the server must read the wall clock through the C library",
         kind if kind.is_of_network() && fault.nodes.len() == 1 => "raise --node-count",
@@ -134,30 +176,18 @@ fn remedy(fault: &InjectedFault) -> &'static str {
 }
 
 /// Names the running node that went longest without a request, if that was too long.
-fn silent_node(
+fn unasked_node(
     fault: &InjectedFault,
     during: &[&Exchange],
-    all: &[InjectedFault],
+    all_faults: &[InjectedFault],
 ) -> Option<String> {
-    let mut last_request = vec![fault.from; fault.nodes.len()];
-    let mut silences = vec![Duration::ZERO; fault.nodes.len()];
-    let requests = during.iter().map(|exchange| (exchange.node, exchange.time.start));
-    for (node, time) in requests.chain((0..fault.nodes.len()).map(|node| (node, fault.to))) {
-        silences[node] = silences[node].max(time.saturating_sub(last_request[node]));
-        last_request[node] = time;
-    }
-    let is_paused = |node: usize| {
-        let mut pauses = all.iter().filter(|other| other.planned.kind == FaultKind::Pause);
-        pauses.any(|pause| {
-            pause.row.is_none_or(|row| row == node)
-                && pause.from < fault.to
-                && fault.from < pause.to
-        })
-    };
-    let limit = fault.to.saturating_sub(fault.from).clamp(BRIEF_FAULT, LONG_SILENCE);
-    let silent = (0..fault.nodes.len())
-        .filter(|&node| silences[node] >= limit && !fault.nodes[node].down && !is_paused(node));
-    let node = silent.max_by_key(|&node| silences[node])?;
+    let silences = longest_silences(fault, during);
+    let limit = duration(fault).clamp(BRIEF_FAULT, LONG_SILENCE);
+    // A node that is down or paused cannot give a wrong answer, so nothing is lost by not asking.
+    let was_running = |node: usize| !fault.nodes[node].down && !was_paused(node, fault, all_faults);
+    let node = (0..fault.nodes.len())
+        .filter(|&node| silences[node] >= limit && was_running(node))
+        .max_by_key(|&node| silences[node])?;
     Some(format!(
         "{} got no request for {:.1} s; if its clients hung, give their reads a timeout and let init succeed without a quorum, or else raise --rate",
         fault.nodes[node].node,
@@ -165,41 +195,85 @@ fn silent_node(
     ))
 }
 
-/// Says why a fault that takes one node out of the cluster has not shown a failover.
+/// For each node, the longest time within a fault in which it got no request.
+fn longest_silences(fault: &InjectedFault, during: &[&Exchange]) -> Vec<Duration> {
+    let mut last_request = vec![fault.from; fault.nodes.len()];
+    let mut longest = vec![Duration::ZERO; fault.nodes.len()];
+    for exchange in during {
+        let node = exchange.node;
+        let silence = exchange.time.start.saturating_sub(last_request[node]);
+        longest[node] = longest[node].max(silence);
+        last_request[node] = exchange.time.start;
+    }
+    for (node, last) in last_request.into_iter().enumerate() {
+        let silence_until_end = fault.to.saturating_sub(last);
+        longest[node] = longest[node].max(silence_until_end);
+    }
+    longest
+}
+
+/// Whether a node was paused at some time during `fault`.
+fn was_paused(node: usize, fault: &InjectedFault, all_faults: &[InjectedFault]) -> bool {
+    all_faults.iter().any(|other| {
+        let hits_node = other.row.is_none() || other.row == Some(node);
+        other.planned.kind == FaultKind::Pause && hits_node && overlaps(fault, other.from, other.to)
+    })
+}
+
+/// Says why a fault that takes one node out of the cluster has not shown a failover. Returns `None`
+/// if it has shown one, or is no such fault.
 fn missing_failover(
     fault: &InjectedFault,
     during: &[&Exchange],
-    all: &[InjectedFault],
+    all_faults: &[InjectedFault],
 ) -> Option<String> {
-    let target = fault.row.filter(|_| fault.nodes.len() > 1)?;
-    let is_leader_fault = |fault: &InjectedFault| fault.planned.kind == FaultKind::Leader;
-    // A `leader` fault that has moved on to another node has seen a failover.
-    let has_moved = |other: &InjectedFault| {
-        let gap = other.from.abs_diff(fault.to).min(fault.from.abs_diff(other.to));
-        is_leader_fault(other) && other.row != fault.row && gap < Duration::from_millis(10)
+    let target = fault.row?;
+    let has_other_nodes = fault.nodes.len() > 1;
+    let needs_proof = match fault.planned.kind {
+        FaultKind::Pause => true,
+        // A `leader` fault moves only when another node has taken over, which is proof enough.
+        FaultKind::Leader => !has_moved(fault, all_faults),
+        _ => fault.planned.is_complete_partition(),
     };
-    let isolates = fault.planned.is_complete_partition()
-        || fault.planned.kind == FaultKind::Pause
-        || (is_leader_fault(fault) && !all.iter().any(has_moved));
-    if !isolates {
+    if !has_other_nodes || !needs_proof {
         return None;
     }
-    let name = &fault.nodes[target].node;
+
     // The old leader may still have acknowledged the first writes, so those show nothing.
-    let middle = fault.from + fault.to.saturating_sub(fault.from) / 2;
-    let mut late_writes = during.iter().filter(|exchange| {
-        let is_late = (middle..=fault.to).contains(&exchange.time.end);
-        exchange.is_write && exchange.answer == Answer::Ok && is_late
-    });
-    if late_writes.clone().all(|write| write.node == target) {
+    let second_half = fault.from + duration(fault) / 2..=fault.to;
+    let mut target_acknowledged = false;
+    let mut other_node_acknowledged = false;
+    for exchange in during {
+        let is_acknowledged_write = exchange.is_write && exchange.answer == Answer::Ok;
+        if is_acknowledged_write && second_half.contains(&exchange.time.end) {
+            target_acknowledged |= exchange.node == target;
+            other_node_acknowledged |= exchange.node != target;
+        }
+    }
+    let name = &fault.nodes[target].node;
+    if !other_node_acknowledged {
         return Some(format!(
-            "no other node than {name} acknowledged a write in its second half, so no failover was tested; {LONGER_FAULTS}"
+            "no other node than {name} acknowledged a write in its second half, so no failover was tested; {ADVICE_ON_FAILOVER}"
         ));
     }
-    // Clients that follow the primary still reach it, because partitions spare their packets.
-    let is_unnoticed = late_writes.any(|write| write.node == target)
-        && during.iter().all(|exchange| exchange.answer == Answer::Ok);
-    is_unnoticed.then(|| format!("all requests succeeded, even writes to {name}, so nothing shows a failover; {LONGER_FAULTS}"))
+    // Partitions spare the clients' packets. So clients that follow the primary still reach it, and
+    // their writes succeed in the name of every node, without any failover.
+    let all_succeeded = during.iter().all(|exchange| exchange.answer == Answer::Ok);
+    if target_acknowledged && all_succeeded {
+        return Some(format!(
+            "all requests succeeded, even writes to {name}, so nothing shows a failover; {ADVICE_ON_FAILOVER}"
+        ));
+    }
+    None
+}
+
+/// Whether a `leader` fault has moved to another node at its end, or from one at its start.
+fn has_moved(fault: &InjectedFault, all_faults: &[InjectedFault]) -> bool {
+    all_faults.iter().any(|other| {
+        let follows = other.from.abs_diff(fault.to) < LEADER_MOVE_GAP;
+        let precedes = other.to.abs_diff(fault.from) < LEADER_MOVE_GAP;
+        other.planned.kind == FaultKind::Leader && other.row != fault.row && (follows || precedes)
+    })
 }
 
 #[cfg(test)]

@@ -1,8 +1,10 @@
-//! The events of a run for its page, in bounded memory.
+//! Records the events of a run for the diagram on its page, in bounded memory.
 //!
-//! Messages, log lines and operations each have their own quota, so that a flood of one does not
-//! displace the others. A full quota keeps the start and the end of the run. All times count from
-//! the start of the run.
+//! The diagram has a *row* for each node, followed by rows for others, such as the clients and the
+//! services. All times count from the start of the run.
+//!
+//! Messages, log lines and all other events each have their own *quota*, so that a flood of one
+//! class does not displace the others. A full quota keeps the start and the end of the run.
 
 use std::collections::VecDeque;
 use std::ops::Range;
@@ -27,8 +29,9 @@ pub(crate) enum Answer {
     Unknown,
 }
 
-/// A request to a node, and how it ended.
+/// A client's request to a node, and how it ended.
 pub(crate) struct Exchange {
+    /// The node's number, which is also its row.
     pub(crate) node: usize,
     pub(crate) is_write: bool,
     pub(crate) answer: Answer,
@@ -36,34 +39,55 @@ pub(crate) struct Exchange {
     pub(crate) time: Range<Duration>,
 }
 
-/// The first and the last events of one class.
+/// The first and the last events of one class. Each end gets half of [`PAGE_EVENTS_MAX`].
 #[derive(Default)]
 struct Quota {
     first: Vec<Event>,
     last: VecDeque<Event>,
+    /// How many events between `first` and `last` were dropped.
     omitted: u64,
 }
 
-/// The events of a run. A row is a line of the diagram: a node, the clients, a service.
+impl Quota {
+    fn push(&mut self, event: Event) {
+        if self.first.len() < PAGE_EVENTS_MAX / 2 {
+            self.first.push(event);
+            return;
+        }
+        if self.last.len() == PAGE_EVENTS_MAX / 2 {
+            self.last.pop_front();
+            self.omitted += 1;
+        }
+        self.last.push_back(event);
+    }
+}
+
+/// What happened in a run, for its page and for the report on each fault.
 #[derive(Default)]
 pub struct EventLog {
+    /// The name of each row.
     pub(crate) rows: Vec<String>,
+    /// The row, the start and the end of each period in which a node was down.
     pub(crate) downtimes: Vec<(usize, Duration, Duration)>,
-    /// All requests. They take less memory than the history, which has a limit.
+    /// All requests. They need no quota: they take less memory than the history, which has a limit.
     pub(crate) exchanges: Vec<Exchange>,
-    quotas: [Quota; 3],
+    messages: Quota,
+    log_lines: Quota,
+    other_events: Quota,
 }
 
 impl EventLog {
-    /// The row with this name, which is added if it is new.
+    /// The number of the row with this name. The row is added if it is new.
     pub fn row(&mut self, name: &str) -> usize {
-        self.rows.iter().position(|known| known == name).unwrap_or_else(|| {
-            self.rows.push(name.to_owned());
-            self.rows.len() - 1
-        })
+        if let Some(row) = self.rows.iter().position(|known| known == name) {
+            return row;
+        }
+        self.rows.push(name.to_owned());
+        self.rows.len() - 1
     }
 
-    /// Records a message from one row to another. `kind` is [`Kind::Message`] or [`Kind::Lost`].
+    /// Records a message. `rows` are those of its sender and its receiver, and `kind` is
+    /// [`Kind::Message`] or [`Kind::Lost`].
     pub fn message(
         &mut self,
         kind: Kind,
@@ -72,11 +96,18 @@ impl EventLog {
         arrived: Duration,
         text: &str,
     ) {
-        let (row, to, took) = (Some(rows.0), Some(rows.1), arrived.saturating_sub(sent));
-        self.push(Event { at: sent, kind, row, to, took, text: excerpt(text) });
+        let (sender, receiver) = rows;
+        self.push(Event {
+            at: sent,
+            kind,
+            row: Some(sender),
+            to: Some(receiver),
+            took: arrived.saturating_sub(sent),
+            text: excerpt(text),
+        });
     }
 
-    /// Records an event of one row, or of the whole cluster.
+    /// Records an event without a duration. With `None` as its row it concerns the whole cluster.
     pub fn mark(&mut self, kind: Kind, row: Option<usize>, at: Duration, text: &str) {
         self.push(Event { at, kind, row, to: None, took: Duration::ZERO, text: excerpt(text) });
     }
@@ -87,43 +118,47 @@ impl EventLog {
     }
 
     fn push(&mut self, event: Event) {
-        let quota = &mut self.quotas[match event.kind {
-            Kind::Message | Kind::Lost => 0,
-            Kind::Stderr => 1,
-            _ => 2,
-        }];
-        if quota.first.len() < PAGE_EVENTS_MAX / 2 {
-            return quota.first.push(event);
-        }
-        if quota.last.len() == PAGE_EVENTS_MAX / 2 {
-            quota.last.pop_front();
-            quota.omitted += 1;
-        }
-        quota.last.push_back(event);
+        let quota = match event.kind {
+            Kind::Message | Kind::Lost => &mut self.messages,
+            Kind::Stderr => &mut self.log_lines,
+            _ => &mut self.other_events,
+        };
+        quota.push(event);
     }
 
-    /// How many events were not kept.
+    /// How many events were dropped because their quota was full.
     pub(crate) fn omitted(&self) -> u64 {
-        self.quotas.iter().map(|quota| quota.omitted).sum()
+        self.messages.omitted + self.log_lines.omitted + self.other_events.omitted
     }
 
+    /// Empties the quotas, and returns their events class by class, not sorted by time.
     pub(crate) fn take(&mut self) -> Vec<Event> {
-        let quotas = std::mem::take(&mut self.quotas);
-        quotas.into_iter().flat_map(|quota| quota.first.into_iter().chain(quota.last)).collect()
+        let mut events = Vec::new();
+        for quota in [&mut self.messages, &mut self.log_lines, &mut self.other_events] {
+            let Quota { first, last, .. } = std::mem::take(quota);
+            events.extend(first);
+            events.extend(last);
+        }
+        events
     }
 }
 
-/// The start of a text, with control characters escaped so that it is safe to print.
+/// The start of a text, with `…` if more follows. Control characters are escaped, so that a node's
+/// output cannot garble the user's terminal.
 pub fn excerpt(text: &str) -> String {
     let start = &text[..text.floor_char_boundary(EXCERPT_BYTES_MAX)];
-    let mut out = String::with_capacity(start.len() + 3);
-    if start.bytes().fold(true, |plain, byte| plain & (b' '..=b'~').contains(&byte)) {
+    let mut out = String::with_capacity(start.len() + '…'.len_utf8());
+    // This runs for every message. Unlike `all`, a fold has no early exit and can be vectorized.
+    let is_printable_ascii =
+        start.bytes().fold(true, |so_far, byte| so_far & (b' '..=b'~').contains(&byte));
+    if is_printable_ascii {
         out.push_str(start);
     } else {
         for letter in start.chars() {
-            match letter.is_control() && letter != '\t' {
-                true => out.extend(letter.escape_default()),
-                false => out.push(letter),
+            if letter.is_control() && letter != '\t' {
+                out.extend(letter.escape_default());
+            } else {
+                out.push(letter);
             }
         }
     }

@@ -1,4 +1,8 @@
-//! Asks the checker for its verdict on a recorded history.
+//! Asks the checker (`synod_check`) for its verdict on a *history*, the record of the clients'
+//! operations in one run.
+//!
+//! The checker's search can take exponential time, so it gets a budget, and the verdict is unknown
+//! if that runs out. The checker's answer is then translated for the report and the page.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -26,6 +30,10 @@ const CHECK_BYTES_MAX: usize = 512 << 20;
 /// How many operations of a verdict the page of `synod test` links.
 const CITED_OPERATIONS_MAX: usize = 12;
 
+/// The size of the buffer for reading a history, which can have hundreds of megabytes.
+const READ_BUFFER_BYTES: usize = 1 << 16;
+
+/// Gives the checker the time since its start, and stops it after Ctrl-C.
 struct Clock(Instant);
 
 impl Watcher for Clock {
@@ -44,8 +52,10 @@ impl Watcher for Clock {
 /// If it cannot be read, or has no operations.
 pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<Recording> {
     let context = || format!("cannot read the history {}", file.display());
-    let input = BufReader::with_capacity(1 << 16, File::open(file).with_context(context)?);
-    reader.read_all(input, "history").with_context(context)?.pop().with_context(context)
+    let opened = File::open(file).with_context(context)?;
+    let input = BufReader::with_capacity(READ_BUFFER_BYTES, opened);
+    let mut recordings = reader.read_all(input, "history").with_context(context)?;
+    recordings.pop().with_context(context)
 }
 
 /// Checks one requirement. The history's times must be nanoseconds since the start of the run.
@@ -73,55 +83,74 @@ pub fn judge(
         Some(false) => Validity::Invalid("consistency"),
         None => Validity::Unknown,
     };
-    if let (Some(false), Some(report)) = (ruling.holds, &ruling.report) {
+    if ruling.holds == Some(false)
+        && let Some(report) = &ruling.report
+    {
         let page = directory.join("history.html");
         std::fs::write(&page, html::page(history, report))
             .with_context(|| format!("cannot write {}", page.display()))?;
     }
+
     let mut evidence = ruling.explanation;
     let mut operations = Vec::new();
-    for operation in ruling.operations.iter().map(|&i| &history.operations[i as usize]) {
-        let time = |nanos: i64| Duration::from_nanos(nanos.max(0) as u64);
-        operations.push(CitedOperation {
-            text: format!("{} {}", words::who(history, operation), words::did(history, operation)),
-            invoked: time(operation.invoked),
-            completed: time(if operation.is_unknown() {
-                operation.invoked
-            } else {
-                operation.completed
-            }),
-            written: written(history, operation),
-        });
-        // The checker knows no unit of time. The report and the page use seconds.
-        let seconds = |nanos| format!("{:.6} s", time(nanos).as_secs_f64());
-        let invoked = operation.invoked;
-        let completed = operation.completed;
-        evidence = evidence.replace(&format!("[{invoked}, "), &format!("[{}, ", seconds(invoked)));
-        evidence =
-            evidence.replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)));
+    for &position in &ruling.operations {
+        let operation = &history.operations[position as usize];
+        operations.push(cite(history, operation));
+        evidence = with_times_in_seconds(&evidence, operation);
     }
+    // A violation has happened once the last of its operations has completed.
     let at = operations.iter().map(|operation| operation.completed).max();
-    operations.drain(..operations.len().saturating_sub(CITED_OPERATIONS_MAX));
+    let excess = operations.len().saturating_sub(CITED_OPERATIONS_MAX);
+    operations.drain(..excess);
     Ok(TrialVerdict { validity, sentence: ruling.sentence, evidence, at, operations })
 }
 
+fn cite(history: &History, operation: &Operation) -> CitedOperation {
+    // An operation of unknown outcome never completes, so the page shows it at its start.
+    let completed = if operation.is_unknown() { operation.invoked } else { operation.completed };
+    CitedOperation {
+        text: format!("{} {}", words::who(history, operation), words::did(history, operation)),
+        invoked: time_in_run(operation.invoked),
+        completed: time_in_run(completed),
+        written: written(history, operation),
+    }
+}
+
+fn time_in_run(nanos: i64) -> Duration {
+    Duration::from_nanos(nanos.max(0) as u64)
+}
+
+/// Rewrites an operation's interval in the checker's explanation, such as `[1500000, 2000000]`, to
+/// `[0.001500 s, 0.002000 s]`. The checker knows no unit of time, but the report uses seconds.
+fn with_times_in_seconds(explanation: &str, operation: &Operation) -> String {
+    let seconds = |nanos| format!("{:.6} s", time_in_run(nanos).as_secs_f64());
+    let invoked = operation.invoked;
+    let completed = operation.completed;
+    explanation
+        .replace(&format!("[{invoked}, "), &format!("[{}, ", seconds(invoked)))
+        .replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)))
+}
+
+/// The key and value of each write of an operation, for [`CitedOperation::written`].
 fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {
     let pair = |key, value| vec![history.key(key).to_string(), history.value(value).to_string()];
+    let mut writes = Vec::new();
     match &operation.call {
-        Call::Add(element) => vec![vec![history.value(*element).to_string()]],
-        Call::Write(new) | Call::Cas { new, .. }
-            if operation.reply() != Some(&Reply::Flag(false)) =>
-        {
-            vec![pair(operation.key, *new)]
+        Call::Add(element) => writes.push(vec![history.value(*element).to_string()]),
+        Call::Write(new) | Call::Cas { new, .. } => {
+            let has_failed_comparison = operation.reply() == Some(&Reply::Flag(false));
+            if !has_failed_comparison {
+                writes.push(pair(operation.key, *new));
+            }
         }
         Call::Txn(accesses) => {
-            Vec::from_iter(accesses.iter().filter_map(|access| match access.kind {
-                AccessKind::Write(value) | AccessKind::Append(value) => {
-                    Some(pair(access.key, value))
+            for access in accesses.iter() {
+                if let AccessKind::Write(value) | AccessKind::Append(value) = access.kind {
+                    writes.push(pair(access.key, value));
                 }
-                _ => None,
-            }))
+            }
         }
-        _ => Vec::new(),
+        _ => {}
     }
+    writes
 }

@@ -6,22 +6,22 @@ use std::time::Duration;
 
 use anyhow::Context;
 
-/// One run.
+/// The test case of one run.
 pub struct Case {
-    /// The name of the test case.
+    /// The name that the CI system shows, such as `seed 7`.
     pub name: String,
     /// How long the run took.
     pub duration: Duration,
     /// `None` for a valid run.
     pub problem: Option<Problem>,
-    /// The report of the run.
+    /// The report of the run, as it is printed in the terminal.
     pub output: String,
 }
 
 /// Why a run has not passed.
 pub struct Problem {
-    /// An invalid run is a failure. Other runs are errors: a CI system would show a skipped test as
-    /// a success.
+    /// Whether the run is a `failure` in JUnit's terms, which an invalid run is. A run without a
+    /// verdict is an `error`. It is not `skipped`, because CI systems show that as a success.
     pub is_failure: bool,
     /// The kind of problem, for the attribute `type`.
     pub class: &'static str,
@@ -29,7 +29,7 @@ pub struct Problem {
     pub message: String,
 }
 
-/// Writes the report of a suite.
+/// Writes a report with one test suite. It creates missing directories, and replaces an old file.
 pub fn write(path: &Path, suite: &str, cases: &[Case]) -> anyhow::Result<()> {
     let directory = path.parent().unwrap_or(path);
     std::fs::create_dir_all(directory)
@@ -38,41 +38,52 @@ pub fn write(path: &Path, suite: &str, cases: &[Case]) -> anyhow::Result<()> {
 }
 
 fn document(suite: &str, cases: &[Case]) -> String {
-    let problems = || cases.iter().filter_map(|case| case.problem.as_ref());
-    let failures = problems().filter(|problem| problem.is_failure).count();
-    let errors = problems().count() - failures;
-    let seconds = cases.iter().map(|case| case.duration).sum::<Duration>().as_secs_f64();
-    let totals = format!(
-        r#"tests="{}" failures="{failures}" errors="{errors}" time="{seconds:.3}""#,
-        cases.len()
-    );
+    let totals = total_attributes(cases);
     let suite = escape(suite);
     let mut out = String::from("<?xml version=\"1.0\" encoding=\"UTF-8\"?>\n");
     _ = writeln!(out, "<testsuites {totals}>\n  <testsuite name=\"{suite}\" {totals}>");
     for case in cases {
-        let name = escape(&case.name);
-        let output = escape(&case.output);
-        let seconds = case.duration.as_secs_f64();
-        _ = writeln!(
-            out,
-            r#"    <testcase classname="{suite}" name="{name}" time="{seconds:.3}">"#
-        );
-        if let Some(Problem { is_failure, class, message }) = &case.problem {
-            let element = if *is_failure { "failure" } else { "error" };
-            let message = escape(message);
-            _ = writeln!(
-                out,
-                r#"      <{element} type="{class}" message="{message}">{output}</{element}>"#
-            );
-        } else {
-            _ = writeln!(out, "      <system-out>{output}</system-out>");
-        }
-        out.push_str("    </testcase>\n");
+        write_case(&mut out, &suite, case);
     }
     out + "  </testsuite>\n</testsuites>\n"
 }
 
-/// Text for an element or an attribute. Reports quote the servers' logs, which may have any
+/// The attributes with a suite's numbers of tests, failures and errors, and its time in seconds.
+fn total_attributes(cases: &[Case]) -> String {
+    let mut failures = 0;
+    let mut errors = 0;
+    for case in cases {
+        match &case.problem {
+            Some(problem) if problem.is_failure => failures += 1,
+            Some(_) => errors += 1,
+            None => {}
+        }
+    }
+    let tests = cases.len();
+    let seconds = cases.iter().map(|case| case.duration).sum::<Duration>().as_secs_f64();
+    format!(r#"tests="{tests}" failures="{failures}" errors="{errors}" time="{seconds:.3}""#)
+}
+
+/// Appends a `testcase` element. `suite` is already escaped.
+fn write_case(out: &mut String, suite: &str, case: &Case) {
+    let name = escape(&case.name);
+    let output = escape(&case.output);
+    let seconds = case.duration.as_secs_f64();
+    _ = writeln!(out, r#"    <testcase classname="{suite}" name="{name}" time="{seconds:.3}">"#);
+    if let Some(Problem { is_failure, class, message }) = &case.problem {
+        let element = if *is_failure { "failure" } else { "error" };
+        let message = escape(message);
+        _ = writeln!(
+            out,
+            r#"      <{element} type="{class}" message="{message}">{output}</{element}>"#
+        );
+    } else {
+        _ = writeln!(out, "      <system-out>{output}</system-out>");
+    }
+    out.push_str("    </testcase>\n");
+}
+
+/// Escapes text for an element or an attribute. Reports quote the servers' logs, which may have any
 /// character.
 fn escape(text: &str) -> String {
     let mut out = String::with_capacity(text.len());

@@ -1,25 +1,33 @@
 //! `synod test`: runs real processes under faults, and checks what their clients saw.
 //!
-//! A [`Subject`] is something that can be tested. It executes one [`Trial`](subject::Trial) and
-//! returns an [`Outcome`](outcome::Outcome). Everything around that is shared:
+//! A [`Subject`] is something that can be tested. In one *run* it starts its nodes, lets clients
+//! send requests (the *load*), injects faults meanwhile, and records the clients' operations (the
+//! *history*). A [`Trial`](subject::Trial) holds the parameters of a run, and an
+//! [`Outcome`](outcome::Outcome) its result. There are two subjects:
+//!
+//! - `nodes` tests programs that speak Maelstrom's protocol, and servers whose client does.
+//!   `workloads` decides what its clients send, and `message` parses the protocol.
+//! - [`cluster`] tests real members of Synod or etcd through the etcd API.
+//!
+//! Everything around a run is shared:
 //!
 //! | module | contents |
 //! |---|---|
-//! | [`args`] | the flags of all subjects |
-//! | [`schedule`] | the faults of a run, drawn from a seed or given as text |
+//! | [`args`], [`parse`] | the flags of all subjects |
+//! | [`schedule`], `fault` | the faults of a run, drawn from a seed or given as text |
 //! | [`judge`] | the checker's verdict on a recorded history |
+//! | `coverage` | what each fault has tested, and what it has failed to test |
 //! | [`outcome`], [`events`] | the result of a run, and the events for its page |
-//! | [`campaign`] | many seeds side by side, repetition, shrinking, reports |
-//! | [`cluster`] | the subject of `--cluster`: real members of Synod or etcd |
-//!
-//! `nodes` is the subject for programs that speak Maelstrom's protocol and for servers whose client
-//! does. `workloads` are its clients.
+//! | [`campaign`], `shrink` | many seeds side by side, repetition, and shrinking of a failure |
+//! | `report`, [`junit`], [`store`] | the result as text, JSON and XML, and its directory |
+//! | `page`, `overview`, `trail` | the *page* of a run, `run.html` |
 
 pub mod args;
 pub mod campaign;
 pub mod cluster;
 mod coverage;
 pub mod events;
+mod fault;
 pub mod judge;
 pub mod junit;
 mod message;
@@ -42,6 +50,12 @@ use std::process::ExitCode;
 pub use nodes::fuzzing;
 
 use subject::Subject;
+
+/// The exit status if there is no verdict because of an error. `campaign` has those of verdicts.
+const EXIT_COULD_NOT_RUN: u8 = 2;
+
+/// The exit status after Ctrl-C. As in shells, it is 128 plus the number of SIGINT.
+const EXIT_INTERRUPTED: u8 = 130;
 
 /// Test a distributed program or server, in any language, under faults
 #[derive(clap::Args, Debug)]
@@ -98,13 +112,13 @@ pub fn run(args: &Args) -> ExitCode {
     // Ctrl-C makes the runs fail with errors that say nothing about the subject.
     if synod_rig::interrupted() {
         eprintln!("synod test: interrupted; all nodes were stopped");
-        return ExitCode::from(130);
+        return ExitCode::from(EXIT_INTERRUPTED);
     }
     match status {
         Ok(status) => ExitCode::from(status),
         Err(error) => {
             eprintln!("synod test: {error:#}");
-            ExitCode::from(2)
+            ExitCode::from(EXIT_COULD_NOT_RUN)
         }
     }
 }

@@ -1,54 +1,68 @@
 //! Splits a message of Maelstrom's protocol into its fields without building a tree.
 //!
+//! A message is one line of JSON, such as `{"src":"n1","dest":"c7","body":{"type":"read_ok"}}`.
 //! Routing needs only `src` and `dest`. The body stays text, which is fast and keeps integers of
-//! any length exact.
+//! any length exact. Only the punctuation of the outermost object is parsed here: `serde_json`
+//! validates each name and value, and finds its end.
 
 use std::borrow::Cow;
 
 use serde::de::IgnoredAny;
 
-/// A JSON object whose values are still text.
+/// How many bytes of a body [`label`] searches. It runs for every message, and a body can be large.
+const LABEL_SEARCH_BYTES: usize = 400;
+
+/// The fields of a JSON object in their order, each as its name and the JSON text of its value.
 #[derive(Debug)]
 pub(crate) struct Object<'a>(Vec<(Cow<'a, str>, &'a str)>);
 
 impl<'a> Object<'a> {
-    /// `None` unless the text is exactly one valid JSON object.
+    /// Returns `None` unless the text is exactly one valid JSON object.
     pub(crate) fn parse(text: &'a str) -> Option<Object<'a>> {
+        // A message has `src`, `dest`, `body` and perhaps `id`.
         let mut fields = Vec::with_capacity(4);
-        let mut rest = skip_space(skip_space(text).strip_prefix('{')?);
-        while !(fields.is_empty() && rest.starts_with('}')) {
-            let (name, after) = split_value(rest)?;
-            let (value, after) = split_value(skip_space(after.strip_prefix(':')?))?;
+        let mut rest = skip_mark(skip_space(text), '{')?;
+        let mut has_next_field = !rest.starts_with('}');
+        while has_next_field {
+            let (name, after_name) = split_value(rest)?;
+            let (value, after_value) = split_value(skip_mark(after_name, ':')?)?;
             fields.push((string(name)?, value));
-            let Some(more) = after.strip_prefix(',') else {
-                rest = after;
-                break;
-            };
-            rest = skip_space(more);
+            let after_comma = skip_mark(after_value, ',');
+            has_next_field = after_comma.is_some();
+            rest = after_comma.unwrap_or(after_value);
         }
-        skip_space(rest.strip_prefix('}')?).is_empty().then_some(Object(fields))
+        let after_object = skip_mark(rest, '}')?;
+        if after_object.is_empty() { Some(Object(fields)) } else { None }
     }
 
-    /// The text of a field's value.
+    /// The JSON text of a field's value. If the name is repeated, the last field counts, as it does
+    /// in `serde_json`.
     pub(crate) fn raw(&self, name: &str) -> Option<&'a str> {
         self.0.iter().rfind(|(known, _)| known == name).map(|(_, value)| *value)
     }
 
-    /// A field's value, if it is there and of this type.
+    /// A field's value; `None` if the field is missing or not of this type.
     pub(crate) fn get<T: serde::de::DeserializeOwned>(&self, name: &str) -> Option<T> {
         serde_json::from_str(self.raw(name)?).ok()
     }
 
+    /// Like [`Object::get`] for a string, but it copies the string only if it has escapes.
     pub(crate) fn text(&self, name: &str) -> Option<Cow<'a, str>> {
         string(self.raw(name)?)
     }
 }
 
+/// Skips JSON's white space. `trim_start` would also skip characters that JSON forbids.
 fn skip_space(text: &str) -> &str {
     text.trim_start_matches([' ', '\t', '\r', '\n'])
 }
 
-/// The JSON value at the start of a text, and the rest without leading space.
+/// Skips a punctuation mark and the space after it; `None` if the text starts with something else.
+fn skip_mark(text: &str, mark: char) -> Option<&str> {
+    Some(skip_space(text.strip_prefix(mark)?))
+}
+
+/// Splits a text into the JSON value at its start, and the rest without leading space.
 fn split_value(text: &str) -> Option<(&str, &str)> {
     let mut values = serde_json::Deserializer::from_str(text).into_iter::<IgnoredAny>();
     values.next()?.ok()?;
@@ -56,61 +70,72 @@ fn split_value(text: &str) -> Option<(&str, &str)> {
     Some((value, skip_space(rest)))
 }
 
-/// The string that a valid JSON value stands for.
+/// Decodes a valid JSON value that is a string; `None` if it has another type.
 fn string(value: &str) -> Option<Cow<'_, str>> {
-    match value.strip_prefix('"')?.strip_suffix('"')? {
-        escaped if escaped.contains('\\') => serde_json::from_str(value).ok().map(Cow::Owned),
-        plain => Some(Cow::Borrowed(plain)),
+    let between_quotes = value.strip_prefix('"')?.strip_suffix('"')?;
+    if between_quotes.contains('\\') {
+        serde_json::from_str(value).ok().map(Cow::Owned)
+    } else {
+        Some(Cow::Borrowed(between_quotes))
     }
 }
 
-/// A line that a node has printed.
+/// A message that a node has printed.
 #[derive(Debug)]
 pub(crate) struct Message<'a> {
     pub(crate) src: Cow<'a, str>,
     pub(crate) dest: Cow<'a, str>,
+    /// Valid JSON, but not always an object: messages between nodes may have any body.
     pub(crate) body: &'a str,
 }
 
 impl<'a> Message<'a> {
-    /// The error continues the sentence "n1 printed ".
+    /// Parses a line of a node's output. The error continues the sentence "n1 printed ".
     pub(crate) fn parse(line: &'a str) -> Result<Message<'a>, String> {
-        let Some(object) = Object::parse(line) else {
-            return Err(match serde_json::from_str::<IgnoredAny>(line) {
-                Ok(_) => "a line that is not a JSON object".to_owned(),
-                Err(error) if error.is_eof() && line.starts_with('{') => {
-                    "a line that is not complete JSON (print each message on one line, in one write)"
-                        .to_owned()
-                }
-                Err(error) if line.starts_with('{') => {
-                    format!(
-                        "a line that is not valid JSON at column {} (if threads print, they need a lock)",
-                        error.column()
-                    )
-                }
-                Err(_) => "a line that is not JSON (logs belong on standard error)".to_owned(),
-            });
-        };
-        let name = |field| {
+        let object = Object::parse(line).ok_or_else(|| describe_bad_line(line))?;
+        let address = |field| {
             object.text(field).ok_or_else(|| format!("a message without a string in \"{field}\""))
         };
-        let (src, dest) = (name("src")?, name("dest")?);
-        Ok(Message { src, dest, body: object.raw("body").ok_or("a message without \"body\"")? })
+        let src = address("src")?;
+        let dest = address("dest")?;
+        let body = object.raw("body").ok_or("a message without \"body\"")?;
+        Ok(Message { src, dest, body })
     }
 }
 
-/// The 7 of `c7`.
+/// Says what is wrong with a line that is no JSON object, and names the usual cause.
+fn describe_bad_line(line: &str) -> String {
+    let Err(error) = serde_json::from_str::<IgnoredAny>(line) else {
+        return "a line that is not a JSON object".to_owned();
+    };
+    if !line.starts_with('{') {
+        "a line that is not JSON (logs belong on standard error)".to_owned()
+    } else if error.is_eof() {
+        "a line that is not complete JSON (print each message on one line, in one write)".to_owned()
+    } else {
+        format!(
+            "a line that is not valid JSON at column {} (if threads print, they need a lock)",
+            error.column()
+        )
+    }
+}
+
+/// The number in a client's name, such as 7 for `c7`; `None` for any other name.
 pub(crate) fn client_number(name: &str) -> Option<u64> {
-    name.strip_prefix('c')
-        .filter(|digits| digits.bytes().all(|byte| byte.is_ascii_digit()))?
-        .parse()
-        .ok()
+    let digits = name.strip_prefix('c')?;
+    // `parse` alone would also accept `c+7`.
+    if !digits.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    digits.parse().ok()
 }
 
 /// The `type` near the start of a body. It only labels arrows on the page, so a guess will do.
 pub(crate) fn label(body: &str) -> &str {
-    let start = &body[..body.floor_char_boundary(400)];
-    start.split_once("\"type\"").and_then(|(_, rest)| rest.split('"').nth(1)).unwrap_or("message")
+    let start = &body[..body.floor_char_boundary(LABEL_SEARCH_BYTES)];
+    let Some((_, after_name)) = start.split_once("\"type\"") else { return "message" };
+    let between_next_quotes = after_name.split('"').nth(1);
+    between_next_quotes.unwrap_or("message")
 }
 
 #[cfg(test)]

@@ -1,4 +1,8 @@
-//! The result of one run: the verdict, what the faults did, and the figures.
+//! The result of one run of `synod test`: the verdict, what the faults did, and the *figures*,
+//! which are measurements such as the latency.
+//!
+//! A subject returns an [`Outcome`], and `report` and `page` format it. All times count from the
+//! start of the run, as in the [`EventLog`].
 
 use std::time::Duration;
 
@@ -24,28 +28,29 @@ pub enum Validity {
 /// The verdict on a run.
 #[derive(Clone, Debug)]
 pub struct TrialVerdict {
-    /// Valid, invalid or unknown.
+    /// Whether the run has passed. It decides the exit status.
     pub validity: Validity,
     /// The reason, as one sentence without a final period.
     pub sentence: String,
     /// Further lines: the operations that prove it, or a node's last output.
     pub evidence: String,
-    /// The time of the violation, on the clock of the [`EventLog`].
+    /// The time of the violation, if there is one and its time is known.
     pub at: Option<Duration>,
-    /// The operations that prove a violation.
+    /// The operations that prove a violation. The page links each to the events that concern it.
     pub operations: Vec<CitedOperation>,
 }
 
-/// An operation that a verdict names.
+/// An operation that a verdict names as evidence.
 #[derive(Clone, Debug)]
 pub struct CitedOperation {
-    /// "process c7@n2 added 6".
+    /// The operation in words, such as "process c7@n2 added 6".
     pub text: String,
-    /// Its start, on the clock of the [`EventLog`].
+    /// When the client sent the request.
     pub invoked: Duration,
-    /// Its end; its start if the outcome is unknown.
+    /// When the reply arrived. If the outcome is unknown, it equals `invoked`.
     pub completed: Duration,
-    /// For each of its writes the key, if it has one, and the value.
+    /// For each write of the operation, its key (if it has one) and its value. The page searches
+    /// messages for these words, to show how the write was replicated.
     pub written: Vec<Vec<String>>,
 }
 
@@ -61,12 +66,12 @@ impl TrialVerdict {
         }
     }
 
-    /// Whether the run failed.
+    /// Whether the subject misbehaved. An unknown verdict is neither valid nor invalid.
     pub fn is_invalid(&self) -> bool {
         matches!(self.validity, Validity::Invalid(_))
     }
 
-    /// "Invalid: " and the sentence.
+    /// The verdict in one line, such as "Valid: linearizable".
     pub fn headline(&self) -> String {
         let word = match self.validity {
             Validity::Valid => "Valid",
@@ -80,36 +85,38 @@ impl TrialVerdict {
 /// A fault as it was injected.
 #[derive(Clone, Debug)]
 pub struct InjectedFault {
-    /// Its kind and shape, from [`Fault::title`].
+    /// The kind and shape, from [`Fault::title`].
     pub title: String,
-    /// The row of its node in the [`EventLog`], if it concerns one node.
+    /// The row of the affected node in the [`EventLog`]; `None` unless it hit exactly one node.
     pub row: Option<usize>,
-    /// What it hit: "n1 (sent the most)".
+    /// What the fault hit and why, such as "n1 (the busiest)". It starts with "no node" if the
+    /// fault found no target.
     pub target: String,
-    /// Its start, on the clock of the [`EventLog`].
+    /// When the fault started. That is later than planned if it waited for its target.
     pub from: Duration,
-    /// Its end.
+    /// When the fault was undone.
     pub to: Duration,
-    /// What it did, such as "dropped 14 messages"; `None` if it had no effect.
+    /// What the fault did, such as "dropped 14 messages"; `None` if it had no effect.
     pub effect: Option<String>,
-    /// Its entry in the schedule.
+    /// The fault's entry in the schedule.
     pub planned: Fault,
-    /// What each node was asked meanwhile.
+    /// The requests that each node got during the fault. `coverage` fills them in after the run.
     pub nodes: Vec<NodeRequests>,
-    /// What it failed to test, each with what to change.
+    /// What the fault failed to test, each with advice on what to change. `coverage` fills this in
+    /// too.
     pub shortcomings: Vec<String>,
 }
 
 /// The requests that one node got during a fault.
 #[derive(Clone, Debug, Default, Serialize)]
 pub struct NodeRequests {
-    /// The node's name.
+    /// The node's name, such as `n1`.
     pub node: String,
     /// Whether the node was down for some of the time.
     pub down: bool,
     /// The requests that change nothing.
     pub reads: RequestCounts,
-    /// The other requests.
+    /// The requests that may change data, including transactions with any write.
     pub writes: RequestCounts,
 }
 
@@ -125,24 +132,25 @@ pub struct RequestCounts {
     pub refused: u64,
 }
 
-/// A measurement of a run.
+/// A measurement of a run, in one form for people and one for programs.
 #[derive(Clone, Debug)]
 pub struct Figure {
-    /// Its field in JSON. With spaces for underscores it is the label in the report.
+    /// The field in `results.json`. The report derives its label from it: `stable_latency` becomes
+    /// "Stable latency".
     pub name: &'static str,
-    /// Its lines in the report.
+    /// The lines after that label.
     pub lines: Vec<String>,
-    /// Its value in JSON.
+    /// The value of that field.
     pub json: Value,
 }
 
 /// Everything that is reported of a run.
 pub struct Outcome {
-    /// The verdict.
+    /// The verdict. If several things went wrong, it names the worst.
     pub verdict: TrialVerdict,
-    /// The faults, by their start.
+    /// The faults, ordered by their start.
     pub faults: Vec<InjectedFault>,
-    /// The measurements.
+    /// The measurements, in the order of the report.
     pub figures: Vec<Figure>,
     /// What the user should know although it does not change the verdict.
     pub warnings: Vec<String>,
@@ -150,7 +158,7 @@ pub struct Outcome {
     pub events: EventLog,
 }
 
-/// A distribution of durations.
+/// A histogram of durations in microseconds, exact to three significant digits.
 #[derive(Clone, Debug)]
 pub struct Latencies(Histogram<u64>);
 
@@ -175,19 +183,24 @@ impl Latencies {
         self.0.is_empty()
     }
 
+    /// The name of each reported quantile, and its value in milliseconds.
     fn milliseconds(&self) -> [(&'static str, f64); 4] {
         Latencies::QUANTILES
             .map(|(name, quantile)| (name, self.0.value_at_quantile(quantile) as f64 / 1e3))
     }
 
-    /// "median 0.4 ms, p95 ...".
+    /// The quantiles for the report: "median 0.4 ms, p95 2.1 ms, p99 15.0 ms, max 230 ms".
     pub fn text(&self) -> String {
-        self.milliseconds()
-            .map(|(name, time)| format!("{name} {time:.*} ms", usize::from(time < 100.0)))
-            .join(", ")
+        let mut quantiles = Vec::new();
+        for (name, milliseconds) in self.milliseconds() {
+            // From 100 ms, a decimal would be a fourth digit, which the histogram does not keep.
+            let decimals = if milliseconds < 100.0 { 1 } else { 0 };
+            quantiles.push(format!("{name} {milliseconds:.decimals$} ms"));
+        }
+        quantiles.join(", ")
     }
 
-    /// The same quantiles in milliseconds; null if there are none.
+    /// The quantiles in milliseconds, as an object; null if nothing was recorded.
     pub fn json(&self) -> Value {
         if self.is_empty() {
             return Value::Null;
@@ -196,7 +209,7 @@ impl Latencies {
     }
 }
 
-/// "1 message", "2 messages".
+/// A count with a noun that has a regular plural: "1 message", "2 messages".
 pub fn counted(count: u64, noun: &str) -> String {
     format!("{count} {noun}{}", if count == 1 { "" } else { "s" })
 }

@@ -1,4 +1,8 @@
-//! The overview on the page of a run: outages and latency over time, and a row for each fault.
+//! The overview at the top of a run's page: a chart of outages, a chart of latency, and a table of
+//! the faults.
+//!
+//! A run has too many requests to draw each one. So both charts divide its time into equal
+//! *intervals*, and draw a summary of the requests in each interval.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -10,48 +14,57 @@ use crate::events::{Answer, EventLog, Exchange};
 use crate::outcome::InjectedFault;
 use crate::report::{LISTED_NODES_MAX, node_requests};
 
+// Sizes in pixels.
 const CHART_WIDTH: f64 = 1160.0;
+const LATENCY_CHART_HEIGHT: f64 = 150.0;
+const OUTAGE_ROW_HEIGHT: f64 = 16.0;
+const TIME_AXIS_HEIGHT: f64 = 30.0;
 
-/// The number of requests that an interval of the charts should have, on average.
+/// The number of requests that an interval should have, on average. With fewer, chance leaves gaps
+/// in the charts; with more, short outages blur.
 const REQUESTS_PER_INTERVAL: usize = 25;
+/// A run with few requests still gets this many intervals, so that its faults can be told apart.
+const FEWEST_INTERVALS: usize = 60;
+/// More intervals than this would be only a few pixels wide.
+const MOST_INTERVALS: usize = 200;
 
-/// The time of a run, divided into equal intervals.
-struct Timeline<'a> {
-    faults: &'a [InjectedFault],
-    events: &'a EventLog,
-    seconds: f64,
-    intervals: usize,
-}
+// The keys of the legends: a class in `overview.css`, and what that color means.
+const OUTAGE_LEGEND: [(&str, &str); 4] = [
+    ("teal", "all succeeded"),
+    ("amber", "some succeeded"),
+    ("red", "none succeeded"),
+    ("gray", "down"),
+];
+const LATENCY_LEGEND: [(&str, &str); 3] =
+    [("blue", "median"), ("gray", "maximum"), ("purple", "fault")];
+
+/// The ticks of the latency axis, each as its value in milliseconds and its text.
+const LATENCY_TICKS: [(f64, &str); 5] =
+    [(1.0, "1 ms"), (10.0, "10 ms"), (100.0, "100 ms"), (1e3, "1 s"), (1e4, "10 s")];
 
 /// The overview as HTML.
 pub(crate) fn section(faults: &[InjectedFault], events: &EventLog) -> String {
     let mut out =
         format!(r#"<section id="overview"><style>{}</style>"#, include_str!("overview.css"));
-    let mut add = |title: &str, note: &str, contents: &str| {
-        _ = write!(
-            out,
-            r#"<h2>{title} <small>{note}</small></h2><div class="scroll" tabindex="0">{contents}</div>"#
-        );
-    };
-    if let Some(last_reply) = events.exchanges.iter().map(|exchange| exchange.time.end).max() {
-        let seconds =
-            faults.iter().map(|fault| fault.to).fold(last_reply, Duration::max).as_secs_f64();
-        let intervals = (events.exchanges.len() / REQUESTS_PER_INTERVAL).clamp(60, 200);
-        let timeline = Timeline { faults, events, seconds, intervals };
-        let keys = [
-            ("teal", "all succeeded"),
-            ("amber", "some succeeded"),
-            ("red", "none succeeded"),
-            ("gray", "down"),
-        ];
-        add("Outages", &(legend(&keys) + "blank: not asked"), &timeline.outages().svg());
-        let keys = [("blue", "median"), ("gray", "maximum"), ("purple", "fault")];
-        add("Latency of successful requests", &legend(&keys), &timeline.latency().svg());
+    if let Some(timeline) = Timeline::new(faults, events) {
+        let note = legend(&OUTAGE_LEGEND) + "blank: not asked";
+        write_part(&mut out, "Outages", &note, &timeline.outage_chart().svg());
+        let note = legend(&LATENCY_LEGEND);
+        let chart = timeline.latency_chart().svg();
+        write_part(&mut out, "Latency of successful requests", &note, &chart);
     }
     if !faults.is_empty() {
-        add("Faults", "requests meanwhile: succeeded/sent", &fault_table(faults));
+        write_part(&mut out, "Faults", "requests meanwhile: succeeded/sent", &fault_table(faults));
     }
     out + "</section>"
+}
+
+/// Appends a chart or table with its heading. All arguments are HTML.
+fn write_part(out: &mut String, title: &str, note: &str, contents: &str) {
+    _ = write!(
+        out,
+        r#"<h2>{title} <small>{note}</small></h2><div class="scroll" tabindex="0">{contents}</div>"#
+    );
 }
 
 fn legend(keys: &[(&str, &str)]) -> String {
@@ -63,14 +76,38 @@ fn legend(keys: &[(&str, &str)]) -> String {
 }
 
 /// A label of a vertical axis. All have one length, so that the time axes of the charts line up.
-fn label(text: &str) -> String {
+fn axis_label(text: &str) -> String {
     format!("{text:>14}")
 }
 
-impl Timeline<'_> {
+/// The vertical extent of a bar in a row of the outage chart. It leaves a gap between rows.
+fn bar_in_row(row: usize) -> Range<f64> {
+    row as f64 + 0.15..row as f64 + 0.85
+}
+
+/// The time of a run, divided into equal intervals.
+struct Timeline<'a> {
+    faults: &'a [InjectedFault],
+    events: &'a EventLog,
+    /// The time until the last request or fault has ended.
+    seconds: f64,
+    intervals: usize,
+}
+
+impl<'a> Timeline<'a> {
+    /// Returns `None` for a run without requests, which has nothing to chart.
+    fn new(faults: &'a [InjectedFault], events: &'a EventLog) -> Option<Timeline<'a>> {
+        let last_reply = events.exchanges.iter().map(|exchange| exchange.time.end).max()?;
+        let end = faults.iter().map(|fault| fault.to).fold(last_reply, Duration::max);
+        let intervals = (events.exchanges.len() / REQUESTS_PER_INTERVAL)
+            .clamp(FEWEST_INTERVALS, MOST_INTERVALS);
+        Some(Timeline { faults, events, seconds: end.as_secs_f64(), intervals })
+    }
+
     fn interval_at(&self, time: Duration) -> usize {
-        ((time.as_secs_f64() / self.seconds * self.intervals as f64) as usize)
-            .min(self.intervals - 1)
+        let interval = (time.as_secs_f64() / self.seconds * self.intervals as f64) as usize;
+        // The very end of the run belongs to the last interval.
+        interval.min(self.intervals - 1)
     }
 
     fn seconds_of(&self, interval: usize) -> Range<f64> {
@@ -90,43 +127,48 @@ impl Timeline<'_> {
         chart.bars(Color::Purple, opacity, bars);
     }
 
-    /// A row for the faults, and rows for the reads and the writes of each node. Many nodes share
-    /// their rows.
-    fn outages(&self) -> Chart {
-        let nodes =
-            self.events.exchanges.iter().map(|exchange| exchange.node + 1).max().unwrap_or(0);
+    /// A chart with a row for the faults, and then for each node a row of reads and a row of
+    /// writes. If there are too many nodes, they are merged into one pair of rows.
+    fn outage_chart(&self) -> Chart {
+        let exchanges = &self.events.exchanges;
+        let nodes = exchanges.iter().map(|exchange| exchange.node + 1).max().unwrap_or(0);
         let is_merged = nodes > LISTED_NODES_MAX;
         let names = if is_merged { &["all".to_owned()] } else { &self.events.rows[..nodes] };
-        let mut labels = vec![label("faults")];
+        let mut labels = vec![axis_label("faults")];
         for name in names {
-            labels.extend(["reads", "writes"].map(|kind| label(&format!("{name} {kind}"))));
+            labels.push(axis_label(&format!("{name} reads")));
+            labels.push(axis_label(&format!("{name} writes")));
         }
-        let size = (CHART_WIDTH, 30.0 + 16.0 * labels.len() as f64);
+
+        let size = (CHART_WIDTH, TIME_AXIS_HEIGHT + OUTAGE_ROW_HEIGHT * labels.len() as f64);
         let mut chart = Chart::new("outages over time", size, self.time_axis(), Axis::rows(labels));
-        self.draw_faults(&mut chart, 1.0, 0.15..0.85);
+        self.draw_faults(&mut chart, 1.0, bar_in_row(0));
         for node in 0..names.len() {
             for (row, is_write) in [(2 * node + 1, false), (2 * node + 2, true)] {
-                let y = row as f64 + 0.15..row as f64 + 0.85;
-                let belongs = |exchange: &&Exchange| {
+                let in_row = exchanges.iter().filter(|exchange| {
                     exchange.is_write == is_write && (is_merged || exchange.node == node)
-                };
-                let colors = self.availability(self.events.exchanges.iter().filter(belongs));
-                for color in [Color::Teal, Color::Amber, Color::Red] {
-                    let intervals = (0..self.intervals).filter(|&at| colors[at] == Some(color));
-                    chart.bars(color, 1.0, intervals.map(|at| (self.seconds_of(at), y.clone())));
-                }
+                });
+                self.draw_availability(&mut chart, row, &self.availability(in_row));
+
+                // A merged row has no downtimes, because the other nodes in it may be up.
                 let downtimes =
-                    self.events.downtimes.iter().filter(|(row, ..)| *row == node && !is_merged);
+                    self.events.downtimes.iter().filter(|(down, ..)| *down == node && !is_merged);
                 let bars = downtimes
-                    .map(|(_, from, to)| (from.as_secs_f64()..to.as_secs_f64(), y.clone()));
+                    .map(|(_, from, to)| (from.as_secs_f64()..to.as_secs_f64(), bar_in_row(row)));
                 chart.bars(Color::Gray, 1.0, bars);
             }
         }
         chart
     }
 
-    /// The color of each interval. A request that waits through a whole interval has not succeeded
-    /// in it.
+    fn draw_availability(&self, chart: &mut Chart, row: usize, colors: &[Option<Color>]) {
+        for color in [Color::Teal, Color::Amber, Color::Red] {
+            let intervals = (0..self.intervals).filter(|&at| colors[at] == Some(color));
+            chart.bars(color, 1.0, intervals.map(|at| (self.seconds_of(at), bar_in_row(row))));
+        }
+    }
+
+    /// The color of each interval, as in [`OUTAGE_LEGEND`]; `None` if it has no request.
     fn availability<'e>(
         &self,
         exchanges: impl Iterator<Item = &'e Exchange>,
@@ -135,46 +177,50 @@ impl Timeline<'_> {
         for exchange in exchanges {
             let first = self.interval_at(exchange.time.start);
             let last = self.interval_at(exchange.time.end);
-            let result = if exchange.answer == Answer::Ok {
-                (last, Color::Teal)
+            // A request that waits through a whole interval has not succeeded in it. Otherwise a
+            // node that stalls its clients, but answers in the end, would show no outage.
+            for color in colors.iter_mut().take(last).skip(first + 1) {
+                mix(color, Color::Red);
+            }
+            if exchange.answer == Answer::Ok {
+                mix(&mut colors[last], Color::Teal);
             } else {
-                (first, Color::Red)
-            };
-            for (at, color) in (first + 1..last).map(|at| (at, Color::Red)).chain([result]) {
-                let is_mixed = colors[at].is_some_and(|other| other != color);
-                colors[at] = Some(if is_mixed { Color::Amber } else { color });
+                mix(&mut colors[first], Color::Red);
             }
         }
         colors
     }
 
-    fn latency(&self) -> Chart {
-        let mut milliseconds = vec![Vec::new(); self.intervals];
+    /// A chart with the median and the maximum latency of the successful requests that started in
+    /// each interval.
+    fn latency_chart(&self) -> Chart {
+        // All latencies are in milliseconds.
+        let mut by_interval = vec![Vec::new(); self.intervals];
         for Exchange { time, answer, .. } in &self.events.exchanges {
             if *answer == Answer::Ok {
-                milliseconds[self.interval_at(time.start)]
-                    .push((time.end - time.start).as_secs_f64() * 1e3);
+                let latency = (time.end - time.start).as_secs_f64() * 1e3;
+                by_interval[self.interval_at(time.start)].push(latency);
             }
         }
-        let top = milliseconds.iter().flatten().copied().fold(100.0, f64::max) * 1.5;
-        let ticks =
-            [(1.0, "1 ms"), (10.0, "10 ms"), (100.0, "100 ms"), (1e3, "1 s"), (1e4, "10 s")];
-        let ticks = ticks
+
+        // The axis reaches at least 100 ms, so that the noise of a fast run does not fill it.
+        let highest = by_interval.iter().flatten().copied().fold(100.0, f64::max);
+        let top = highest * 1.5;
+        let y_range = 0.1..top;
+        let ticks = LATENCY_TICKS
             .into_iter()
             .filter(|(value, _)| *value < top)
-            .map(|(value, text)| (value, label(text)));
+            .map(|(value, text)| (value, axis_label(text)));
         let x_axis = self.time_axis().title("seconds");
-        let mut chart = Chart::new(
-            "latency over time",
-            (CHART_WIDTH, 150.0),
-            x_axis,
-            Axis::log(0.1..top).ticks(ticks),
-        );
-        self.draw_faults(&mut chart, 0.15, 0.1..top);
-        for (interval, values) in milliseconds.iter_mut().enumerate() {
-            values.sort_by(f64::total_cmp);
-            let Some(&maximum) = values.last() else { continue };
-            let median = values[values.len() / 2];
+        let y_axis = Axis::log(y_range.clone()).ticks(ticks);
+        let size = (CHART_WIDTH, LATENCY_CHART_HEIGHT);
+        let mut chart = Chart::new("latency over time", size, x_axis, y_axis);
+
+        self.draw_faults(&mut chart, 0.15, y_range);
+        for (interval, latencies) in by_interval.iter_mut().enumerate() {
+            latencies.sort_by(f64::total_cmp);
+            let Some(&maximum) = latencies.last() else { continue };
+            let median = latencies[latencies.len() / 2];
             let x = self.seconds_of(interval);
             chart.bars(Color::Gray, 0.6, [(x.clone(), median..maximum)]);
             chart.line(Color::Blue, [(x.start, median), (x.end, median)]);
@@ -183,6 +229,13 @@ impl Timeline<'_> {
     }
 }
 
+/// Adds the color of one request to that of an interval. Success and failure together are amber.
+fn mix(interval: &mut Option<Color>, request: Color) {
+    let is_mixed = interval.is_some_and(|color| color != request);
+    *interval = Some(if is_mixed { Color::Amber } else { request });
+}
+
+/// A table with a row for each fault and a column for each node. `faults` must not be empty.
 fn fault_table(faults: &[InjectedFault]) -> String {
     let mut out = String::from("<table><tr><th>Fault</th><th>Start</th><th>Duration</th>");
     for node in faults[0].nodes.iter().take(LISTED_NODES_MAX) {
@@ -190,26 +243,32 @@ fn fault_table(faults: &[InjectedFault]) -> String {
     }
     out += "<th>Effect</th></tr>";
     for fault in faults {
-        let duration = fault.to.saturating_sub(fault.from);
-        // The diagram's function `go` shows a period, given in nanoseconds.
-        let margin = duration / 8;
-        let view = format!(
-            "go({}, {})",
-            fault.from.saturating_sub(margin).as_nanos(),
-            (duration + 2 * margin).as_nanos()
-        );
-        let name = escape(&format!("{} of {}", fault.title, fault.target));
-        _ = write!(out, r##"<tr><td><a href="#tools" onclick="{view}">{name}</a></td>"##);
-        let times = [fault.from, duration].map(|time| format!("{:.2} s", time.as_secs_f64()));
-        let requests = fault.nodes.iter().take(LISTED_NODES_MAX).map(node_requests);
-        for cell in times.into_iter().chain(requests) {
-            _ = write!(out, r#"<td class="count">{}</td>"#, cell.replace(", ", "\n"));
-        }
-        _ = write!(out, "<td>{}", escape(fault.effect.as_deref().unwrap_or("no effect")));
-        for shortcoming in &fault.shortcomings {
-            _ = write!(out, "<p>but {}</p>", escape(shortcoming));
-        }
-        out += "</td></tr>";
+        write_fault_row(&mut out, fault);
     }
     out + "</table>"
+}
+
+fn write_fault_row(out: &mut String, fault: &InjectedFault) {
+    let duration = fault.to.saturating_sub(fault.from);
+    // A click shows the fault in the diagram, with a little of the time before and after it. The
+    // diagram's function `go` takes a start and a duration in nanoseconds.
+    let margin = duration / 8;
+    let start_nanos = fault.from.saturating_sub(margin).as_nanos();
+    let duration_nanos = (duration + 2 * margin).as_nanos();
+    let on_click = format!("go({start_nanos}, {duration_nanos})");
+    let name = escape(&format!("{} of {}", fault.title, fault.target));
+    _ = write!(out, r##"<tr><td><a href="#tools" onclick="{on_click}">{name}</a></td>"##);
+
+    for time in [fault.from, duration] {
+        _ = write!(out, r#"<td class="count">{:.2} s</td>"#, time.as_secs_f64());
+    }
+    for node in fault.nodes.iter().take(LISTED_NODES_MAX) {
+        let reads_above_writes = node_requests(node).replace(", ", "\n");
+        _ = write!(out, r#"<td class="count">{reads_above_writes}</td>"#);
+    }
+    _ = write!(out, "<td>{}", escape(fault.effect.as_deref().unwrap_or("no effect")));
+    for shortcoming in &fault.shortcomings {
+        _ = write!(out, "<p>but {}</p>", escape(shortcoming));
+    }
+    out.push_str("</td></tr>");
 }

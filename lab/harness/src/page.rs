@@ -1,61 +1,80 @@
-//! Builds the page of a run: the simulator's diagram, with the verdict and an overview above it.
+//! Builds the page of a run, `run.html`.
+//!
+//! Its frame is the simulator's space-time diagram (`synod_sim::diagram`), which shows the verdict,
+//! a list of notes that it calls the *story*, and the events in a row for each node. This module
+//! fills that in, and inserts the charts of `overview` and the links of `trail` into the HTML.
+
+use std::time::Duration;
 
 use synod_sim::diagram::external::{ExternalRun, Kind, Period};
 
-use crate::outcome::{Outcome, Validity};
+use crate::outcome::{InjectedFault, Outcome, Validity};
 use crate::{overview, report, trail};
 
-/// The page. It takes the events out of the outcome.
+/// Returns the page as HTML. It moves the events out of the outcome, because there can be many.
+/// `command` is the shell command that repeats the run.
 pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
-    let Outcome { verdict, faults, figures, warnings, events } = outcome;
-    let mut story = Vec::new();
-    for figure in figures.iter() {
-        story.extend(
-            figure
-                .lines
-                .iter()
-                .map(|line| (format!("{}: {line}", report::label(figure.name)), None)),
-        );
-    }
-    story.extend(warnings.iter().map(|warning| (format!("Warning: {warning}"), None)));
+    let story = story(outcome);
+    let Outcome { verdict, faults, events, .. } = outcome;
     let overview = overview::section(faults, events);
-    if events.omitted() > 0 {
-        story.push((
-            format!("{} events from the middle of the run are not shown", events.omitted()),
-            None,
-        ));
-    }
+
     for fault in faults.iter() {
         events.mark(Kind::Fault, fault.row, fault.from, &report::fault_line(fault));
     }
-    let violation = verdict.is_invalid().then_some(verdict.at);
-    if let Some(Some(at)) = violation {
+    let violation_time = if verdict.is_invalid() { verdict.at } else { None };
+    if let Some(at) = violation_time {
         events.mark(Kind::Violation, None, at, &verdict.sentence);
     }
-    let periods = faults.iter().map(|it| Period {
-        row: it.row,
-        from: it.from,
-        to: it.to,
-        name: it.title.clone(),
-    });
     let mut shown = events.take();
-    // The page sorts them in the same way, so a position here is one there.
+    // Trails refer to events by their position, so this must be the order that the diagram uses.
     shown.sort_by_key(|event| event.at);
     let trails = trail::script(&verdict.operations, &shown, faults);
+
+    let valid = match verdict.validity {
+        Validity::Valid => Some(true),
+        Validity::Invalid(_) => Some(false),
+        Validity::Unknown => None,
+    };
     let run = ExternalRun {
         command: command.to_owned(),
         verdict: verdict.headline(),
         evidence: verdict.evidence.clone(),
-        valid: (verdict.validity != Validity::Unknown).then(|| !verdict.is_invalid()),
-        violation: violation.flatten(),
+        valid,
+        violation: violation_time,
         story,
-        faults: periods.collect(),
+        faults: faults.iter().map(period).collect(),
         events: shown,
         rows: std::mem::take(&mut events.rows),
         downtimes: std::mem::take(&mut events.downtimes),
     };
     let mut page = run.page();
-    page.insert_str(page.find(r#"<div id="tools""#).expect("the page has a toolbar"), &overview);
-    page.insert_str(page.rfind("</body>").expect("the page has a body"), &trails);
+    let toolbar = page.find(r#"<div id="tools""#).expect("the page has a toolbar");
+    page.insert_str(toolbar, &overview);
+    // The script of the trails calls functions of the diagram's script, so it must come last.
+    let end_of_body = page.rfind("</body>").expect("the page has a body");
+    page.insert_str(end_of_body, &trails);
     page
+}
+
+/// The notes below the verdict: the figures and the warnings. A note could link to a period of the
+/// diagram, but none of these does.
+fn story(outcome: &Outcome) -> Vec<(String, Option<(Duration, Duration)>)> {
+    let mut notes = Vec::new();
+    for figure in &outcome.figures {
+        for line in &figure.lines {
+            notes.push(format!("{}: {line}", report::label(figure.name)));
+        }
+    }
+    for warning in &outcome.warnings {
+        notes.push(format!("Warning: {warning}"));
+    }
+    let omitted = outcome.events.omitted();
+    if omitted > 0 {
+        notes.push(format!("{omitted} events from the middle of the run are not shown"));
+    }
+    notes.into_iter().map(|note| (note, None)).collect()
+}
+
+fn period(fault: &InjectedFault) -> Period {
+    Period { row: fault.row, from: fault.from, to: fault.to, name: fault.title.clone() }
 }

@@ -1,25 +1,33 @@
-//! Numbers and times, as flags and schedules give them.
+//! Parses the numbers and times in flags and schedules.
+//!
+//! An error says only what was expected. The caller adds the flag or the fault that had the value.
 
 use std::time::Duration;
 
+// A bound keeps sums and multiples of times from overflowing a `Duration`, which would panic.
 /// The longest time that a flag of `synod test` accepts, in seconds.
 const SECONDS_MAX: u32 = 1_000_000;
 
 /// Parses a whole number from 1 to `MOST`.
 pub(crate) fn count<const MOST: usize>(text: &str) -> Result<usize, String> {
-    let number = text.trim().parse().ok().filter(|number| (1..=MOST).contains(number));
-    number.ok_or_else(|| format!("expected a whole number from 1 to {MOST}"))
+    match text.trim().parse() {
+        Ok(number) if (1..=MOST).contains(&number) => Ok(number),
+        _ => Err(format!("expected a whole number from 1 to {MOST}")),
+    }
 }
 
+/// Parses a number that may have a fraction. It rejects `inf` and `NaN`, which `f64` accepts.
 pub(crate) fn non_negative(text: &str) -> Result<f64, String> {
-    let number =
-        text.trim().parse().ok().filter(|number: &f64| number.is_finite() && *number >= 0.0);
-    number.ok_or_else(|| "expected a number that is not negative".to_owned())
+    match text.trim().parse::<f64>() {
+        Ok(number) if number.is_finite() && number >= 0.0 => Ok(number),
+        _ => Err("expected a number that is not negative".to_owned()),
+    }
 }
 
-/// Parses seconds, to the millisecond: `20`, `0.5` or `20s`.
+/// Parses seconds, such as `20`, `0.5` or `20s`, and rounds them to the millisecond.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
-    match non_negative(text.trim().strip_suffix('s').unwrap_or(text)) {
+    let number = text.trim().strip_suffix('s').unwrap_or(text);
+    match non_negative(number) {
         Ok(seconds) if seconds <= f64::from(SECONDS_MAX) => {
             Ok(Duration::from_millis((seconds * 1e3).round() as u64))
         }
@@ -27,9 +35,11 @@ pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     }
 }
 
-/// Parses a number of seconds that is not zero.
+/// Parses seconds, such as `20`, `0.5` or `20s`, that round to at least one millisecond.
 pub fn positive_seconds(text: &str) -> Result<Duration, String> {
-    Some(seconds(text)?)
-        .filter(|time| !time.is_zero())
-        .ok_or_else(|| "expected at least 0.001 seconds".to_owned())
+    let time = seconds(text)?;
+    if time.is_zero() {
+        return Err("expected at least 0.001 seconds".to_owned());
+    }
+    Ok(time)
 }

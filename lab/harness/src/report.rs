@@ -1,4 +1,5 @@
-//! Formats the outcome of a run as text and as JSON, and the command that replays it.
+//! Formats the outcome of a run: as text for the terminal, and as JSON for `results.json` and
+//! `--json`. It also builds the *replay command*, a shell command that repeats the run.
 
 use std::fmt::Write as _;
 
@@ -13,33 +14,37 @@ const LISTED_FAULTS_MAX: usize = 20;
 /// The most nodes whose requests `synod test` shows for a fault. `results.json` has all.
 pub(crate) const LISTED_NODES_MAX: usize = 9;
 
-/// Flags that choose the runs, and whether each has a value. The replay command sets its own.
-const RUN_FLAGS: [(&str, bool); 11] = [
-    ("--junit", true),
-    ("--seed", true),
-    ("--seeds", true),
-    ("--test-count", true),
-    ("--repeat", true),
-    ("--schedule", true),
-    ("--nemesis", true),
-    ("--nemesis-interval", true),
-    ("--time-limit", true),
-    ("--keep-going", false),
-    ("--shrink", false),
+/// Flags with a value that choose the runs or report on them. The replay command drops these flags,
+/// and sets its own seed, schedule and time limit.
+const RUN_FLAGS_WITH_VALUE: [&str; 9] = [
+    "--junit",
+    "--seed",
+    "--seeds",
+    "--test-count",
+    "--repeat",
+    "--schedule",
+    "--nemesis",
+    "--nemesis-interval",
+    "--time-limit",
 ];
+
+/// The flags without a value that the replay command drops.
+const RUN_FLAGS_WITHOUT_VALUE: [&str; 2] = ["--keep-going", "--shrink"];
 
 /// A variable whose name contains one of these probably holds a secret.
 const SECRET_WORDS: [&str; 7] = ["PASS", "PWD", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "AUTH"];
 
-/// "stable_latency" becomes "Stable latency".
+/// The label of a figure in the report: "stable_latency" becomes "Stable latency".
 pub(crate) fn label(name: &str) -> String {
     let mut label = name.replace('_', " ");
     label[..1].make_ascii_uppercase();
     label
 }
 
+/// A fault in one line: "2.00 to 7.00 s (5.0 s), partition:halves of n2: dropped 14 messages".
 pub(crate) fn fault_line(fault: &InjectedFault) -> String {
-    let (from, to) = (fault.from.as_secs_f64(), fault.to.as_secs_f64());
+    let from = fault.from.as_secs_f64();
+    let to = fault.to.as_secs_f64();
     let effect = fault.effect.as_deref().unwrap_or("no effect");
     format!(
         "{from:.2} to {to:.2} s ({:.1} s), {} of {}: {effect}",
@@ -49,51 +54,65 @@ pub(crate) fn fault_line(fault: &InjectedFault) -> String {
     )
 }
 
-/// "38/40 reads, 0/4 writes": how many of a node's requests succeeded during a fault.
+/// How many of a node's requests succeeded during a fault: "38/40 reads, 0/4 writes".
 pub(crate) fn node_requests(node: &NodeRequests) -> String {
     let NodeRequests { reads, writes, down, .. } = node;
-    match (reads.sent + writes.sent, down) {
-        (0, true) => "down".to_owned(),
-        (0, false) => "not asked".to_owned(),
-        _ => format!("{}/{} reads, {}/{} writes", reads.ok, reads.sent, writes.ok, writes.sent),
+    if reads.sent + writes.sent > 0 {
+        format!("{}/{} reads, {}/{} writes", reads.ok, reads.sent, writes.ok, writes.sent)
+    } else if *down {
+        "down".to_owned()
+    } else {
+        "not asked".to_owned()
     }
 }
 
-/// A fault with its requests and its shortcomings.
-fn fault_row(fault: &InjectedFault) -> Vec<String> {
-    let listed = fault.nodes.iter().take(LISTED_NODES_MAX);
-    let mut nodes: Vec<String> =
-        listed.map(|node| format!("{} {}", node.node, node_requests(node))).collect();
+/// The lines on one fault: what it did, the requests of each node, and what it failed to test.
+fn fault_details(fault: &InjectedFault) -> Vec<String> {
+    let mut nodes = Vec::new();
+    for node in fault.nodes.iter().take(LISTED_NODES_MAX) {
+        nodes.push(format!("{} {}", node.node, node_requests(node)));
+    }
     if fault.nodes.len() > LISTED_NODES_MAX {
         nodes.push("more in results.json".to_owned());
     }
     let mut lines = vec![fault_line(fault), format!("  ok/sent: {}", nodes.join("; "))];
-    lines.extend(fault.shortcomings.iter().map(|shortcoming| format!("  but {shortcoming}")));
+    for shortcoming in &fault.shortcomings {
+        lines.push(format!("  but {shortcoming}"));
+    }
     lines
 }
 
-/// The figures, the faults and the warnings, and last the verdict.
+/// The lines of the report's section on faults.
+fn faults_section(faults: &[InjectedFault]) -> Vec<String> {
+    let effective = faults.iter().filter(|fault| fault.effect.is_some()).count();
+    let mut lines = vec![format!("{effective} of {} had an effect", faults.len())];
+    for fault in faults.iter().take(LISTED_FAULTS_MAX) {
+        lines.extend(fault_details(fault));
+    }
+    if faults.len() > LISTED_FAULTS_MAX {
+        lines.push(format!("and {} more, see results.json", faults.len() - LISTED_FAULTS_MAX));
+    }
+    lines
+}
+
+/// Appends lines in two columns, with the label before the first line. No lines give no label.
+fn write_section(out: &mut String, label: &str, lines: &[String]) {
+    for (number, line) in lines.iter().enumerate() {
+        let left_column = if number == 0 { label } else { "" };
+        _ = writeln!(out, "{left_column:<16}{line}");
+    }
+}
+
+/// The report for the terminal. The verdict comes last, so that it does not scroll out of view.
 pub(crate) fn text(outcome: &Outcome) -> String {
     let mut out = String::new();
-    let mut section = |label: &str, lines: &[String]| {
-        for (number, line) in lines.iter().enumerate() {
-            _ = writeln!(out, "{:<16}{line}", if number == 0 { label } else { "" });
-        }
-    };
     for figure in &outcome.figures {
-        section(&label(figure.name), &figure.lines);
+        write_section(&mut out, &label(figure.name), &figure.lines);
     }
-    let faults = &outcome.faults;
-    if !faults.is_empty() {
-        let effective = faults.iter().filter(|fault| fault.effect.is_some()).count();
-        let mut lines = vec![format!("{effective} of {} had an effect", faults.len())];
-        lines.extend(faults.iter().take(LISTED_FAULTS_MAX).flat_map(fault_row));
-        if faults.len() > LISTED_FAULTS_MAX {
-            lines.push(format!("and {} more, see results.json", faults.len() - LISTED_FAULTS_MAX));
-        }
-        section("Faults", &lines);
+    if !outcome.faults.is_empty() {
+        write_section(&mut out, "Faults", &faults_section(&outcome.faults));
     }
-    section("Warning", &outcome.warnings);
+    write_section(&mut out, "Warning", &outcome.warnings);
     _ = writeln!(out, "\n{}", outcome.verdict.headline());
     for line in outcome.verdict.evidence.lines() {
         _ = writeln!(out, "  {line}");
@@ -101,21 +120,8 @@ pub(crate) fn text(outcome: &Outcome) -> String {
     out
 }
 
-/// The contents of `results.json`.
+/// The contents of `results.json`. `valid` is null if the verdict is unknown.
 pub(crate) fn json(trial: &Trial, outcome: &Outcome, replay: &str) -> Value {
-    let fault = |fault: &InjectedFault| {
-        let (from, to) = (fault.from.as_secs_f64(), fault.to.as_secs_f64());
-        json!({
-            "fault": fault.title,
-            "target": fault.target,
-            "from": from,
-            "to": to,
-            "duration": to - from,
-            "effect": fault.effect,
-            "nodes": fault.nodes,
-            "shortcomings": fault.shortcomings,
-        })
-    };
     let (valid, failure) = match outcome.verdict.validity {
         Validity::Valid => (Some(true), None),
         Validity::Unknown => (None, None),
@@ -128,7 +134,7 @@ pub(crate) fn json(trial: &Trial, outcome: &Outcome, replay: &str) -> Value {
         "evidence": outcome.verdict.evidence,
         "seed": trial.seed,
         "schedule": trial.schedule.to_string(),
-        "faults": outcome.faults.iter().map(fault).collect::<Vec<_>>(),
+        "faults": outcome.faults.iter().map(fault_json).collect::<Vec<_>>(),
         "warnings": outcome.warnings,
         "directory": trial.directory.to_string_lossy(),
         "replay": replay,
@@ -139,40 +145,58 @@ pub(crate) fn json(trial: &Trial, outcome: &Outcome, replay: &str) -> Value {
     out
 }
 
-/// The user's command line, changed to run this trial `repeat` times.
-pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> String {
-    let (flags, program_args) =
-        words.split_at(words.iter().position(|word| word == "--").unwrap_or(words.len()));
-    let mut kept = Vec::new();
-    let mut flags = flags.iter();
-    while let Some(word) = flags.next() {
-        let name = word.split('=').next().unwrap_or_default();
-        match RUN_FLAGS.iter().find(|(flag, _)| *flag == name) {
-            Some((_, true)) if name == word => _ = flags.next(),
-            Some(_) => {}
-            None => kept.push(quoted(word)),
-        }
-    }
-    let (seconds, schedule) =
-        (trial.time_limit.as_millis() as f64 / 1e3, quoted(&trial.schedule.to_string()));
-    kept.push(format!(
-        "--time-limit {seconds} --seed {} --schedule {schedule} --repeat {repeat}",
-        trial.seed
-    ));
-    kept.extend(program_args.iter().map(|word| quoted(word)));
-    kept.join(" ")
+/// A fault in `results.json`. Its times are in seconds.
+fn fault_json(fault: &InjectedFault) -> Value {
+    let from = fault.from.as_secs_f64();
+    let to = fault.to.as_secs_f64();
+    json!({
+        "fault": fault.title,
+        "target": fault.target,
+        "from": from,
+        "to": to,
+        "duration": to - from,
+        "effect": fault.effect,
+        "nodes": fault.nodes,
+        "shortcomings": fault.shortcomings,
+    })
 }
 
-/// The start of a replay command: assignments of the present values to these environment variables.
+/// The user's command line, changed to run this trial `repeat` times.
+pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> String {
+    // The words from `--` on belong to the tested program, even if they look like our flags.
+    let separator = words.iter().position(|word| word == "--").unwrap_or(words.len());
+    let (own_words, program_args) = words.split_at(separator);
+
+    let mut command = Vec::new();
+    let mut own_words = own_words.iter();
+    while let Some(word) = own_words.next() {
+        let name = word.split('=').next().unwrap_or_default();
+        if RUN_FLAGS_WITH_VALUE.contains(&name) {
+            let value_is_next_word = !word.contains('=');
+            if value_is_next_word {
+                own_words.next();
+            }
+        } else if !RUN_FLAGS_WITHOUT_VALUE.contains(&name) {
+            command.push(quoted(word));
+        }
+    }
+    let seconds = trial.time_limit.as_millis() as f64 / 1e3;
+    let seed = trial.seed;
+    let schedule = quoted(&trial.schedule.to_string());
+    command.push(format!(
+        "--time-limit {seconds} --seed {seed} --schedule {schedule} --repeat {repeat}"
+    ));
+    command.extend(program_args.iter().map(|word| quoted(word)));
+    command.join(" ")
+}
+
+/// The start of a replay command, which sets these environment variables to their present values.
 pub(crate) fn assignments(names: &[String]) -> String {
     let mut out = String::new();
     for name in names {
         let value = std::env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
         // Results are shared and kept as CI artifacts, so a secret is named without its value.
-        let is_secret = SECRET_WORDS.iter().any(|word| name.to_ascii_uppercase().contains(word))
-            || (value.contains("://") && value.contains('@'))
-            || value.to_ascii_lowercase().contains("password=");
-        if is_secret {
+        if looks_secret(name, &value) {
             _ = write!(out, "{name}=\"${name}\" ");
         } else {
             _ = write!(out, "{name}={} ", quoted(&value));
@@ -181,13 +205,22 @@ pub(crate) fn assignments(names: &[String]) -> String {
     out
 }
 
-/// A word as a POSIX shell reads it.
+fn looks_secret(name: &str, value: &str) -> bool {
+    let name = name.to_ascii_uppercase();
+    let has_secret_name = SECRET_WORDS.iter().any(|word| name.contains(word));
+    let is_url_with_user = value.contains("://") && value.contains('@');
+    let has_password_parameter = value.to_ascii_lowercase().contains("password=");
+    has_secret_name || is_url_with_user || has_password_parameter
+}
+
+/// Quotes a word for a POSIX shell, unless it is safe as it is.
 pub(crate) fn quoted(word: &str) -> String {
     let is_plain = |letter: char| letter.is_ascii_alphanumeric() || "-_./:@+,=".contains(letter);
-    match !word.is_empty() && word.chars().all(is_plain) {
-        true => word.to_owned(),
-        false => format!("'{}'", word.replace('\'', r"'\''")),
+    if !word.is_empty() && word.chars().all(is_plain) {
+        return word.to_owned();
     }
+    // Nothing can be escaped within single quotes, so a quote in the word goes between two pairs.
+    format!("'{}'", word.replace('\'', r"'\''"))
 }
 
 #[cfg(test)]

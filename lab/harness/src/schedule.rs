@@ -1,301 +1,28 @@
-//! The faults of a run: drawn from a seed before it starts, and written as text for `--schedule`.
+//! The *schedule* of a run: the list of its faults, fixed before the run starts.
 //!
-//! A fault names its target indirectly, by an [`Aim`], because the busiest node is known only when
-//! the fault starts. Its random choices depend on the seed and on its own start time, so removing
-//! one fault does not change the others.
+//! A schedule is drawn from a seed, or given as text in `--schedule`, such as
+//! `partition:halves@2+5:n1,kill@8+1:ack`. Every schedule can be printed in that form, so a failing
+//! run can be replayed and shrunk. `fault` defines a single fault and its text.
+//!
+//! The order of the random draws here is fixed: users record seeds, and a seed must keep its
+//! schedule in later releases.
 
 use std::fmt;
 use std::str::FromStr;
 use std::time::Duration;
 
-use synod_core::{NodeId, Rng};
+use synod_core::Rng;
 pub use synod_sim::partition::Shape;
 
-use crate::parse::seconds;
+pub use crate::fault::{Aim, Fault, FaultKind};
 
 /// The most faults of one kind in a drawn schedule of `synod test`.
 const FAULTS_PER_KIND_MAX: usize = 500;
 
-/// A kind of fault.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub enum FaultKind {
-    /// Links between nodes are cut.
-    Partition,
-    /// A node gets SIGKILL, and is restarted with its directory.
-    Kill,
-    /// A node gets SIGSTOP, and later SIGCONT.
-    Pause,
-    /// Messages between nodes are dropped at random.
-    Loss,
-    /// Messages between nodes are delivered twice.
-    Duplicate,
-    /// Messages between nodes overtake each other.
-    Reorder,
-    /// A member of a cluster is replaced.
-    Members,
-    /// The leader is cut off, and then each of its successors.
-    Leader,
-    /// A node is killed, and its directory loses what was not synced.
-    Power,
-    /// A node's syncs are delayed.
-    SlowDisk,
-    /// A node's syncs fail, and perhaps its writes.
-    DiskError,
-    /// A node is killed, and restarted with an empty directory.
-    Wipe,
-    /// A node is killed, and restarted with a damaged file.
-    Corrupt,
-    /// A node's disk has no free space.
-    DiskFull,
-    /// A node loses power during its first start.
-    StartupPower,
-    /// A node's wall clock is wrong.
-    Clock,
-    /// The commands that a server file defines under this name run on a node.
-    Command(&'static str),
-}
-
-impl FaultKind {
-    const NAMES: [(FaultKind, &'static str); 16] = [
-        (FaultKind::Partition, "partition"),
-        (FaultKind::Kill, "kill"),
-        (FaultKind::Pause, "pause"),
-        (FaultKind::Loss, "loss"),
-        (FaultKind::Duplicate, "duplicate"),
-        (FaultKind::Reorder, "reorder"),
-        (FaultKind::Members, "members"),
-        (FaultKind::Leader, "leader"),
-        (FaultKind::Power, "power"),
-        (FaultKind::SlowDisk, "slow-disk"),
-        (FaultKind::DiskError, "disk-error"),
-        (FaultKind::Wipe, "wipe"),
-        (FaultKind::Corrupt, "corrupt"),
-        (FaultKind::DiskFull, "disk-full"),
-        (FaultKind::StartupPower, "startup-power"),
-        (FaultKind::Clock, "clock"),
-    ];
-
-    /// The message for a name that is neither built in nor among these kinds.
-    pub(crate) fn unknown(name: &str, defined: &[FaultKind]) -> String {
-        let mut known = FaultKind::NAMES.map(|(kind, _)| kind).to_vec();
-        known.extend(defined.iter().filter(|kind| matches!(kind, FaultKind::Command(_))));
-        let known = FaultKind::list(&known);
-        format!(
-            "unknown fault `{name}`; use one of {known}, or define it under `faults` in the server file"
-        )
-    }
-
-    /// A number that gives each kind its own random choices. Recorded seeds depend on the order of
-    /// `NAMES`.
-    fn salt(self) -> u64 {
-        match FaultKind::NAMES.iter().position(|(kind, _)| *kind == self) {
-            Some(position) => position as u64,
-            None => self
-                .name()
-                .bytes()
-                .fold(0, |hash, byte| Rng::new(hash ^ u64::from(byte)).next_u64()),
-        }
-    }
-
-    /// "kill, pause".
-    pub fn list(kinds: &[FaultKind]) -> String {
-        kinds.iter().map(|kind| kind.name()).collect::<Vec<_>>().join(", ")
-    }
-
-    /// Whether it needs control of a node's files.
-    pub fn is_of_disk(self) -> bool {
-        use FaultKind::{Corrupt, DiskError, DiskFull, Power, SlowDisk, StartupPower, Wipe};
-        matches!(self, Power | SlowDisk | DiskError | Wipe | Corrupt | DiskFull | StartupPower)
-    }
-
-    /// Whether it affects only the traffic between nodes.
-    pub fn is_of_network(self) -> bool {
-        use FaultKind::{Duplicate, Leader, Loss, Partition, Reorder};
-        matches!(self, Partition | Loss | Duplicate | Reorder | Leader)
-    }
-
-    /// Its name on the command line.
-    pub fn name(self) -> &'static str {
-        if let FaultKind::Command(name) = self {
-            return name;
-        }
-        FaultKind::NAMES
-            .iter()
-            .find(|(kind, _)| *kind == self)
-            .expect("a built-in kind has a name")
-            .1
-    }
-}
-
-impl FromStr for FaultKind {
-    type Err = String;
-
-    fn from_str(name: &str) -> Result<FaultKind, String> {
-        if let Some((kind, _)) = FaultKind::NAMES.iter().find(|(_, known)| *known == name) {
-            return Ok(*kind);
-        }
-        let is_word =
-            name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
-        if !is_word || matches!(name, "" | "all" | "none") {
-            return Err(FaultKind::unknown(name, &[]));
-        }
-        // Flags are parsed before the server file is read, so the name is checked later. It is
-        // parsed only at the start of the program, and is needed until its end.
-        Ok(FaultKind::Command(name.to_owned().leak()))
-    }
-}
-
-/// How a fault chooses its target.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Aim {
-    /// The node that recently sent the most messages, which is usually the leader.
-    Busiest,
-    /// The next node to acknowledge an update. The fault waits for that acknowledgement.
-    Ack,
-    /// The next node to become the leader, as far as the traffic shows. The fault waits for that.
-    NewLeader,
-    /// The busiest node, when it has passed a write on to one peer; for a power loss, during a
-    /// sync.
-    MidWrite,
-    /// A node chosen by the seed.
-    Random,
-    /// All nodes at once.
-    All,
-    /// The node with this name.
-    Node(String),
-}
-
-impl Aim {
-    /// The target with this name. Any other word is the name of a node.
-    pub(crate) fn named(name: &str) -> Aim {
-        match name {
-            "busiest" => Aim::Busiest,
-            "ack" => Aim::Ack,
-            "new-leader" => Aim::NewLeader,
-            "mid-write" => Aim::MidWrite,
-            "random" => Aim::Random,
-            "all" => Aim::All,
-            name => Aim::Node(name.to_owned()),
-        }
-    }
-}
-
-/// One fault of a schedule.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Fault {
-    /// Its kind.
-    pub kind: FaultKind,
-    /// For a partition, which links it cuts.
-    pub shape: Option<Shape>,
-    /// Its start, counted from the start of the load.
-    pub at: Duration,
-    /// How long it lasts. Every fault ends at the time limit at the latest.
-    pub duration: Duration,
-    /// Its target.
-    pub aim: Aim,
-}
-
-impl Fault {
-    /// The generator for this fault's random choices in the run with this seed.
-    pub fn rng(&self, seed: u64) -> Rng {
-        Rng::new(Rng::new(seed).next_u64() ^ ((self.at.as_millis() as u64) << 3) ^ self.kind.salt())
-    }
-
-    /// The links (from, to) that a partition cuts among so many nodes, placed so that `target`
-    /// loses the most.
-    pub fn cuts(&self, nodes: usize, target: usize, rng: &mut Rng) -> Vec<(usize, usize)> {
-        if self.kind == FaultKind::Leader {
-            return (0..nodes)
-                .filter(|it| *it != target)
-                .flat_map(|it| [(it, target), (target, it)])
-                .collect();
-        }
-        let Some(shape) = self.shape else { return Vec::new() };
-        let (ids, target): (Vec<NodeId>, _) =
-            ((0..nodes as u64).map(NodeId).collect(), NodeId(target as u64));
-        let share = |cuts: &Vec<(NodeId, NodeId)>| {
-            cuts.iter().filter(|(from, to)| *from == target || *to == target).count() * 1000
-                / cuts.len().max(1)
-        };
-        let lost = |cuts: &Vec<(NodeId, NodeId)>| match shape {
-            // The size of the minority stays random.
-            Shape::Halves | Shape::OneWay => usize::from(share(cuts) * nodes >= 1990),
-            _ => share(cuts),
-        };
-        let best = (0..12).map(|_| shape.cuts(&ids, Some(target), rng)).max_by_key(lost);
-        best.into_iter().flatten().map(|(from, to)| (from.0 as usize, to.0 as usize)).collect()
-    }
-
-    /// Whether it cuts all links between two groups of nodes.
-    pub(crate) fn is_complete_partition(&self) -> bool {
-        matches!(self.shape, Some(Shape::OneAlone | Shape::Halves))
-    }
-
-    /// Its kind and shape: `partition:halves`.
-    pub fn title(&self) -> String {
-        match self.shape {
-            Some(shape) => format!("{}:{}", self.kind.name(), shape_name(shape)),
-            None => self.kind.name().to_owned(),
-        }
-    }
-}
-
-fn shape_name(shape: Shape) -> String {
-    shape.name().replace(' ', "-")
-}
-
-impl fmt::Display for Fault {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let aim = match &self.aim {
-            Aim::Busiest => "busiest",
-            Aim::Ack => "ack",
-            Aim::NewLeader => "new-leader",
-            Aim::MidWrite => "mid-write",
-            Aim::Random => "random",
-            Aim::All => "all",
-            Aim::Node(name) => name,
-        };
-        let seconds = |time: Duration| time.as_millis() as f64 / 1e3;
-        write!(f, "{}@{}+{}:{aim}", self.title(), seconds(self.at), seconds(self.duration))
-    }
-}
-
-impl FromStr for Fault {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Fault, String> {
-        let malformed = || {
-            format!("`{text}` is not KIND[:SHAPE]@START+DURATION[:TARGET], such as kill@2.5+1:ack")
-        };
-        let (what, rest) = text.split_once('@').ok_or_else(malformed)?;
-        let (times, aim) = rest
-            .split_once(':')
-            .unwrap_or((rest, if what == "leader" { "busiest" } else { "random" }));
-        let (at, duration) = times.split_once('+').ok_or_else(malformed)?;
-        let (kind, shape) =
-            what.split_once(':').map_or((what, None), |(kind, shape)| (kind, Some(shape)));
-        let kind: FaultKind = kind.parse()?;
-        let shape = match (kind, shape) {
-            (FaultKind::Partition, None) => Some(Shape::Halves),
-            (FaultKind::Partition, Some(name)) => {
-                let known = Shape::ALL.map(shape_name).join(", ");
-                let shape = Shape::ALL.into_iter().find(|shape| shape_name(*shape) == name);
-                Some(shape.ok_or_else(|| format!("unknown shape `{name}`; use one of {known}"))?)
-            }
-            (_, None) => None,
-            (_, Some(_)) => return Err(format!("`{text}`: only a partition has a shape")),
-        };
-        let aim = match aim {
-            "" => return Err(malformed()),
-            "all" if shape.is_some() || kind == FaultKind::Leader => {
-                return Err(format!("`{text}`: a partition is aimed at one node"));
-            }
-            name => Aim::named(name),
-        };
-        let time = |time| seconds(time).map_err(|error| format!("`{text}`: {error}"));
-        Ok(Fault { kind, shape, at: time(at)?, duration: time(duration)?, aim })
-    }
-}
+/// The shapes that split the nodes into two groups with no link between them.
+const COMPLETE_SHAPES: &[Shape] = Shape::ALL.split_at(2).0;
+/// The shapes that leave some links between the groups, or leave them for some of the time.
+const PARTIAL_SHAPES: &[Shape] = Shape::ALL.split_at(2).1;
 
 /// The faults of one run, ordered by their start. Faults may overlap.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -303,7 +30,12 @@ pub struct Schedule(pub Vec<Fault>);
 
 impl Schedule {
     /// Draws faults of these kinds. Each kind is on and off in turn, for `interval` on average, and
-    /// occurs at least once.
+    /// occurs at least once. The kinds are independent, so their faults overlap:
+    ///
+    /// ```text
+    /// partition  ..####....#####...###..
+    /// pause      ...###...####.....#####
+    /// ```
     pub fn draw(
         seed: u64,
         kinds: &[FaultKind],
@@ -312,39 +44,9 @@ impl Schedule {
     ) -> Schedule {
         let mut faults = Vec::new();
         for &kind in kinds {
-            let mut rng = Rng::new(Rng::new(seed).next_u64() ^ kind.salt());
-            let about = |rng: &mut Rng, mean: Duration| {
-                let mean = mean.as_millis() as u64;
-                Duration::from_millis(rng.between(mean / 2, mean + mean / 2).max(1))
-            };
-            let mut at = about(&mut rng, interval.min(time_limit / 4));
-            let first_shape = rng.below(6) as usize;
-            for number in 0..FAULTS_PER_KIND_MAX {
-                if at >= time_limit {
-                    break;
-                }
-                let slot = about(&mut rng, interval);
-                // A node that is back at once finds other bugs than one that stays away.
-                let duration =
-                    if matches!(kind, FaultKind::Kill | FaultKind::Power) && rng.chance(0.5) {
-                        about(&mut rng, slot / 20)
-                    } else {
-                        slot
-                    };
-                let shape = (kind == FaultKind::Partition)
-                    .then(|| draw_shape(number, first_shape, &mut rng));
-                faults.push(Fault {
-                    kind,
-                    shape,
-                    at,
-                    duration,
-                    aim: draw_aim(kind, number, &mut rng),
-                });
-                at += slot + about(&mut rng, interval);
-            }
+            faults.extend(draw_kind(seed, kind, interval, time_limit));
         }
-        faults.sort_by_key(|fault| fault.at);
-        Schedule(faults)
+        Schedule::sorted(faults)
     }
 
     /// Like [`Schedule::draw`], but the kinds take turns, and a fault overlaps at most the next
@@ -359,37 +61,93 @@ impl Schedule {
         time_limit: Duration,
     ) -> Schedule {
         let mut rng = Rng::new(seed);
+        // A turn is the time for one fault and a pause, and a round has a turn for each kind. Turns
+        // are shortened if the first round would not fit into the time limit.
         let turn = (interval * 2).min(time_limit / (kinds.len() as u32 + 1));
+        // A duration is at most 1.5 times its mean, so no fault lasts longer than a turn.
+        let mean_duration = turn * 2 / 3;
+        let mut free_places: Vec<usize> = (0..kinds.len()).collect();
         let mut faults = Vec::new();
-        let mut places: Vec<usize> = (0..kinds.len()).collect();
         for &kind in kinds {
-            let place = places.swap_remove(rng.below(places.len() as u64) as usize);
-            for (round, mut fault) in Schedule::draw(seed, &[kind], turn * 2 / 3, time_limit * 2)
-                .0
-                .into_iter()
-                .enumerate()
-            {
-                let at =
-                    turn.mul_f64((round * kinds.len() + place) as f64 + 0.4 + rng.unit() * 0.6);
-                fault.at = Duration::from_millis(at.as_millis() as u64);
-                faults.extend((at < time_limit).then_some(fault));
+            let place_in_round =
+                free_places.swap_remove(rng.below(free_places.len() as u64) as usize);
+            // These faults keep their durations, shapes and aims, but get new starts. Twice the
+            // time limit gives enough of them for all rounds.
+            let of_kind = draw_kind(seed, kind, mean_duration, time_limit * 2);
+            for (round, mut fault) in of_kind.into_iter().enumerate() {
+                let turns_before = round * kinds.len() + place_in_round;
+                // A fault starts in the last 60% of its turn, so the first one follows some load.
+                let at = turn.mul_f64(turns_before as f64 + 0.4 + rng.unit() * 0.6);
+                if at < time_limit {
+                    // The text of a schedule has only whole milliseconds.
+                    fault.at = Duration::from_millis(at.as_millis() as u64);
+                    faults.push(fault);
+                }
             }
         }
+        Schedule::sorted(faults)
+    }
+
+    fn sorted(mut faults: Vec<Fault>) -> Schedule {
         faults.sort_by_key(|fault| fault.at);
         Schedule(faults)
     }
 }
 
-/// Every other partition splits the network completely, which exposes most bugs. The other six
-/// shapes take turns.
-fn draw_shape(number: usize, first: usize, rng: &mut Rng) -> Shape {
-    let (complete, partial) = Shape::ALL.split_at(2);
-    match number % 2 {
-        0 => complete[rng.below(2) as usize],
-        _ => partial[(first + number / 2) % partial.len()],
+/// Draws the faults of one kind, in the order of time. They do not overlap.
+fn draw_kind(seed: u64, kind: FaultKind, interval: Duration, time_limit: Duration) -> Vec<Fault> {
+    // Each kind has its own generator, so adding a kind to `--nemesis` does not change the others.
+    let mut rng = Rng::new(Rng::new(seed).next_u64() ^ kind.salt());
+    // The first fault comes within the time limit, however long the interval is.
+    let mut at = draw_around(interval.min(time_limit / 4), &mut rng);
+    let first_partial_shape = rng.below(PARTIAL_SHAPES.len() as u64) as usize;
+    let mut faults = Vec::new();
+    while at < time_limit && faults.len() < FAULTS_PER_KIND_MAX {
+        let number = faults.len();
+        let full_duration = draw_around(interval, &mut rng);
+        // A node that is back at once finds other bugs than one that stays away.
+        let restarts_at_once =
+            matches!(kind, FaultKind::Kill | FaultKind::Power) && rng.chance(0.5);
+        let duration = if restarts_at_once {
+            draw_around(full_duration / 20, &mut rng)
+        } else {
+            full_duration
+        };
+        let shape = match kind {
+            FaultKind::Partition => Some(draw_shape(number, first_partial_shape, &mut rng)),
+            _ => None,
+        };
+        let aim = draw_aim(kind, number, &mut rng);
+        faults.push(Fault { kind, shape, at, duration, aim });
+
+        let pause = draw_around(interval, &mut rng);
+        at += full_duration + pause;
+    }
+    faults
+}
+
+/// Draws a time from 0.5 to 1.5 times `mean`, in whole milliseconds, and at least one.
+fn draw_around(mean: Duration, rng: &mut Rng) -> Duration {
+    let mean = mean.as_millis() as u64;
+    Duration::from_millis(rng.between(mean / 2, mean + mean / 2).max(1))
+}
+
+/// Draws the shape of the partition with this number, counted from 0.
+///
+/// Every other partition splits the network completely, which exposes most bugs. The partial shapes
+/// take turns in between, so that a long run has all of them.
+fn draw_shape(number: usize, first_partial_shape: usize, rng: &mut Rng) -> Shape {
+    if number.is_multiple_of(2) {
+        COMPLETE_SHAPES[rng.below(COMPLETE_SHAPES.len() as u64) as usize]
+    } else {
+        PARTIAL_SHAPES[(first_partial_shape + number / 2) % PARTIAL_SHAPES.len()]
     }
 }
 
+/// Draws the aim of the fault with this number among those of its kind.
+///
+/// An aim that is listed twice is twice as likely. The lists favor the likely leader, and the
+/// moment after an acknowledgement, when a write may not be replicated or synced yet.
 fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
     let aims: &[Aim] = match kind {
         FaultKind::Partition | FaultKind::Pause => {
@@ -414,8 +172,11 @@ fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
 
 impl fmt::Display for Schedule {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.0.is_empty() {
+            return f.write_str("none");
+        }
         let faults: Vec<String> = self.0.iter().map(Fault::to_string).collect();
-        f.write_str(&if faults.is_empty() { "none".to_owned() } else { faults.join(",") })
+        f.write_str(&faults.join(","))
     }
 }
 
@@ -423,10 +184,13 @@ impl FromStr for Schedule {
     type Err = String;
 
     fn from_str(text: &str) -> Result<Schedule, String> {
-        let words = text.split(',').map(str::trim).filter(|word| !matches!(*word, "" | "none"));
-        let mut faults = words.map(Fault::from_str).collect::<Result<Vec<_>, _>>()?;
-        faults.sort_by_key(|fault| fault.at);
-        Ok(Schedule(faults))
+        let mut faults = Vec::new();
+        for word in text.split(',').map(str::trim) {
+            if !matches!(word, "" | "none") {
+                faults.push(word.parse()?);
+            }
+        }
+        Ok(Schedule::sorted(faults))
     }
 }
 

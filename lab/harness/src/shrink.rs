@@ -1,13 +1,20 @@
-//! Reduces a failing schedule to the fewest faults, by delta debugging (Zeller and Hildebrandt
-//! 2002).
+//! Reduces a failing schedule to the fewest faults, by delta debugging (Zeller and Hildebrandt,
+//! "Simplifying and Isolating Failure-Inducing Input", 2002, section 3).
+//!
+//! The faults are split into parts. The *candidates* are each part alone, and the schedule without
+//! each part. If a candidate still fails, it replaces the schedule, and the search starts again.
+//! If none fails, the parts are halved, until they are single faults. For example, if only B and D
+//! of the faults ABCD are needed, the schedule may go from ABCD to BCD to BD.
 //!
 //! The simulator's shrinker tries one deterministic run at a time. A run of real processes takes
-//! seconds and may pass by chance, so this one proposes a whole batch of smaller schedules, each
-//! twice, to be run side by side.
+//! seconds and may pass by chance, so this one proposes a whole batch of candidates, each twice, to
+//! be run side by side. The number of runs can grow with the square of the number of faults, so
+//! the search ends at [`SHRINK_RUNS_MAX`]. The result has failed at least once, but is not sure to
+//! be minimal.
 
 use std::time::Duration;
 
-use crate::schedule::Schedule;
+use crate::schedule::{Fault, Schedule};
 use crate::subject::Trial;
 
 /// The most runs that `synod test --shrink` proposes for one failure.
@@ -16,62 +23,104 @@ const SHRINK_RUNS_MAX: usize = 200;
 /// How often a candidate is run before it counts as passing.
 const ATTEMPTS: usize = 2;
 
-/// Shrinks a trial. `find_failure` runs candidates in the given order, and returns one that fails,
-/// if any.
+/// The number of parts at the start. The paper starts with two; four give a batch more candidates
+/// to run side by side.
+const INITIAL_PARTS: usize = 4;
+
+/// How many seconds a shortened load continues after its last fault, so that clients can still see
+/// the damage. The total is rounded down to whole seconds.
+const SECONDS_AFTER_FAULTS: u64 = 2;
+
+/// Returns the smallest trial that was found to fail, starting from the failing trial `best`.
+/// `find_failure` runs trials in the given order, and returns one that fails, if any.
 pub(crate) fn shrink(
     mut best: Trial,
-    mut find_failure: impl FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>,
+    find_failure: impl FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>,
 ) -> anyhow::Result<Trial> {
-    let mut runs_left = SHRINK_RUNS_MAX;
-    let mut attempt = |best: &Trial, schedules: Vec<Schedule>, time_limit: Duration| {
-        let trials =
-            schedules.into_iter().map(|schedule| Trial { schedule, time_limit, ..best.clone() });
-        let trials: Vec<Trial> = trials.collect();
-        let batch: Vec<Trial> =
-            trials.iter().cycle().take(runs_left.min(ATTEMPTS * trials.len())).cloned().collect();
-        runs_left -= batch.len();
-        if batch.is_empty() { Ok(None) } else { find_failure(batch) }
-    };
+    let mut runner = BatchRunner { find_failure, runs_left: SHRINK_RUNS_MAX };
+    let mut parts = INITIAL_PARTS;
     // The first batch also asks whether any fault is needed.
-    let mut untried = vec![Schedule::default()];
-    let mut parts = 4;
+    let mut candidates = vec![Schedule::default()];
+    candidates.extend(smaller_schedules(&best.schedule, parts));
     loop {
-        let mut candidates = std::mem::take(&mut untried);
-        candidates.extend(smaller(&best.schedule, parts));
-        match attempt(&best, candidates, best.time_limit)? {
+        match runner.run(&best, candidates, best.time_limit)? {
             Some(failing) => {
                 best = failing;
-                parts = 4;
+                parts = INITIAL_PARTS;
             }
             // No part can be left out, so try smaller parts, down to single faults.
             None if parts < best.schedule.0.len() => parts *= 2,
             None => break,
         }
+        candidates = smaller_schedules(&best.schedule, parts);
     }
+
     // The load after the last fault is often not needed either.
-    let end = best.schedule.0.iter().map(|fault| fault.at + fault.duration).max();
-    let time_limit = Duration::from_secs(end.unwrap_or(best.time_limit / 4).as_secs() + 2);
-    if time_limit < best.time_limit {
-        best = attempt(&best, vec![best.schedule.clone()], time_limit)?.unwrap_or(best);
+    let time_limit = shortened_time_limit(&best);
+    if time_limit < best.time_limit
+        && let Some(failing) = runner.run(&best, vec![best.schedule.clone()], time_limit)?
+    {
+        best = failing;
     }
     Ok(best)
 }
 
-/// Splits the faults into parts, and returns each part and the rest of each part, shortest first.
-fn smaller(schedule: &Schedule, parts: usize) -> Vec<Schedule> {
+/// Runs batches of candidates within the limit on runs.
+struct BatchRunner<F> {
+    find_failure: F,
+    runs_left: usize,
+}
+
+impl<F: FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>> BatchRunner<F> {
+    /// Runs `base` with each of these schedules, and returns a trial that has failed, if any.
+    fn run(
+        &mut self,
+        base: &Trial,
+        schedules: Vec<Schedule>,
+        time_limit: Duration,
+    ) -> anyhow::Result<Option<Trial>> {
+        let runs = self.runs_left.min(ATTEMPTS * schedules.len());
+        if runs == 0 {
+            return Ok(None);
+        }
+        self.runs_left -= runs;
+        // Every candidate gets its first attempt before any gets its second.
+        let mut batch = Vec::new();
+        for schedule in schedules.into_iter().cycle().take(runs) {
+            batch.push(Trial { schedule, time_limit, ..base.clone() });
+        }
+        (self.find_failure)(batch)
+    }
+}
+
+/// A time limit that ends soon after the last fault, or after a quarter of the load if there is no
+/// fault.
+fn shortened_time_limit(trial: &Trial) -> Duration {
+    let end_of_faults = trial.schedule.0.iter().map(|fault| fault.at + fault.duration).max();
+    let needed = end_of_faults.unwrap_or(trial.time_limit / 4);
+    Duration::from_secs(needed.as_secs() + SECONDS_AFTER_FAULTS)
+}
+
+/// Splits the faults into parts, and returns each part and its complement, shortest first.
+fn smaller_schedules(schedule: &Schedule, parts: usize) -> Vec<Schedule> {
     // Faults of one kind stay together, since most failures need only one kind.
     let mut faults = schedule.0.clone();
     faults.sort_by_key(|fault| fault.kind);
-    let size = faults.len().div_ceil(parts).max(1);
+    let part_size = faults.len().div_ceil(parts).max(1);
     let mut candidates: Vec<Schedule> = Vec::new();
-    for start in (0..faults.len()).step_by(size) {
-        let mut rest = faults.clone();
-        let part: Vec<_> = rest.drain(start..faults.len().min(start + size)).collect();
-        for mut subset in
-            [part, rest].into_iter().filter(|subset| (1..faults.len()).contains(&subset.len()))
-        {
+    for start in (0..faults.len()).step_by(part_size) {
+        let end = faults.len().min(start + part_size);
+        let mut complement = faults.clone();
+        let part: Vec<Fault> = complement.drain(start..end).collect();
+        for mut subset in [part, complement] {
+            // The first batch has the empty schedule, and the whole one would be no progress.
+            if subset.is_empty() || subset.len() == faults.len() {
+                continue;
+            }
             subset.sort_by_key(|fault| fault.at);
-            if !candidates.iter().any(|known| known.0 == subset) {
+            // Of two parts, each is the complement of the other.
+            let is_repeated = candidates.iter().any(|known| known.0 == subset);
+            if !is_repeated {
                 candidates.push(Schedule(subset));
             }
         }

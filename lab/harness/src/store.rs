@@ -1,4 +1,8 @@
-//! The directory of results: `STORE/SUBJECT/NUMBER/` for each run, and the link `STORE/latest`.
+//! The directory of results (`--store`).
+//!
+//! Each run gets a directory `STORE/SUBJECT/NUMBER/`, such as `store/lin-kv/0007/`. The link
+//! `STORE/latest` points to the run that was reported last. Several threads and processes may use
+//! one store at the same time.
 
 use std::fs;
 use std::io::ErrorKind;
@@ -11,33 +15,31 @@ use anyhow::Context;
 pub struct Store {
     root: PathBuf,
     subject: String,
-    next: AtomicU64,
+    /// The number to try for the next run. Another process may have taken it.
+    next_number: AtomicU64,
 }
 
 impl Store {
-    /// Opens or creates the directory `root/subject`.
+    /// Opens or creates the directory `root/subject`. New runs are numbered after those in it.
     pub fn open(root: &Path, subject: &str) -> anyhow::Result<Store> {
         let directory = root.join(subject);
-        let entries = fs::create_dir_all(&directory).and_then(|()| fs::read_dir(&directory));
-        let entries = entries.with_context(|| cannot_create(&directory))?;
-        let last = entries
-            .flatten()
-            .filter_map(|entry| entry.file_name().to_str()?.parse::<u32>().ok())
-            .max();
-        let next = AtomicU64::new(u64::from(last.unwrap_or(0)) + 1);
-        Ok(Store { root: root.to_owned(), subject: subject.to_owned(), next })
+        fs::create_dir_all(&directory).with_context(|| cannot_create(&directory))?;
+        let entries = fs::read_dir(&directory).with_context(|| cannot_create(&directory))?;
+        let last = entries.flatten().filter_map(|entry| run_number(&entry)).max().unwrap_or(0);
+        let next_number = AtomicU64::new(u64::from(last) + 1);
+        Ok(Store { root: root.to_owned(), subject: subject.to_owned(), next_number })
     }
 
-    /// Creates the directory of a run. Other processes may use the same store.
+    /// Creates an empty directory for a run, and returns its path.
     pub fn create_run(&self) -> anyhow::Result<PathBuf> {
         loop {
-            let number = self.next.fetch_add(1, Ordering::Relaxed);
+            let number = self.next_number.fetch_add(1, Ordering::Relaxed);
             let directory = self.root.join(&self.subject).join(format!("{number:04}"));
             match fs::create_dir(&directory) {
+                Ok(()) => return Ok(directory),
+                // Another process has taken this number.
                 Err(error) if error.kind() == ErrorKind::AlreadyExists => {}
-                created => {
-                    return created.with_context(|| cannot_create(&directory)).map(|()| directory);
-                }
+                Err(error) => return Err(error).with_context(|| cannot_create(&directory)),
             }
         }
     }
@@ -46,11 +48,19 @@ impl Store {
     /// error.
     pub fn link_latest(&self, run: &Path) {
         let link = self.root.join("latest");
+        // Anything else of that name is the user's, and must not be deleted.
         if link.is_symlink() {
             _ = fs::remove_file(&link);
         }
-        _ = std::os::unix::fs::symlink(run.strip_prefix(&self.root).unwrap_or(run), link);
+        // A relative link still works after the store is moved or downloaded from CI.
+        let target = run.strip_prefix(&self.root).unwrap_or(run);
+        _ = std::os::unix::fs::symlink(target, link);
     }
+}
+
+/// The number of a run's directory; `None` for any other entry.
+fn run_number(entry: &fs::DirEntry) -> Option<u32> {
+    entry.file_name().to_str()?.parse().ok()
 }
 
 fn cannot_create(directory: &Path) -> String {

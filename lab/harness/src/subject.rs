@@ -1,4 +1,7 @@
-//! What can be tested, and the parameters of one run of it.
+//! The interface between `synod test` and what it tests.
+//!
+//! A *subject* is a system under test together with its clients. It knows how to execute one run,
+//! whose parameters are a *trial*. `campaign` decides which trials to run, and reports the results.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -7,18 +10,20 @@ use crate::args::Nemesis;
 use crate::outcome::Outcome;
 use crate::schedule::{Aim, FaultKind, Schedule};
 
-/// Something that can be tested.
+/// A system under test: a program or server (`nodes`), or members of Synod or etcd (`cluster`).
 pub trait Subject: Sync {
-    /// Its name in the report and in the store, such as the workload.
+    /// The name in the report, such as that of the workload. It also names the directory of the
+    /// results.
     fn name(&self) -> String;
 
-    /// The names of its nodes.
+    /// The names of the nodes, which a schedule can use as targets.
     fn nodes(&self) -> Vec<String>;
 
-    /// The faults of `--nemesis all`.
+    /// The kinds that `--nemesis all` stands for. Other kinds may be available by name.
     fn fault_kinds(&self) -> &[FaultKind];
 
-    /// Why it cannot inject a kind of fault with this aim.
+    /// Why a fault of this kind and aim cannot be injected; `None` if it can. Every fault is
+    /// checked with this before the first run.
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String>;
 
     /// The faults of a run without `--nemesis`.
@@ -26,7 +31,8 @@ pub trait Subject: Sync {
         Nemesis::None
     }
 
-    /// The faults of a seed. `interval` is `--nemesis-interval`.
+    /// Draws the schedule of a seed. The same arguments give the same schedule. `interval` is
+    /// `--nemesis-interval`, if the user has set it.
     fn draw(
         &self,
         seed: u64,
@@ -35,12 +41,12 @@ pub trait Subject: Sync {
         time_limit: Duration,
     ) -> Schedule;
 
-    /// The names of the environment variables that shape its runs. A replay must set them again.
+    /// The names of the environment variables that affect a run. A replay must set them again.
     fn variables(&self) -> Vec<String> {
         Vec::new()
     }
 
-    /// How many runs share the machine by default.
+    /// The default of `--jobs`: how many runs can share a machine with this number of CPU cores.
     fn jobs(&self, cores: usize) -> usize;
 
     /// Executes one run. It may be called from several threads at once.
@@ -54,11 +60,11 @@ pub trait Subject: Sync {
 /// The parameters of one run.
 #[derive(Clone, Debug)]
 pub struct Trial {
-    /// The seed of all random choices.
+    /// The seed of the random choices of the clients and the faults.
     pub seed: u64,
-    /// The faults.
+    /// The faults to inject. It may come from `--schedule` or from shrinking, not from the seed.
     pub schedule: Schedule,
-    /// How long the load lasts. Shrinking may make it shorter than `--time-limit`.
+    /// How long clients send requests. Shrinking may make it shorter than `--time-limit`.
     pub time_limit: Duration,
     /// An empty directory for the run's history, logs and data. `results.json` and `run.html` are
     /// added afterwards.

@@ -1,10 +1,17 @@
-//! Leads from a verdict to its cause: for each of its operations, the messages and faults that
-//! concern it.
+//! Leads from a verdict to its cause. For each operation that the verdict cites, the page of the
+//! run offers a *trail*: the messages and faults that may concern the operation.
 //!
-//! The protocol is unknown, so a message concerns a write if it has the key and the value as
-//! numbers, or if it was sent while the write was in progress.
+//! The protocol under test is unknown, so a trail is a guess, and never affects the verdict. A
+//! message concerns an operation if it was sent while the operation was in progress, or if it was
+//! sent later and has the key and the value of one of its writes. For a lost write of 6 to key 3,
+//! the trail may show that `{"key":3,"value":6}` was dropped on its way to n2, and the power loss
+//! that followed.
+//!
+//! An event is identified by its position in the page's list of events. `trail.js` shows the
+//! trails in the browser.
 
 use std::collections::HashSet;
+use std::time::Duration;
 
 use serde_json::{Value, json};
 use synod_sim::diagram::external::{Event, Kind};
@@ -15,103 +22,163 @@ use crate::outcome::{CitedOperation, InjectedFault};
 /// operation of the verdict.
 const TRAIL_EVENTS_MAX: usize = 24;
 
-/// Numbers in these fields are not data.
+/// Fields whose numbers are not data. They are small counters, so they often equal a written value
+/// by chance.
 const ENVELOPE_FIELDS: [&str; 4] = ["msg_id", "in_reply_to", "id", "term"];
 
-/// Adds the links to a page of these events, which are in the order of time.
+/// The HTML that adds the trails of these operations to a page. `events` are the page's events, in
+/// the order of time.
 pub(crate) fn script(
     operations: &[CitedOperation],
     events: &[Event],
     faults: &[InjectedFault],
 ) -> String {
-    if operations.is_empty() {
+    // The violation shows when the last cited operation completes. Later faults cannot be causes.
+    let Some(violation_time) = operations.iter().map(|operation| operation.completed).max() else {
         return String::new();
-    }
-    let trail = |operation: &CitedOperation| {
-        let mut found = messages(operation, events);
-        found.extend(causes(operation, operations, events, faults));
-        let is_own =
-            |event: &Event| event.kind == Kind::Operation && event.at == operation.completed;
-        let own = events.iter().position(is_own);
-        found.extend(own);
-        found.sort_unstable();
-        let time = operation.completed.as_nanos() as u64;
-        json!({"text": operation.text, "time": time, "writes": !operation.written.is_empty(), "own": own, "events": found})
     };
-    let trails =
-        operations.iter().map(trail).collect::<Value>().to_string().replace('<', "\\u003c");
-    let (style, code) = (include_str!("trail.css"), include_str!("trail.js"));
+    let trails: Value = operations
+        .iter()
+        .map(|operation| trail(operation, violation_time, events, faults))
+        .collect();
+    // An operation's text may contain `</script>`, which would end the element.
+    let trails = trails.to_string().replace('<', "\\u003c");
+    let style = include_str!("trail.css");
+    let code = include_str!("trail.js");
     format!(
         r#"<style>{style}</style><script id="trails" type="application/json">{trails}</script><script>{code}</script>"#
     )
 }
 
-/// The first message of each type and fate on each link. Later ones mostly repeat it.
-fn messages(operation: &CitedOperation, events: &[Event]) -> Vec<usize> {
-    let start = events.partition_point(|event| event.at < operation.invoked);
-    let mut seen = HashSet::new();
-    let concerns = |position: &usize| {
-        let event = &events[*position];
-        let carries = || {
-            operation
-                .written
-                .iter()
-                .any(|write| write.iter().all(|word| mentions(&event.text, word)))
-        };
-        matches!(event.kind, Kind::Message | Kind::Lost) && {
-            let carries = carries();
-            (carries || event.at <= operation.completed)
-                && seen.insert((
-                    event.row,
-                    event.to,
-                    event.kind == Kind::Lost,
-                    carries,
-                    event.text.split(' ').next(),
-                ))
-        }
-    };
-    (start..events.len()).filter(concerns).take(TRAIL_EVENTS_MAX).collect()
-}
-
-fn mentions(text: &str, word: &str) -> bool {
-    // With these marks it is part of an address, a decimal or a length.
-    let is_joined = |letter: char| letter.is_alphanumeric() || ".$*/".contains(letter);
-    text.match_indices(word).any(|(at, _)| {
-        let field =
-            text[..at].trim_end().strip_suffix("\":").and_then(|before| before.rsplit('"').next());
-        !text[..at].ends_with(is_joined)
-            && !text[at + word.len()..].starts_with(is_joined)
-            && !field.is_some_and(|field| ENVELOPE_FIELDS.contains(&field))
+/// The trail of one operation, as `trail.js` reads it.
+fn trail(
+    operation: &CitedOperation,
+    violation_time: Duration,
+    events: &[Event],
+    faults: &[InjectedFault],
+) -> Value {
+    let own_event = events
+        .iter()
+        .position(|event| event.kind == Kind::Operation && event.at == operation.completed);
+    let mut positions = messages(operation, events);
+    positions.extend(fault_events(operation, violation_time, events, faults));
+    positions.extend(own_event);
+    positions.sort_unstable();
+    json!({
+        "text": operation.text,
+        "time": operation.completed.as_nanos() as u64,
+        "writes": !operation.written.is_empty(),
+        "own": own_event,
+        "events": positions,
     })
 }
 
-/// The events of the faults during an operation. For a write, also the next fault of each kind
-/// before the symptom.
-fn causes(
+/// What makes messages alike. A trail has only the first of each class, because later ones are
+/// mostly retransmissions and heartbeats.
+#[derive(PartialEq, Eq, Hash)]
+struct MessageClass<'a> {
+    sender: Option<usize>,
+    receiver: Option<usize>,
+    is_lost: bool,
+    carries_write: bool,
+    /// The first word of the event's text.
+    message_type: Option<&'a str>,
+}
+
+/// The positions of the messages that concern an operation.
+fn messages(operation: &CitedOperation, events: &[Event]) -> Vec<usize> {
+    let start = events.partition_point(|event| event.at < operation.invoked);
+    let mut seen = HashSet::new();
+    let mut positions = Vec::new();
+    for (position, event) in events.iter().enumerate().skip(start) {
+        if !matches!(event.kind, Kind::Message | Kind::Lost) {
+            continue;
+        }
+        let carries_write = operation.written.iter().any(|write| carries(&event.text, write));
+        let is_during_operation = event.at <= operation.completed;
+        if !carries_write && !is_during_operation {
+            continue;
+        }
+        let is_first_of_class = seen.insert(MessageClass {
+            sender: event.row,
+            receiver: event.to,
+            is_lost: event.kind == Kind::Lost,
+            carries_write,
+            message_type: event.text.split(' ').next(),
+        });
+        if is_first_of_class {
+            positions.push(position);
+        }
+        if positions.len() == TRAIL_EVENTS_MAX {
+            break;
+        }
+    }
+    positions
+}
+
+/// Whether a message has all the words of a write: its key, if it has one, and its value.
+fn carries(message: &str, write: &[String]) -> bool {
+    write.iter().all(|word| mentions(message, word))
+}
+
+/// Whether a message has a word as data of its own: 6 is in `[6,7]`, but not in `16` or `"term":6`.
+fn mentions(message: &str, word: &str) -> bool {
+    // Next to one of these marks, a number is part of an address, a decimal or a length.
+    let joins = |letter: char| letter.is_alphanumeric() || ".$*/".contains(letter);
+    for (at, _) in message.match_indices(word) {
+        let before = &message[..at];
+        let after = &message[at + word.len()..];
+        let stands_alone = !before.ends_with(joins) && !after.starts_with(joins);
+        if stands_alone && !ends_with_envelope_field(before) {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether a text ends with the name of an envelope field and a colon, such as `"msg_id":`.
+fn ends_with_envelope_field(text: &str) -> bool {
+    let Some(up_to_name) = text.trim_end().strip_suffix("\":") else { return false };
+    up_to_name.rsplit('"').next().is_some_and(|name| ENVELOPE_FIELDS.contains(&name))
+}
+
+/// The positions of the events of those faults that may have affected an operation.
+fn fault_events(
     operation: &CitedOperation,
-    all: &[CitedOperation],
+    violation_time: Duration,
     events: &[Event],
     faults: &[InjectedFault],
 ) -> Vec<usize> {
-    let symptom = all.iter().map(|other| other.completed).max().unwrap_or_default();
-    let mut kinds = HashSet::new();
-    let mut found = Vec::new();
-    for fault in faults
-        .iter()
-        .filter(|it| it.effect.is_some() && it.to >= operation.invoked && it.from <= symptom)
-    {
-        let is_next = kinds.insert(fault.title.split(':').next()) && !operation.written.is_empty();
-        if fault.from <= operation.completed || is_next {
-            let during = events.partition_point(|it| it.at < fault.from)
-                ..events.partition_point(|it| it.at <= fault.to);
-            let is_of_fault = |event: &Event| {
-                event.kind == Kind::Fault && (fault.row.is_none() || event.row == fault.row)
-            };
-            found.extend(during.filter(|&position| is_of_fault(&events[position])));
+    let is_write = !operation.written.is_empty();
+    let mut kinds_seen = HashSet::new();
+    let mut positions = Vec::new();
+    for fault in faults {
+        let may_be_cause =
+            fault.effect.is_some() && fault.to >= operation.invoked && fault.from <= violation_time;
+        if !may_be_cause {
+            continue;
+        }
+        let is_during_operation = fault.from <= operation.completed;
+        // A write can also be lost after its acknowledgement, as in the next power loss.
+        let kind = fault.title.split(':').next();
+        let is_first_of_kind = kinds_seen.insert(kind);
+        if is_during_operation || (is_write && is_first_of_kind) {
+            positions.extend(events_of(fault, events));
         }
     }
-    found.sort_unstable();
-    found.dedup();
-    found.truncate(TRAIL_EVENTS_MAX);
-    found
+    // Faults that overlap can share events.
+    positions.sort_unstable();
+    positions.dedup();
+    positions.truncate(TRAIL_EVENTS_MAX);
+    positions
+}
+
+/// The positions of the fault events in the time and on the row of a fault.
+fn events_of(fault: &InjectedFault, events: &[Event]) -> impl Iterator<Item = usize> {
+    let start = events.partition_point(|event| event.at < fault.from);
+    let end = events.partition_point(|event| event.at <= fault.to);
+    (start..end).filter(move |&position| {
+        let event = &events[position];
+        event.kind == Kind::Fault && (fault.row.is_none() || event.row == fault.row)
+    })
 }
