@@ -1,5 +1,8 @@
-//! A blocking gRPC client with a timeout for each call. It never retries, because a write may have
-//! been executed.
+//! A blocking gRPC client for the etcd API, with a timeout for each call.
+//!
+//! It never retries. A write without a response may have been executed, and a second attempt could
+//! execute it twice while the history shows it once. Instead a [`Failure`] tells the caller whether
+//! the request may have reached the member.
 
 use std::fmt;
 use std::net::SocketAddr;
@@ -13,14 +16,17 @@ use tokio::runtime::Runtime;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
 
-/// Why a call has no response.
+/// How long the connection for a stream may take to open.
+const STREAM_CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
+
+/// Why a call has not succeeded.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Failure {
-    /// The request was never sent.
+    /// There was no connection, so the request was never sent and has no effect.
     Unreachable,
     /// The server's error message. A write may still take effect.
     Error(String),
-    /// The call timed out, or the connection was lost.
+    /// The call timed out, or the connection was lost. A write may still take effect.
     NoResponse,
 }
 
@@ -30,7 +36,8 @@ impl Failure {
         matches!(self, Failure::Error(message) if message.contains("lease not found"))
     }
 
-    /// The server's message, if it says that its protocol does not support the call at all.
+    /// The server's message without its gRPC code, if it says that the replication protocol cannot
+    /// support the call at all. Synod words that as "... does not give ...".
     pub(super) fn unsupported(&self) -> Option<&str> {
         match self {
             Failure::Error(message) if message.contains("does not give") => {
@@ -60,9 +67,11 @@ impl From<CallError> for Failure {
     }
 }
 
-/// A client with a connection to the member that it called last.
+/// A client for one thread.
 pub(super) struct Client {
+    /// The connection of the last call, if that call has succeeded.
     connection: Option<Connection>,
+    /// It runs only during a call, on the caller's thread.
     runtime: Runtime,
 }
 
@@ -72,18 +81,23 @@ impl Client {
         Ok(Client { connection: None, runtime })
     }
 
+    /// Takes the kept connection if it leads to `member`, and otherwise opens a new one.
     fn connect(&mut self, member: SocketAddr, limit: Duration) -> Result<Connection, Failure> {
-        if let Some(connection) =
-            self.connection.take().filter(|open| open.address() == member.into())
+        if let Some(connection) = self.connection.take()
+            && connection.address() == member.into()
         {
             return Ok(connection);
         }
+        // A timer can be created only within the runtime, hence the `async` block.
         let connecting = async { timeout(limit, Connection::connect(&[member], Vec::new())).await };
-        self.runtime.block_on(connecting).ok().and_then(Result::ok).ok_or(Failure::Unreachable)
+        match self.runtime.block_on(connecting) {
+            Ok(Ok(connection)) => Ok(connection),
+            Ok(Err(_)) | Err(_) => Err(Failure::Unreachable),
+        }
     }
 
-    /// A unary call. After a failure the connection is closed, which cancels the call on the
-    /// server.
+    /// Sends one request and waits for its response. Connecting and the call may each take `limit`.
+    /// After a failure the connection is closed, which cancels the call on the server.
     pub(super) fn call<M: Message + Default>(
         &mut self,
         member: SocketAddr,
@@ -92,29 +106,31 @@ impl Client {
         limit: Duration,
     ) -> Result<M, Failure> {
         let mut connection = self.connect(member, limit)?;
-        let response =
-            self.runtime.block_on(async { timeout(limit, connection.call(method, request)).await });
-        let response = response.map_err(|_| Failure::NoResponse)??;
+        let calling = async { timeout(limit, connection.call(method, request)).await };
+        let Ok(result) = self.runtime.block_on(calling) else { return Err(Failure::NoResponse) };
+        let response = result?;
         self.connection = Some(connection);
         Ok(response)
     }
 
-    /// A streaming call, until `on_response` breaks or `until` completes. `until` can send further
-    /// requests.
+    /// Opens a stream with `request`, and passes each response to `on_response`.
+    ///
+    /// `send_more` runs meanwhile, and can send further requests through its argument. The stream
+    /// is closed as soon as `send_more` returns or `on_response` breaks.
     pub(super) fn stream<R: Message, M: Message + Default>(
         &mut self,
         member: SocketAddr,
         method: Method,
         request: &R,
-        until: impl AsyncFnOnce(mpsc::UnboundedSender<R>),
+        send_more: impl AsyncFnOnce(mpsc::UnboundedSender<R>),
         on_response: impl FnMut(M) -> ControlFlow<()>,
     ) -> Result<(), Failure> {
-        let mut connection = self.connect(member, Duration::from_secs(1))?;
+        let mut connection = self.connect(member, STREAM_CONNECT_TIMEOUT)?;
         let (sender, mut further) = mpsc::unbounded_channel();
         self.runtime.block_on(async {
             tokio::select! {
                 result = connection.converse(method, request, &mut further, on_response) => Ok(result?),
-                () = until(sender) => Ok(()),
+                () = send_more(sender) => Ok(()),
             }
         })
     }

@@ -1,5 +1,12 @@
-//! Records what the clients saw: `history.jsonl` for the checker, and the events and figures of the
+//! Records what the clients saw: `history.jsonl` for the checker, and the events and totals for the
 //! report.
+//!
+//! Each operation is one line of the file, written by the client's thread after the operation has
+//! ended. The lines need not be in order, because each has its start and its end.
+//!
+//! Every operation belongs to a *process*, which has at most one operation in progress. A client is
+//! normally one process. But an operation of unknown outcome never ends for the checker, so it gets
+//! a process of its own.
 
 use std::io;
 use std::ops::Range;
@@ -14,31 +21,32 @@ use super::client::Failure;
 use crate::events::{Answer, EventLog, Exchange, Kind};
 use crate::outcome::Latencies;
 
-/// Clients are numbered from 0, and operations that belong to none of them from here.
-const FIRST_SINGLE_PROCESS: usize = 1000;
+/// The processes of single operations have numbers above this one. Clients are numbered from 0, and
+/// there are far fewer of them.
+const SINGLE_PROCESSES_ABOVE: usize = 1000;
 
 /// How an operation ended.
-pub(super) enum Outcome {
-    /// With this reply.
+pub(super) enum Completion {
+    /// It succeeded with this reply.
     Ok(Value),
-    /// It had no effect.
+    /// It certainly had no effect. The checker relies on that.
     Failed,
     /// It may have had an effect, or may have one later.
     Unknown,
 }
 
-impl Outcome {
-    /// The outcome of a write that has no response.
-    pub(super) fn of_write(failure: &Failure) -> Outcome {
-        if *failure == Failure::Unreachable || failure.is_missing_lease() {
-            Outcome::Failed
-        } else {
-            Outcome::Unknown
-        }
+impl Completion {
+    /// The completion of a write that has not succeeded.
+    ///
+    /// Most errors, such as a timeout in the server, leave open whether the write will be
+    /// committed. If it counted as failed, a later read of its value would be a false violation.
+    pub(super) fn of_write(failure: &Failure) -> Completion {
+        let had_no_effect = *failure == Failure::Unreachable || failure.is_missing_lease();
+        if had_no_effect { Completion::Failed } else { Completion::Unknown }
     }
 }
 
-/// The numbers of operations by outcome, and the latency of the successful ones.
+/// The numbers of operations by their completion, and the latency of the successful ones.
 #[derive(Default)]
 pub(super) struct Totals {
     pub(super) ok: u64,
@@ -47,110 +55,145 @@ pub(super) struct Totals {
     pub(super) latencies: Latencies,
 }
 
-/// The history of one run. All times count from its creation.
+/// The history of one run. Its creation starts the clock for all times of the run.
 pub(super) struct History {
     began: Instant,
-    file: Mutex<Recorder>,
+    recorder: Mutex<Recorder>,
     pub(super) events: Mutex<EventLog>,
 }
 
+/// The file, and the counters that change with each of its lines.
 struct Recorder {
-    out: HistoryFile,
-    next_process: usize,
+    file: HistoryFile,
+    last_single_process: usize,
     totals: Totals,
 }
 
 impl History {
     /// Creates the file. The page has a row for each of `nodes`, in this order.
     pub(super) fn create(path: &Path, nodes: &[String]) -> io::Result<History> {
-        let mut out = HistoryFile::create(path)?;
-        out.write_header(&json!({ "model": "etcd" }));
-        let file = Recorder { out, next_process: FIRST_SINGLE_PROCESS, totals: Totals::default() };
+        let mut file = HistoryFile::create(path)?;
+        file.write_header(&json!({ "model": "etcd" }));
+        let recorder = Recorder {
+            file,
+            last_single_process: SINGLE_PROCESSES_ABOVE,
+            totals: Totals::default(),
+        };
         let mut events = EventLog::default();
-        nodes.iter().for_each(|name| _ = events.row(name));
-        Ok(History { began: Instant::now(), file: Mutex::new(file), events: Mutex::new(events) })
+        for name in nodes {
+            events.row(name);
+        }
+        Ok(History {
+            began: Instant::now(),
+            recorder: Mutex::new(recorder),
+            events: Mutex::new(events),
+        })
     }
 
     pub(super) fn now(&self) -> Duration {
         self.began.elapsed()
     }
 
-    /// Records an operation that was sent to `member`. One without a client, or of unknown outcome,
-    /// gets a process of its own, because it overlaps the client's other operations.
+    /// Records an operation that was sent to `member`. Pass `None` as the client if the operation
+    /// overlaps another one of the same client: it then gets a process of its own.
     pub(super) fn record(
         &self,
         client: Option<usize>,
         member: usize,
         time: Range<Duration>,
         request: Value,
-        outcome: Outcome,
+        completion: Completion,
+    ) {
+        self.add_to_events(client, member, time.clone(), &request, &completion);
+        self.recorder.lock().write_operation(client, time, request, completion);
+    }
+
+    fn add_to_events(
+        &self,
+        client: Option<usize>,
+        member: usize,
+        time: Range<Duration>,
+        request: &Value,
+        completion: &Completion,
     ) {
         let caller = client.map_or(String::new(), |client| format!("process {client}: "));
-        let text = match &outcome {
-            Outcome::Ok(reply) => format!("{caller}{request} returned {reply}"),
-            Outcome::Failed => format!("{caller}{request} failed"),
-            Outcome::Unknown => format!("{caller}{request} has an unknown outcome"),
+        let text = match completion {
+            Completion::Ok(reply) => format!("{caller}{request} returned {reply}"),
+            Completion::Failed => format!("{caller}{request} failed"),
+            Completion::Unknown => format!("{caller}{request} has an unknown outcome"),
         };
-        self.events.lock().mark(Kind::Operation, Some(member), time.end, &text);
-        let answer = match outcome {
-            Outcome::Ok(_) => Answer::Ok,
-            Outcome::Failed => Answer::Refused,
-            Outcome::Unknown => Answer::Unknown,
+        let answer = match completion {
+            Completion::Ok(_) => Answer::Ok,
+            Completion::Failed => Answer::Refused,
+            Completion::Unknown => Answer::Unknown,
         };
         let is_write = request.get("range").is_none();
-        self.events.lock().exchanges.push(Exchange {
-            node: member,
-            is_write,
-            answer,
-            time: time.clone(),
-        });
-
-        let file = &mut *self.file.lock();
-        let process =
-            client.filter(|_| !matches!(outcome, Outcome::Unknown)).unwrap_or_else(|| {
-                file.next_process += 1;
-                file.next_process
-            });
-        let mut line =
-            json!({ "process": process, "start": nanos(time.start), "request": request });
-        match outcome {
-            Outcome::Ok(reply) => {
-                (line["end"], line["reply"]) = (nanos(time.end), reply);
-                file.totals.ok += 1;
-                file.totals.latencies.record(time.end - time.start);
-            }
-            Outcome::Failed => {
-                (line["end"], line["type"]) = (nanos(time.end), "fail".into());
-                file.totals.failed += 1;
-            }
-            Outcome::Unknown => {
-                line["type"] = "info".into();
-                file.totals.unknown += 1;
-            }
-        }
-        file.out.write(&line);
+        let mut events = self.events.lock();
+        events.mark(Kind::Operation, Some(member), time.end, &text);
+        events.exchanges.push(Exchange { node: member, is_write, answer, time });
     }
 
-    /// Records a watch stream.
+    /// Records a watch stream: the request that created it, and all its responses.
     pub(super) fn record_stream(&self, watch: Value, responses: Vec<Value>) {
-        self.file.lock().out.write(&json!({ "watch": watch, "responses": responses }));
+        self.recorder.lock().file.write(&json!({ "watch": watch, "responses": responses }));
     }
 
-    /// How many operations have had no successful response so far.
+    /// How many operations have ended without success so far.
     pub(super) fn errors(&self) -> u64 {
-        let totals = &self.file.lock().totals;
+        let totals = &self.recorder.lock().totals;
         totals.failed + totals.unknown
     }
 
-    /// Completes the file.
+    /// Flushes the file, so that the checker can read it.
     pub(super) fn finish(self) -> io::Result<(Totals, EventLog)> {
-        let mut file = self.file.into_inner();
-        file.out.flush()?;
-        Ok((file.totals, self.events.into_inner()))
+        let mut recorder = self.recorder.into_inner();
+        recorder.file.flush()?;
+        Ok((recorder.totals, self.events.into_inner()))
     }
 }
 
-/// A time as the history has it.
+impl Recorder {
+    fn write_operation(
+        &mut self,
+        client: Option<usize>,
+        time: Range<Duration>,
+        request: Value,
+        completion: Completion,
+    ) {
+        // An operation that never ends would overlap all later operations of its client.
+        let has_ended = !matches!(completion, Completion::Unknown);
+        let process = match client {
+            Some(client) if has_ended => client,
+            _ => {
+                self.last_single_process += 1;
+                self.last_single_process
+            }
+        };
+        let mut line =
+            json!({ "process": process, "start": nanos(time.start), "request": request });
+        match completion {
+            Completion::Ok(reply) => {
+                line["end"] = nanos(time.end);
+                line["reply"] = reply;
+                self.totals.ok += 1;
+                self.totals.latencies.record(time.end - time.start);
+            }
+            Completion::Failed => {
+                line["end"] = nanos(time.end);
+                line["type"] = "fail".into();
+                self.totals.failed += 1;
+            }
+            Completion::Unknown => {
+                // This is Jepsen's word for an unknown outcome.
+                line["type"] = "info".into();
+                self.totals.unknown += 1;
+            }
+        }
+        self.file.write(&line);
+    }
+}
+
+/// A time for the history. The checker's rules for leases assume nanoseconds.
 pub(super) fn nanos(time: Duration) -> Value {
     (time.as_nanos() as u64).into()
 }

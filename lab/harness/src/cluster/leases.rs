@@ -1,7 +1,10 @@
 //! The lease workload: each lease gets a key, is renewed a few times, and is then revoked or left
 //! to expire.
 //!
-//! The checker compares the deletion of the key, which a watcher sees, with the last renewal.
+//! A lease and its key must last for the lease's *time to live* (TTL) after the last renewal was
+//! sent, even across a change of the leader. A watcher sees the deletion of the key, and the
+//! checker compares its time with the renewals in the history. The lock workload uses [`Lease`]
+//! too.
 
 use std::time::Duration;
 
@@ -9,29 +12,39 @@ use serde_json::json;
 use synod_api::{Method, etcdserverpb as pb};
 
 use super::client::Failure;
-use super::history::Outcome;
+use super::history::Completion;
 use super::requests::{get, put, revision};
 use super::session::{Call, Session};
 
-/// The directory of the keys.
+/// The key of lease 7 is `lease/7`.
 pub(super) const DIRECTORY: &str = "lease";
 
 /// The shortest time to live that etcd grants with its default election timeout, in seconds.
 pub(super) const SHORT_TTL: i64 = 2;
 
-/// A granted lease. The grant is recorded last, when it is known whether the checker can judge the
-/// lease's end.
+const MOST_RENEWALS: u64 = 3;
+/// The longest pause before a renewal. It is less than half of [`SHORT_TTL`], so a lease usually
+/// survives one failed renewal.
+const LONGEST_PAUSE: Duration = Duration::from_millis(900);
+
+/// A granted lease whose grant is not in the history yet.
+///
+/// The grant is recorded when the client is done with the lease. Only then is it known whether the
+/// checker can judge the time of the lease's end.
 pub(super) struct Lease {
     pub(super) id: i64,
+    /// In seconds.
     ttl: i64,
     grant: Call<pb::LeaseGrantResponse>,
 }
 
 impl Lease {
-    /// `ttl` is the time to live on loopback, in seconds.
+    /// Asks for a new lease; `None` if that fails. `ttl` is the time to live on loopback, in
+    /// seconds. The slow profile lengthens it.
     pub(super) fn grant(session: &mut Session<'_>, ttl: i64) -> Option<Lease> {
         let ttl = ttl * i64::from(session.load.cluster.timeout_factor);
-        let request = pb::LeaseGrantRequest { id: session.load.unique(), ttl };
+        // The client chooses the ID, so that the history has it even if the response is lost.
+        let request = pb::LeaseGrantRequest { id: session.load.unique_number(), ttl };
         let grant = session.send(&request);
         if grant.result.is_err() {
             session.record(&request, &grant);
@@ -40,27 +53,30 @@ impl Lease {
         Some(Lease { id: request.id, ttl, grant })
     }
 
-    /// Whether the lease cannot have expired at this time, however the cluster behaved.
-    pub(super) fn is_alive_at(&self, time: Duration) -> bool {
+    /// Whether any correct cluster still has the lease at this time, unless it was revoked. The
+    /// cluster cannot have started its timer before the request for the grant was sent.
+    pub(super) fn cannot_have_expired_at(&self, time: Duration) -> bool {
         time < self.grant.start + Duration::from_secs(self.ttl.unsigned_abs())
     }
 
-    /// Ends the use of a lease whose key can have been deleted only by a recorded request, or by
-    /// expiry.
-    pub(super) fn finish(self, session: &mut Session<'_>) {
+    /// Records the grant of a lease whose key can have been deleted only by a recorded request, or
+    /// by expiry. The checker then verifies that the lease has not expired early.
+    pub(super) fn record_grant(self, session: &mut Session<'_>) {
         session.record(&pb::LeaseGrantRequest { id: self.id, ttl: self.ttl }, &self.grant);
     }
 
-    /// Ends the use of a lease whose key may have been deleted by a request of unknown outcome.
-    /// That request is left out, and the lease recorded without its time to live, so that it may
-    /// expire at any time. Both have the same effect, and a second explanation of each such
-    /// deletion would double the checker's search.
-    pub(super) fn finish_untimed(self, session: &mut Session<'_>) {
-        Lease { ttl: 0, ..self }.finish(session);
+    /// Records the grant of a lease whose key may have been deleted by a request of unknown
+    /// outcome. The caller leaves that request out of the history.
+    ///
+    /// Without its time to live the lease may expire at any time, which explains the deletion as
+    /// well as the request would. With both explanations for each such deletion, the checker's
+    /// search would double each time.
+    pub(super) fn record_grant_without_ttl(self, session: &mut Session<'_>) {
+        Lease { ttl: 0, ..self }.record_grant(session);
     }
 }
 
-/// Runs one client until the load ends.
+/// Runs one client until it has no more rounds.
 pub(super) fn run(session: &mut Session<'_>) {
     while session.next_round() {
         if let Some(lease) = Lease::grant(session, SHORT_TTL) {
@@ -73,27 +89,25 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
     let key = format!("{DIRECTORY}/{}", lease.id);
     let attach = pb::PutRequest { lease: lease.id, ..put(&key, lease.id) };
     if let Err(failure) = session.execute(&attach) {
-        check_not_lost(session, &lease, &failure);
-        return lease.finish(session);
+        report_if_lost(session, &lease, &failure);
+        lease.record_grant(session);
+        return;
     }
     session.complete_round();
-    for _ in 0..session.rng.below(4) {
-        let pause = session.rng.span(Duration::ZERO, Duration::from_millis(900));
+
+    let renewals = session.rng.between(0, MOST_RENEWALS);
+    for _ in 0..renewals {
+        let pause = session.rng.span(Duration::ZERO, LONGEST_PAUSE);
         session.load.sleep(pause);
         renew(session, lease.id, &key);
     }
-    if session.rng.chance(0.5) {
-        return lease.finish(session);
+
+    let is_left_to_expire = session.rng.chance(0.5);
+    if is_left_to_expire {
+        lease.record_grant(session);
+    } else {
+        revoke(session, lease, &key);
     }
-    let revoke = pb::LeaseRevokeRequest { id: lease.id };
-    let call = session.send(&revoke);
-    if let Err(failure) = &call.result {
-        check_not_lost(session, &lease, failure);
-        return lease.finish_untimed(session);
-    }
-    session.record(&revoke, &call);
-    let _ = session.execute(&get(&key));
-    lease.finish(session);
 }
 
 /// Renews the lease, and reads its key.
@@ -101,20 +115,38 @@ fn renew(session: &mut Session<'_>, id: i64, key: &str) {
     let renewal: Call<pb::LeaseKeepAliveResponse> =
         session.call(Method::LeaseKeepAlive, &pb::LeaseKeepAliveRequest { id }, session.timeout());
     let read = session.send(&get(key));
-    // The checker needs a linearizable revision, and a renewal reports its member's own. So both
-    // calls are one operation.
-    if let (Ok(pb::LeaseKeepAliveResponse { ttl: 1.., .. }), Ok(response)) =
-        (&renewal.result, &read.result)
-    {
-        let reply = Outcome::Ok(json!({ "revision": revision(&response.header) }));
+    // The renewal of a lease that has expired is answered with a TTL of 0. A renewal without
+    // success promises nothing, so it is not recorded.
+    let is_renewed = renewal.result.as_ref().is_ok_and(|response| response.ttl > 0);
+    if is_renewed && let Ok(response) = &read.result {
+        // The checker needs a linearizable revision, but a renewal reports its member's own, which
+        // may be stale. So the recorded renewal spans both calls, and has the read's revision. It
+        // overlaps the read, and so cannot belong to this client's process.
         let request = json!({ "keep_alive": { "id": id } });
+        let reply = Completion::Ok(json!({ "revision": revision(&response.header) }));
         session.load.history.record(None, renewal.member, renewal.start..read.end, request, reply);
     }
     session.record(&get(key), &read);
 }
 
-fn check_not_lost(session: &Session<'_>, lease: &Lease, failure: &Failure) {
-    if failure.is_missing_lease() && lease.is_alive_at(session.load.history.now()) {
+fn revoke(session: &mut Session<'_>, lease: Lease, key: &str) {
+    let request = pb::LeaseRevokeRequest { id: lease.id };
+    let call = session.send(&request);
+    if let Err(failure) = &call.result {
+        report_if_lost(session, &lease, failure);
+        lease.record_grant_without_ttl(session);
+        return;
+    }
+    session.record(&request, &call);
+    // The checker will require that this read finds no key.
+    let _ = session.execute(&get(key));
+    lease.record_grant(session);
+}
+
+/// Reports a lease that the cluster has forgotten too early. The checker cannot find that, because
+/// it ignores failed requests.
+fn report_if_lost(session: &Session<'_>, lease: &Lease, failure: &Failure) {
+    if failure.is_missing_lease() && lease.cannot_have_expired_at(session.load.history.now()) {
         session.report(&format!(
             "got \"lease not found\" for lease {}, less than {} s after it was granted",
             lease.id, lease.ttl

@@ -1,9 +1,13 @@
-//! The lock workload: clients take one lock through the Lock service, write while they hold it, and
-//! release it.
+//! The lock workload: clients take one lock through etcd's Lock service, write while they hold it,
+//! and release it. The lock must never have two holders.
 //!
-//! Each contender has a key, and the oldest key holds the lock. The holder's write reads all these
-//! keys in the same transaction, which shows whether an earlier holder was still there. In the
-//! history, Lock is the put of the key and Unlock its deletion.
+//! The service creates a key for each *contender*, attached to the contender's lease, and the
+//! oldest key holds the lock. The clients' clocks cannot show two holders, because a lease may
+//! expire without its holder noticing. So the holder's write reads all these keys in the same
+//! transaction: if an older key is still there, the lock was granted too early.
+//!
+//! The checker's model has no locks. In the history, Lock is the put of the contender's key, and
+//! Unlock is its deletion.
 
 use std::time::Duration;
 
@@ -11,7 +15,7 @@ use serde_json::json;
 use synod_api::etcdserverpb::request_op::Request::{RequestPut, RequestRange};
 use synod_api::{Method, etcdserverpb as pb, mvccpb, v3lockpb};
 
-use super::history::Outcome;
+use super::history::Completion;
 use super::leases::{Lease, SHORT_TTL};
 use super::requests::{Request, delete, exists, list, pairs_read, put, revision, text, txn};
 use super::session::{Call, Session};
@@ -21,50 +25,61 @@ pub(super) const DIRECTORY: &str = "lock";
 /// The time to live of a contender's lease, in seconds: long enough to outlast a holder that never
 /// unlocks.
 const TTL: i64 = 2 * SHORT_TTL;
+/// The chance that a holder never unlocks, as if it had crashed. It is low, because the others then
+/// wait until its lease expires.
+const CRASH_CHANCE: f64 = 0.02;
 
-/// Runs one client until the load ends.
+/// Runs one client until it has no more rounds.
 pub(super) fn run(session: &mut Session<'_>) {
     while session.next_round() {
-        // Now and then a holder behaves as if it had crashed.
-        let crashes = session.rng.chance(0.02);
-        let Some(lease) = Lease::grant(session, if crashes { SHORT_TTL } else { TTL }) else {
-            continue;
-        };
+        let acts_as_crashed = session.rng.chance(CRASH_CHANCE);
+        let ttl = if acts_as_crashed { SHORT_TTL } else { TTL };
+        let Some(lease) = Lease::grant(session, ttl) else { continue };
+        // This is the key that the Lock service creates for the lease.
         let key = format!("{DIRECTORY}/{:x}", lease.id);
-        if hold(session, &lease, &key) && (crashes || unlock(session, &lease, &key)) {
-            lease.finish(session);
+
+        let has_held = lock_and_write(session, &lease, &key);
+        // After a failed call, the key may have been deleted by a request that is not recorded.
+        let is_fully_recorded = has_held && (acts_as_crashed || unlock(session, &lease, &key));
+        if is_fully_recorded {
+            lease.record_grant(session);
         } else {
-            // Frees the lock for the others sooner than the expiry would.
+            // A revocation frees the lock for the others sooner than the expiry would.
             let _ = session.send(&pb::LeaseRevokeRequest { id: lease.id });
-            lease.finish_untimed(session);
+            lease.record_grant_without_ttl(session);
         }
     }
 }
 
-/// Takes the lock and writes under it; returns whether both succeeded.
-fn hold(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
+/// Takes the lock and writes under it. Returns whether both succeeded.
+fn lock_and_write(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     let request = v3lockpb::LockRequest { name: DIRECTORY.into(), lease: lease.id };
+    // The lease is not renewed, so waiting for longer than it lives is useless.
     let timeout = Duration::from_secs(TTL.unsigned_abs()) * session.load.cluster.timeout_factor;
     let lock: Call<v3lockpb::LockResponse> = session.call(Method::Lock, &request, timeout);
-    let created = if lock.result.is_ok() { write(session, lease, key) } else { None };
-    let outcome = match (created, &lock.result) {
-        (Some(created), _) => Outcome::Ok(json!({ "revision": created })),
-        (None, Ok(_)) => Outcome::Unknown,
-        (None, Err(failure)) => Outcome::of_write(failure),
+    // A recorded put needs its revision. Lock does not return that, but the write reads it.
+    let completion = match &lock.result {
+        Ok(_) => match write_as_holder(session, lease, key) {
+            Some(created) => Completion::Ok(json!({ "revision": created })),
+            None => Completion::Unknown,
+        },
+        Err(failure) => Completion::of_write(failure),
     };
-    let contend =
+    let has_succeeded = matches!(completion, Completion::Ok(_));
+    let put_of_key =
         pb::PutRequest { key: key.to_owned().into(), lease: lease.id, ..Default::default() };
-    session.record_as(contend.describe(), &lock, outcome);
-    created.is_some()
+    session.record_as(put_of_key.describe(), &lock, completion);
+    has_succeeded
 }
 
-/// The write under the lock. Returns the revision that created the holder's key, if the key was
-/// still there.
-fn write(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
+/// Writes under the lock, and checks that this client is its only holder. Returns the revision that
+/// created the holder's key; `None` if the write has failed or the key was gone.
+fn write_as_holder(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
     let steps = [RequestPut(put("holder", lease.id)), RequestRange(list(DIRECTORY))];
     let response = session.execute(&txn(Some(exists(key)), steps, None)).ok()?;
     let Some(own) = pairs_read(&response).find(|pair| pair.key == key) else {
-        if lease.is_alive_at(session.load.history.now()) {
+        // A slow client rightly loses the lock when its lease expires, but not earlier.
+        if lease.cannot_have_expired_at(session.load.history.now()) {
             session.report(&format!(
                 "was granted the lock, but its key {key} was gone before its lease could expire"
             ));
@@ -78,35 +93,38 @@ fn write(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
     Some(own.create_revision)
 }
 
-/// The violation of mutual exclusion, if the lock was granted to `own` while an older key still
-/// existed.
+/// Describes the violation of mutual exclusion, if the lock was granted to `own` while an older key
+/// still existed.
 fn earlier_holder<'a>(
     own: &mvccpb::KeyValue,
     contenders: impl Iterator<Item = &'a mvccpb::KeyValue>,
 ) -> Option<String> {
     let oldest = contenders.min_by_key(|pair| pair.create_revision)?;
-    (oldest.create_revision < own.create_revision).then(|| {
-        format!(
-            "was granted the lock with {} (revision {}) while {} (revision {}) still held it",
-            text(&own.key),
-            own.create_revision,
-            text(&oldest.key),
-            oldest.create_revision
-        )
-    })
+    if oldest.create_revision >= own.create_revision {
+        return None;
+    }
+    Some(format!(
+        "was granted the lock with {} (revision {}) while {} (revision {}) still held it",
+        text(&own.key),
+        own.create_revision,
+        text(&oldest.key),
+        oldest.create_revision
+    ))
 }
 
-/// Releases the lock; returns whether this call is known to have deleted the key.
+/// Releases the lock. If this call is known to have deleted the key, it is recorded, and the result
+/// is true.
 fn unlock(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     let request = v3lockpb::UnlockRequest { key: key.to_owned().into() };
     let call: Call<v3lockpb::UnlockResponse> =
         session.call(Method::Unlock, &request, session.timeout());
-    // Unlock succeeds without a key as well.
-    let Some(response) = call.result.as_ref().ok().filter(|_| lease.is_alive_at(call.end)) else {
+    let Ok(response) = &call.result else { return false };
+    // Unlock also succeeds if the key has expired. Recording that as a deletion would be false.
+    if !lease.cannot_have_expired_at(call.end) {
         return false;
-    };
+    }
     let reply = json!({ "revision": revision(&response.header), "deleted": 1 });
-    session.record_as(delete(key).describe(), &call, Outcome::Ok(reply));
+    session.record_as(delete(key).describe(), &call, Completion::Ok(reply));
     true
 }
 

@@ -1,5 +1,9 @@
-//! The cluster under test: the rig's members, with their part in membership changes and their logs
-//! for the page.
+//! The members of the cluster under test. `synod_rig` runs their processes and their network; this
+//! module decides when a member starts, whether its exit is a crash, and reads its log.
+//!
+//! A member is identified by its *number*. When a member is replaced, its successor takes over the
+//! number and the row on the page, but gets a new name: n1, then n1-1, then n1-2. During such a
+//! change a member may exit without a bug, so each member has a [`Stage`].
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -14,19 +18,21 @@ use synod_rig::Latency;
 use super::settings::ClusterTest;
 use crate::events::excerpt;
 
-/// What the names of members begin with.
 const NAME_PREFIX: &str = "n";
 /// The flag that makes a learner a read replica.
 const READ_REPLICA_FLAG: &str = "--read-replica";
 /// The pause before a new member that could not join is started again.
 const JOIN_RETRY: Duration = Duration::from_millis(300);
-/// The lines of a log that a verdict quotes.
+/// How many of the last lines of a log a verdict quotes.
 const QUOTED_LINES: usize = 4;
+/// How many bytes of a log are read at a time. Without a bound, a member that floods its log would
+/// keep the supervising thread from starting faults and noticing crashes.
+const LOG_READ_BYTES: u64 = 1 << 20;
 
 /// Members are numbered from 0. Dropping the cluster kills them and deletes their data.
 pub(super) struct Cluster {
-    /// The processes and their network, for faults. Members are started by [`Cluster::restart`]
-    /// only.
+    /// The processes and their network, for faults. Do not start a member through it:
+    /// [`Cluster::restart`] knows whether the member may start.
     pub(super) rig: synod_rig::Cluster,
     states: Mutex<Vec<MemberState>>,
     /// The number of voters. The members after them are read replicas.
@@ -37,30 +43,31 @@ pub(super) struct Cluster {
 
 #[derive(Default)]
 struct MemberState {
-    role: Role,
+    stage: Stage,
     /// How many members had this number before.
     predecessors: usize,
     /// Its log, from the first line that [`Cluster::new_log_lines`] has not returned.
     unread_log: Option<BufReader<File>>,
-    /// When to start it, if it is joining and does not run.
+    /// When [`Cluster::supervise`] is to start it. Only a joining member that is down has a time.
     start_at: Option<Instant>,
 }
 
-/// A member's part in a membership change.
+/// Where a member is in a membership change. A replacement takes a number from `Established`
+/// through the other stages, in this order, and back.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
-pub(super) enum Role {
-    /// None: if it exits, it has crashed.
+pub(super) enum Stage {
+    /// It takes part in no change. If it exits, it has crashed.
     #[default]
     Established,
     /// It is being removed, and exits when it learns of that.
     Leaving,
-    /// The cluster does not know it yet, so it must not start.
+    /// It is new, and the cluster does not know it yet, so it must not start.
     Unannounced,
-    /// It was added, and exits if it cannot reach a member that knows of that.
+    /// It was added. It exits if it cannot reach a member that knows of that, and is started again.
     Joining,
 }
 
-/// A member exited by itself.
+/// An established member has exited by itself, which makes the run invalid.
 #[derive(Debug, thiserror::Error)]
 #[error("member {name} exited ({status}); its log ends:\n{log}")]
 pub(super) struct Crash {
@@ -69,7 +76,7 @@ pub(super) struct Crash {
     log: String,
 }
 
-/// The name of a first member, and of its row on the page.
+/// The name of the first member with this number. Schedules and the page use it for successors too.
 pub(super) fn node_name(number: usize) -> String {
     format!("{NAME_PREFIX}{number}")
 }
@@ -77,19 +84,22 @@ pub(super) fn node_name(number: usize) -> String {
 impl Cluster {
     /// Starts the voters, without waiting for them. Their logs are kept in `logs`.
     pub(super) fn start(test: &ClusterTest, logs: &Path) -> Result<Cluster> {
-        let count = test.voters;
-        let builder = synod_rig::Cluster::builder(&test.program, count);
+        let voters = test.voters;
+        let builder = synod_rig::Cluster::builder(&test.program, voters);
+        // Either way the traffic between members passes through the rig, which can then cut links.
         let builder =
             if test.is_slow { builder.slow() } else { builder.relayed(Latency::default()) };
         let rig = builder.name_prefix(NAME_PREFIX).logs(logs).prepare()?;
-        let states = (0..count).map(|_| MemberState::default()).collect();
+        let states = (0..voters).map(|_| MemberState::default()).collect();
         let cluster = Cluster {
             rig,
             states: Mutex::new(states),
-            voters: count,
+            voters,
             timeout_factor: test.timeout_factor(),
         };
-        (0..count).try_for_each(|number| cluster.restart(number))?;
+        for number in 0..voters {
+            cluster.restart(number)?;
+        }
         Ok(cluster)
     }
 
@@ -106,11 +116,11 @@ impl Cluster {
     pub(super) fn create_read_replica(&self) -> Result<usize> {
         let mut states = self.states.lock();
         self.rig.add_member()?.add_flags([READ_REPLICA_FLAG]);
-        states.push(MemberState { role: Role::Unannounced, ..MemberState::default() });
+        states.push(MemberState { stage: Stage::Unannounced, ..MemberState::default() });
         Ok(states.len() - 1)
     }
 
-    /// The client port of a member.
+    /// The address at which a member serves clients.
     pub(super) fn endpoint(&self, number: usize) -> SocketAddr {
         self.rig.member(number).client
     }
@@ -129,12 +139,13 @@ impl Cluster {
     }
 
     fn start_member(&self, number: usize, state: &mut MemberState) -> Result<()> {
-        if state.role == Role::Unannounced {
+        if state.stage == Stage::Unannounced {
             return Ok(());
         }
         let member = self.rig.member(number);
         member.start()?;
         state.start_at = None;
+        // After a restart the log continues in the same file, so the reader keeps its position.
         if state.unread_log.is_none() {
             state.unread_log = Some(BufReader::new(File::open(&member.log_file)?));
         }
@@ -148,14 +159,14 @@ impl Cluster {
     pub(super) fn supervise(&self) -> Result<()> {
         for (number, state) in self.states.lock().iter_mut().enumerate() {
             if let Some(status) = self.rig.member(number).take_exit() {
-                match state.role {
-                    Role::Established => {
+                match state.stage {
+                    Stage::Established => {
                         let crash =
                             Crash { name: self.name(number), status, log: self.log_tail(number) };
                         return Err(crash.into());
                     }
-                    Role::Joining => state.start_at = Some(Instant::now() + JOIN_RETRY),
-                    Role::Leaving | Role::Unannounced => {}
+                    Stage::Joining => state.start_at = Some(Instant::now() + JOIN_RETRY),
+                    Stage::Leaving | Stage::Unannounced => {}
                 }
             }
             if state.start_at.is_some_and(|at| at <= Instant::now()) {
@@ -165,16 +176,17 @@ impl Cluster {
         Ok(())
     }
 
-    /// The member that is leaving or joining.
-    pub(super) fn changing(&self) -> Option<usize> {
-        self.states.lock().iter().position(|state| state.role != Role::Established)
+    /// The number of the member that is leaving or joining, if any.
+    pub(super) fn changing_member(&self) -> Option<usize> {
+        self.states.lock().iter().position(|state| state.stage != Stage::Established)
     }
 
-    pub(super) fn set_role(&self, number: usize, role: Role) {
+    /// Moves a member to a stage. A joining member is started by the next [`Cluster::supervise`].
+    pub(super) fn set_stage(&self, number: usize, stage: Stage) {
         let state = &mut self.states.lock()[number];
-        state.role = role;
-        state.start_at =
-            (role == Role::Joining && !self.rig.member(number).is_running()).then(Instant::now);
+        state.stage = stage;
+        let must_start = stage == Stage::Joining && !self.rig.member(number).is_running();
+        state.start_at = if must_start { Some(Instant::now()) } else { None };
     }
 
     /// Kills a removed member, and gives its number to a new one with a new name, new ports and no
@@ -182,20 +194,21 @@ impl Cluster {
     pub(super) fn create_successor(&self, number: usize) -> Result<()> {
         let state = &mut self.states.lock()[number];
         let predecessors = state.predecessors + 1;
-        let successor =
-            self.rig.replace_member(number, &format!("{}-{predecessors}", node_name(number)))?;
+        let name = format!("{}-{predecessors}", node_name(number));
+        let successor = self.rig.replace_member(number, &name)?;
         if self.is_read_replica(number) {
             successor.add_flags([READ_REPLICA_FLAG]);
         }
-        *state = MemberState { role: Role::Unannounced, predecessors, ..MemberState::default() };
+        *state = MemberState { stage: Stage::Unannounced, predecessors, ..MemberState::default() };
         Ok(())
     }
 
-    /// The lines that a member has logged since the last call; of a flood, only the next part.
+    /// The lines that a member has logged since the last call, up to [`LOG_READ_BYTES`].
     pub(super) fn new_log_lines(&self, number: usize) -> Vec<String> {
         let mut states = self.states.lock();
         let Some(log) = &mut states[number].unread_log else { return Vec::new() };
-        let lines = log.take(1 << 20).split(b'\n').map_while(Result::ok);
+        // `lines` would fail at the first byte that is not UTF-8.
+        let lines = log.take(LOG_READ_BYTES).split(b'\n').map_while(Result::ok);
         lines.map(|line| String::from_utf8_lossy(&line).into_owned()).collect()
     }
 

@@ -1,8 +1,9 @@
 //! Replaces a member, as an operator would: removes it, adds a new one, starts that, and promotes
 //! it. A read replica joins in the same way, but is not promoted.
 //!
-//! Other faults continue meanwhile, so any call can fail or time out. Each step reads the member
-//! list, and repeats its request until the list shows the result.
+//! Other faults continue meanwhile, so any call can fail or time out, and may still take effect.
+//! So no step trusts a response. It reads the member list, and repeats its request until the list
+//! shows the result.
 
 use std::time::Duration;
 
@@ -12,135 +13,163 @@ use prost::Message;
 use synod_api::{Method, etcdserverpb as pb};
 
 use super::client::{Client, Failure};
-use super::members::{Cluster, Role};
+use super::members::{Cluster, Stage};
 use super::requests::get;
 
-const LIST_TIMEOUT: Duration = Duration::from_secs(1);
+/// The timeout for reading the member list or a key. It is short, so that a member that is cut off
+/// does not hold up the change.
+const READ_TIMEOUT: Duration = Duration::from_secs(1);
 /// Longer than the servers' own timeout, so that a slow change is not requested twice.
 const CHANGE_TIMEOUT: Duration = Duration::from_secs(10);
-const RETRY: Duration = Duration::from_millis(50);
+const PAUSE_BETWEEN_ATTEMPTS: Duration = Duration::from_millis(50);
 
-/// How the new member joins.
+/// The role in which a new member is added.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Entry {
+pub(super) enum JoinAs {
+    /// It counts towards the quorum at once, even before it has started.
     Voter,
+    /// It has no vote at first, and is promoted when it has caught up.
     Learner,
+    /// It stays a learner, and serves clients.
     ReadReplica,
 }
 
-/// One replacement in progress.
-pub(super) struct Replacement<'a> {
+impl JoinAs {
+    pub(super) fn name(self) -> &'static str {
+        match self {
+            JoinAs::Voter => "voter",
+            JoinAs::Learner => "learner",
+            JoinAs::ReadReplica => "read replica",
+        }
+    }
+}
+
+/// The result of one attempt at a step.
+enum Progress {
+    Done,
+    /// A request was accepted, and the next attempt will look for its result.
+    Requested,
+}
+
+/// The replacement or addition of one member. Another thread must [supervise](Cluster::supervise)
+/// the cluster meanwhile, because that starts the new member.
+pub(super) struct MembershipChange<'a> {
     pub(super) cluster: &'a Cluster,
-    /// The number of the old member, which the new one takes over.
+    /// The number of the new member, and of the member that it replaces.
     pub(super) number: usize,
-    pub(super) entry: Entry,
+    pub(super) join_as: JoinAs,
     /// The current step with its last error, for the report if it never completes.
     pub(super) status: &'a Mutex<String>,
+    /// Asked before each attempt. A step has no time limit of its own.
     pub(super) is_cancelled: &'a (dyn Fn() -> bool + Sync),
 }
 
-impl Replacement<'_> {
-    /// Returns when the new member has its final role and serves reads.
+impl MembershipChange<'_> {
+    /// Removes the old member and adds its successor. Returns when that serves reads.
     ///
     /// # Errors
     /// If it is cancelled, or there are no ports for the new member.
-    pub(super) fn run(&self) -> Result<()> {
-        let (cluster, number, client) = (self.cluster, self.number, &mut Client::new()?);
-        cluster.set_role(number, Role::Leaving);
-        self.change(client, "removing", Method::MemberRemove, |listed| {
-            Some(pb::MemberRemoveRequest { id: listed?.id })
+    pub(super) fn replace(&self) -> Result<()> {
+        let client = &mut Client::new()?;
+        self.cluster.set_stage(self.number, Stage::Leaving);
+        self.request_until_listed(client, "removing", Method::MemberRemove, |listed| {
+            listed.map(|member| pb::MemberRemoveRequest { id: member.id })
         })?;
-        cluster.create_successor(number)?;
+        self.cluster.create_successor(self.number)?;
         self.join(client)
     }
 
-    /// Adds the new member, and returns when it serves reads. Another thread must
-    /// [supervise](Cluster::supervise) the cluster, which starts the member.
+    /// Adds the new member. Returns when it has its final role and serves reads.
     ///
     /// # Errors
     /// If it is cancelled.
     pub(super) fn join(&self, client: &mut Client) -> Result<()> {
-        let Replacement { cluster, number, .. } = *self;
+        let MembershipChange { cluster, number, .. } = *self;
         let add = pb::MemberAddRequest {
             peer_urls: vec![cluster.peer_url(number)],
-            is_learner: self.entry != Entry::Voter,
+            is_learner: self.join_as != JoinAs::Voter,
         };
-        self.change(client, "adding", Method::MemberAdd, |listed| {
-            listed.is_none().then(|| add.clone())
+        self.request_until_listed(client, "adding", Method::MemberAdd, |listed| match listed {
+            Some(_) => None,
+            None => Some(add.clone()),
         })?;
-        cluster.set_role(number, Role::Joining);
-        if self.entry != Entry::ReadReplica {
-            self.change(client, "promoting", Method::MemberPromote, |listed| {
-                listed
-                    .filter(|member| member.is_learner)
-                    .map(|member| pb::MemberPromoteRequest { id: member.id })
+        cluster.set_stage(number, Stage::Joining);
+
+        // The cluster refuses a promotion until the learner has caught up. A voter needs none.
+        if self.join_as != JoinAs::ReadReplica {
+            self.request_until_listed(client, "promoting", Method::MemberPromote, |listed| {
+                let learner = listed.filter(|member| member.is_learner)?;
+                Some(pb::MemberPromoteRequest { id: learner.id })
             })?;
         }
+
+        // Being listed does not show that the member has joined. Until it has, it may still exit.
         self.repeat("reading from", |_| {
-            let timeout = LIST_TIMEOUT * cluster.timeout_factor;
-            let read = client.call(cluster.endpoint(number), Method::Range, &get("ready"), timeout);
-            read.map(|_: pb::RangeResponse| true)
+            let timeout = READ_TIMEOUT * cluster.timeout_factor;
+            let endpoint = cluster.endpoint(number);
+            client.call::<pb::RangeResponse>(endpoint, Method::Range, &get("ready"), timeout)?;
+            Ok(Progress::Done)
         })?;
-        cluster.set_role(number, Role::Established);
+        cluster.set_stage(number, Stage::Established);
         Ok(())
     }
 
-    /// Sends the request that `needed` derives from the member's entry in the list, until none is
-    /// needed.
-    fn change<R: Message>(
+    /// Repeats a request until the member list shows its result.
+    ///
+    /// `needed_request` gets this member's entry in the list, if there is one. It returns the
+    /// request to send, or `None` if the list is as it should be.
+    fn request_until_listed<R: Message>(
         &self,
         client: &mut Client,
         step: &str,
         method: Method,
-        needed: impl Fn(Option<&pb::Member>) -> Option<R>,
+        needed_request: impl Fn(Option<&pb::Member>) -> Option<R>,
     ) -> Result<()> {
+        // A member has no name in the list before it has started, so its URL identifies it.
         let url = self.cluster.peer_url(self.number);
         self.repeat(step, |other| {
             let members = list(client, self.cluster, other)?;
-            let Some(request) =
-                needed(members.iter().find(|member| member.peer_urls.contains(&url)))
-            else {
-                return Ok(true);
-            };
+            let entry = members.iter().find(|member| member.peer_urls.contains(&url));
+            let Some(request) = needed_request(entry) else { return Ok(Progress::Done) };
             let timeout = CHANGE_TIMEOUT * self.cluster.timeout_factor;
-            client.call(self.cluster.endpoint(other), method, &request, timeout).map(|()| false)
+            client.call::<()>(self.cluster.endpoint(other), method, &request, timeout)?;
+            Ok(Progress::Requested)
         })
     }
 
-    /// Calls `attempt` with the numbers of the other members in turn, until it returns true.
+    /// Calls `attempt` until it is done. It gets the numbers of the other members in turn, because
+    /// any of them may be down or cut off.
     fn repeat(
         &self,
         step: &str,
-        mut attempt: impl FnMut(usize) -> Result<bool, Failure>,
+        mut attempt: impl FnMut(usize) -> Result<Progress, Failure>,
     ) -> Result<()> {
         let step = format!("{step} {}", self.cluster.name(self.number));
         self.status.lock().clone_from(&step);
-        for other in (0..self.cluster.size()).filter(|other| *other != self.number).cycle() {
+        let others = (0..self.cluster.size()).filter(|other| *other != self.number);
+        for other in others.cycle() {
             anyhow::ensure!(!(self.is_cancelled)(), "the run has ended");
             match attempt(other) {
-                Ok(true) => break,
-                Ok(false) => {}
+                Ok(Progress::Done) => break,
+                Ok(Progress::Requested) => {}
                 Err(failure) => *self.status.lock() = format!("{step}: {failure}"),
             }
-            std::thread::sleep(RETRY);
+            std::thread::sleep(PAUSE_BETWEEN_ATTEMPTS);
         }
         Ok(())
     }
 }
 
-/// The current members, by a linearizable read at `member`.
+/// Asks `member` for the member list. The read is linearizable, because a stale list could make a
+/// step end too early or repeat its request.
 pub(super) fn list(
     client: &mut Client,
     cluster: &Cluster,
     member: usize,
 ) -> Result<Vec<pb::Member>, Failure> {
     let request = pb::MemberListRequest { linearizable: true };
-    client
-        .call(
-            cluster.endpoint(member),
-            Method::MemberList,
-            &request,
-            LIST_TIMEOUT * cluster.timeout_factor,
-        )
-        .map(|list: pb::MemberListResponse| list.members)
+    let timeout = READ_TIMEOUT * cluster.timeout_factor;
+    let response: pb::MemberListResponse =
+        client.call(cluster.endpoint(member), Method::MemberList, &request, timeout)?;
+    Ok(response.members)
 }

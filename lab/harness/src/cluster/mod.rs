@@ -1,8 +1,13 @@
 //! `synod test --cluster`: tests real members of Synod or etcd through the etcd API.
 //!
+//! A run starts a cluster on this machine. Clients of up to four workloads use it at the same time,
+//! while members are killed, paused, cut off and replaced. All operations go into one history,
+//! which must be linearizable, and after the faults the cluster must recover. Start reading at
+//! `run`; docs/test-cluster.md describes the test for users.
+//!
 //! | module | contents |
 //! |---|---|
-//! | `settings` | the flags, resolved |
+//! | `settings` | the flags, checked and with their defaults |
 //! | `program`, `members` | the executable, and its cluster in [`synod_rig`] |
 //! | `nemesis`, `membership` | the faults |
 //! | `registers`, `watches`, `leases`, `locks` | the workloads |
@@ -37,6 +42,12 @@ use crate::outcome::Outcome;
 use crate::schedule::{Aim, FaultKind, Schedule};
 use crate::subject::{Subject, Trial};
 
+/// How long a fault lasts on average, by default: just long enough for an election on loopback.
+const DEFAULT_FAULT_DURATION: Duration = Duration::from_millis(2500);
+
+/// How many members of parallel runs share a CPU core by default.
+const MEMBERS_PER_CORE: usize = 3;
+
 /// The flags of a test of real members.
 #[derive(clap::Args, Clone, Debug)]
 #[group(id = "cluster-args")]
@@ -58,6 +69,7 @@ pub struct Args {
 
 impl Subject for ClusterTest {
     fn name(&self) -> String {
+        // It becomes the name of a directory.
         self.program.name.replace([' ', '/'], "-")
     }
 
@@ -66,22 +78,27 @@ impl Subject for ClusterTest {
     }
 
     fn fault_kinds(&self) -> &[FaultKind] {
-        const KINDS: [FaultKind; 4] =
-            [FaultKind::Partition, FaultKind::Kill, FaultKind::Pause, FaultKind::Members];
-        // PBFT's members are fixed by their keys. With fewer than three, a removal leaves no
+        // PBFT's members are fixed by their keys. With fewer than three voters, a removal leaves no
         // majority of the old ones.
-        if self.program.needs_keys || self.voters < 3 { &KINDS[..3] } else { &KINDS }
+        let has_fixed_members = self.program.needs_keys || self.voters < 3;
+        if has_fixed_members {
+            &[FaultKind::Partition, FaultKind::Kill, FaultKind::Pause]
+        } else {
+            &[FaultKind::Partition, FaultKind::Kill, FaultKind::Pause, FaultKind::Members]
+        }
     }
 
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
-        let reason = if matches!(aim, Aim::NewLeader | Aim::MidWrite) {
-            "its target needs --server or --bin"
-        } else if self.fault_kinds().contains(&kind) {
+        // These aims follow the messages between nodes, which this test does not look at.
+        if matches!(aim, Aim::NewLeader | Aim::MidWrite) {
+            return Some("its target needs --server or --bin".to_owned());
+        }
+        if self.fault_kinds().contains(&kind) {
             return None;
-        } else if kind == FaultKind::Members {
-            "it needs three members, and a protocol that can change them"
-        } else {
-            "it needs --server or --bin"
+        }
+        let reason = match kind {
+            FaultKind::Members => "it needs three members, and a protocol that can change them",
+            _ => "it needs --server or --bin",
         };
         Some(reason.to_owned())
     }
@@ -90,9 +107,6 @@ impl Subject for ClusterTest {
         Nemesis::All
     }
 
-    /// With several kinds that are each active half of the time, a cluster rarely has a quorum, and
-    /// clients learn nothing. So faults are spaced twice as far apart. By default each lasts just
-    /// long enough for an election.
     fn draw(
         &self,
         seed: u64,
@@ -100,18 +114,22 @@ impl Subject for ClusterTest {
         interval: Option<Duration>,
         time_limit: Duration,
     ) -> Schedule {
-        let election = Duration::from_millis(2500) * self.timeout_factor();
-        let interval = interval.unwrap_or((time_limit / 5).min(election));
-        let spacing = kinds.len().clamp(1, 2) as u32;
+        let default_interval = (time_limit / 5).min(DEFAULT_FAULT_DURATION * self.timeout_factor());
+        let interval = interval.unwrap_or(default_interval);
+        // With several kinds that are each active half of the time, a cluster rarely has a quorum,
+        // and clients learn nothing. So their faults are drawn with twice the interval, and then
+        // halved: they last as long as usual, but start half as often.
+        let spacing: u32 = if kinds.len() > 1 { 2 } else { 1 };
         let mut schedule = Schedule::draw(seed, kinds, interval * spacing, time_limit);
         for fault in &mut schedule.0 {
+            // The text of a schedule has only whole milliseconds.
             fault.duration = Duration::from_millis((fault.duration / spacing).as_millis() as u64);
         }
         schedule
     }
 
     fn jobs(&self, cores: usize) -> usize {
-        (3 * cores / self.members).max(1)
+        (MEMBERS_PER_CORE * cores / self.members).max(1)
     }
 
     fn run(&self, trial: &Trial) -> Result<Outcome> {

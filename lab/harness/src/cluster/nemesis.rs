@@ -1,7 +1,12 @@
-//! Injects the faults of a schedule into a cluster. Each fault runs on a thread of its own, from
-//! its start to its end.
+//! The *nemesis* injects the faults of a schedule into a cluster: partitions, kills, pauses and
+//! replacements of members.
+//!
+//! Each fault runs on a thread of its own, which chooses a target, applies the fault, sleeps, and
+//! undoes it. Faults can therefore overlap, and each must undo only what it has done itself. A
+//! fault reports its *effect* in words, such as "killed 1 member", or `None` if it changed nothing.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Result;
@@ -10,16 +15,21 @@ use synod_core::Rng;
 use synod_rig::Link;
 
 use super::members::node_name;
-use super::membership::{Entry, Replacement};
+use super::membership::{JoinAs, MembershipChange};
 use super::session::Load;
 use crate::outcome::{InjectedFault, counted};
 use crate::schedule::{Aim, Fault, FaultKind, Shape};
 
-/// The faults of one run.
+// A flapping partition is cut and healed in turn, each for a random time between these bounds. So
+// some cuts are shorter than the usual election timeout of a second, and some are longer.
+const SHORTEST_FLAP: Duration = Duration::from_millis(100);
+const LONGEST_FLAP: Duration = Duration::from_millis(1500);
+
+/// The state that the faults of one run share.
 pub(super) struct Nemesis<'a> {
     load: &'a Load<'a>,
     seed: u64,
-    /// The links that each current partition cuts, by its position in the schedule.
+    /// The links that each partition currently cuts, by the partition's position in the schedule.
     cuts: Mutex<BTreeMap<usize, Vec<Link>>>,
     /// Held during a membership change.
     changing: Mutex<()>,
@@ -27,70 +37,56 @@ pub(super) struct Nemesis<'a> {
     pub(super) change_status: Mutex<String>,
     /// The faults that have ended.
     pub(super) injected: Mutex<Vec<InjectedFault>>,
-    /// Member, start and end of each time that one was down.
+    /// The member, the start and the end of each period in which a killed member was down.
     pub(super) downtimes: Mutex<Vec<(usize, Duration, Duration)>>,
 }
 
 impl<'a> Nemesis<'a> {
     pub(super) fn new(load: &'a Load<'a>, seed: u64) -> Nemesis<'a> {
-        let (cuts, changing, change_status, injected, downtimes) = Default::default();
-        Nemesis { load, seed, cuts, changing, change_status, injected, downtimes }
+        Nemesis {
+            load,
+            seed,
+            cuts: Mutex::default(),
+            changing: Mutex::default(),
+            change_status: Mutex::default(),
+            injected: Mutex::default(),
+            downtimes: Mutex::default(),
+        }
     }
 
-    /// Injects a fault now, and returns when it is undone.
+    /// Injects the fault at this position of the schedule, and returns when it is undone.
     ///
     /// # Errors
     /// If a member cannot be started.
     pub(super) fn inject(&self, position: usize, fault: &Fault) -> Result<()> {
-        let load = self.load;
-        let cluster = self.load.cluster;
+        let Load { cluster, history, .. } = self.load;
         let rng = &mut fault.rng(self.seed);
         let (member, reason) = self.aim(fault, rng);
+        // Members are replaced one at a time, whatever the aim.
         let hits_all = fault.aim == Aim::All && fault.kind != FaultKind::Members;
-        let (members, target) = if hits_all {
-            (0..cluster.size(), "all members".to_owned())
+        let members = if hits_all { 0..cluster.size() } else { member..member + 1 };
+        let target = if hits_all {
+            "all members".to_owned()
         } else {
-            (member..member + 1, format!("{}{reason}", cluster.name(member)))
+            format!("{}{reason}", cluster.name(member))
         };
-        let from = load.history.now();
-        let errors = load.history.errors();
-        let count = |hit: &[usize], verb: &str| {
-            (!hit.is_empty()).then(|| format!("{verb} {}", counted(hit.len() as u64, "member")))
-        };
+
+        let from = history.now();
+        let errors_before = history.errors();
         let effect = match fault.kind {
             FaultKind::Partition => self.partition(position, fault, member, rng),
-            FaultKind::Kill => {
-                let killed: Vec<usize> =
-                    members.filter(|member| cluster.rig.member(*member).kill()).collect();
-                load.sleep(fault.duration);
-                // A run that has ended early has killed its members, which must stay down.
-                for &member in &killed {
-                    if !load.is_finished() {
-                        cluster.restart(member)?;
-                    }
-                }
-                self.downtimes
-                    .lock()
-                    .extend(killed.iter().map(|member| (*member, from, load.history.now())));
-                count(&killed, "killed")
-            }
-            FaultKind::Pause => {
-                let paused: Vec<usize> =
-                    members.filter(|member| cluster.rig.member(*member).pause()).collect();
-                load.sleep(fault.duration);
-                paused.iter().for_each(|member| cluster.rig.member(*member).resume());
-                count(&paused, "paused")
-            }
+            FaultKind::Kill => self.kill(members, from, fault.duration)?,
+            FaultKind::Pause => self.pause(members, fault.duration),
             FaultKind::Members => self.replace(member, rng)?,
             _ => unreachable!("other faults are refused before the run"),
         };
-        let failed = counted(load.history.errors() - errors, "request");
+        let failed = counted(history.errors() - errors_before, "request");
         self.injected.lock().push(InjectedFault {
             title: fault.title(),
-            row: (!hits_all).then_some(member),
+            row: if hits_all { None } else { Some(member) },
             target,
             from,
-            to: load.history.now(),
+            to: history.now(),
             effect: effect.map(|effect| format!("{effect}; {failed} failed meanwhile")),
             planned: fault.clone(),
             nodes: Vec::new(),
@@ -99,28 +95,75 @@ impl<'a> Nemesis<'a> {
         Ok(())
     }
 
-    /// The member to hit, and why it was chosen. Without a leader or an acknowledgement, the seed
-    /// chooses.
+    /// Chooses the member to hit. Returns it with the reason, which follows its name in the report.
+    /// If there is no leader, or no acknowledgement comes in time, the member is random.
     fn aim(&self, fault: &Fault, rng: &mut Rng) -> (usize, &'static str) {
-        let load = self.load;
-        let size = self.load.cluster.size();
-        let random = rng.below(size as u64) as usize;
-        let aimed = match &fault.aim {
-            Aim::Busiest => load.cluster.rig.leader().map(|leader| (leader, " (the leader)")),
+        let cluster = self.load.cluster;
+        // Draw even if it is not needed, so that the fault's later draws do not depend on timing.
+        let random = rng.below(cluster.size() as u64) as usize;
+        let (aimed, reason) = match &fault.aim {
+            Aim::Busiest => (cluster.rig.leader(), " (the leader)"),
             Aim::Ack => {
-                let member = load.next_acknowledgement(fault.at + fault.duration);
-                member.map(|member| (member, " (right after it acknowledged a write)"))
+                let member = self.load.next_acknowledgement(fault.at + fault.duration);
+                (member, " (right after it acknowledged a write)")
             }
-            Aim::Node(name) => {
-                (0..size).find(|member| node_name(*member) == *name).map(|member| (member, ""))
-            }
-            Aim::Random | Aim::All => None,
+            Aim::Node(name) => ((0..cluster.size()).find(|member| node_name(*member) == *name), ""),
+            Aim::Random | Aim::All => (None, ""),
             Aim::NewLeader | Aim::MidWrite => unreachable!("these aims are refused before the run"),
         };
-        aimed.unwrap_or((random, ""))
+        match aimed {
+            Some(member) => (member, reason),
+            None => (random, ""),
+        }
     }
 
-    /// Cuts links around `member` for the duration of the fault, and returns the effect, if any.
+    /// Kills those of `members` that run, and restarts them after `duration`. `from` is the start
+    /// of the fault.
+    fn kill(
+        &self,
+        members: Range<usize>,
+        from: Duration,
+        duration: Duration,
+    ) -> Result<Option<String>> {
+        let Load { cluster, history, .. } = self.load;
+        let mut killed = Vec::new();
+        for member in members {
+            let was_running = cluster.rig.member(member).kill();
+            if was_running {
+                killed.push(member);
+            }
+        }
+        self.load.sleep(duration);
+        for &member in &killed {
+            // A run that was stopped early has killed its members, which must stay down.
+            if !self.load.is_stopped() {
+                cluster.restart(member)?;
+            }
+        }
+        for &member in &killed {
+            self.downtimes.lock().push((member, from, history.now()));
+        }
+        Ok(effect_on_members("killed", &killed))
+    }
+
+    /// Pauses those of `members` that run and are not paused, and resumes them after `duration`.
+    fn pause(&self, members: Range<usize>, duration: Duration) -> Option<String> {
+        let rig = &self.load.cluster.rig;
+        let mut paused = Vec::new();
+        for member in members {
+            let was_active = rig.member(member).pause();
+            if was_active {
+                paused.push(member);
+            }
+        }
+        self.load.sleep(duration);
+        for &member in &paused {
+            rig.member(member).resume();
+        }
+        effect_on_members("paused", &paused)
+    }
+
+    /// Cuts links around `member` for the duration of the fault.
     fn partition(
         &self,
         position: usize,
@@ -128,59 +171,75 @@ impl<'a> Nemesis<'a> {
         member: usize,
         rng: &mut Rng,
     ) -> Option<String> {
-        let load = self.load;
-        let cluster = self.load.cluster;
-        // Partitions can overlap, and the end of one must not heal the links of another.
-        let set = |links: Vec<Link>| {
-            let mut cuts = self.cuts.lock();
-            cuts.insert(position, links);
-            cluster.rig.set_cuts(cuts.values().flatten().copied());
-        };
+        let Load { cluster, history, .. } = self.load;
         let links = fault.cuts(cluster.size(), member, rng);
-        let stalls = cluster.rig.stalls();
-        let end = load.history.now() + fault.duration;
+        let flaps = fault.shape == Some(Shape::Flapping);
+        let stalls_before = cluster.rig.stalls();
+        let end = history.now() + fault.duration;
+        // Unless the partition flaps, its first phase lasts until its end.
         let mut is_cut = true;
-        while let Some(left) = end.checked_sub(load.history.now())
-            && !load.is_over()
+        while let Some(left) = end.checked_sub(history.now())
+            && !self.load.faults_are_over()
         {
-            set(if is_cut { links.clone() } else { Vec::new() });
-            let flaps = fault.shape == Some(Shape::Flapping);
-            let phase = if flaps {
-                rng.span(Duration::from_millis(100), Duration::from_millis(1500))
-            } else {
-                left
-            };
-            load.sleep(phase.min(left));
+            self.set_cuts(position, if is_cut { links.clone() } else { Vec::new() });
+            let phase = if flaps { rng.span(SHORTEST_FLAP, LONGEST_FLAP) } else { left };
+            self.load.sleep(phase.min(left));
             is_cut = !is_cut;
         }
-        set(Vec::new());
-        let stalled = cluster.rig.stalls() - stalls;
-        (stalled > 0).then(|| format!("stalled {}", counted(stalled, "peer connection")))
+        self.set_cuts(position, Vec::new());
+
+        let stalled = cluster.rig.stalls() - stalls_before;
+        if stalled == 0 {
+            return None;
+        }
+        Some(format!("stalled {}", counted(stalled, "peer connection")))
     }
 
-    /// Replaces a member, however long that takes. It does nothing while another replacement is in
-    /// progress.
-    fn replace(&self, number: usize, rng: &mut Rng) -> Result<Option<String>> {
+    /// Sets the links that one partition cuts. The rig gets the links of all partitions, because
+    /// the end of one must not heal the links of another.
+    fn set_cuts(&self, position: usize, links: Vec<Link>) {
+        let mut cuts = self.cuts.lock();
+        cuts.insert(position, links);
+        self.load.cluster.rig.set_cuts(cuts.values().flatten().copied());
+    }
+
+    /// Replaces a member, however long that takes.
+    fn replace(&self, member: usize, rng: &mut Rng) -> Result<Option<String>> {
+        // Two replacements at once could remove so many members that no quorum is left.
         let Some(_changing) = self.changing.try_lock() else { return Ok(None) };
         let cluster = self.load.cluster;
-        let is_cancelled = &|| self.load.is_finished();
-        let (entry, role) = if cluster.is_read_replica(number) {
-            (Entry::ReadReplica, "read replica")
+        let join_as = if cluster.is_read_replica(member) {
+            JoinAs::ReadReplica
         } else if rng.chance(0.5) {
-            (Entry::Learner, "learner")
+            JoinAs::Learner
         } else {
-            (Entry::Voter, "voter")
+            JoinAs::Voter
         };
-        let result =
-            Replacement { cluster, number, entry, status: &self.change_status, is_cancelled }.run();
-        let status = std::mem::take(&mut *self.change_status.lock());
+        let change = MembershipChange {
+            cluster,
+            number: member,
+            join_as,
+            status: &self.change_status,
+            is_cancelled: &|| self.load.is_stopped(),
+        };
+        let result = change.replace();
+        let last_step = std::mem::take(&mut *self.change_status.lock());
         match result {
-            Ok(()) => Ok(Some(format!(
-                "replaced it with {}, which joined as a {role}",
-                cluster.name(number)
-            ))),
-            Err(_) if is_cancelled() => Ok(Some(format!("not completed ({status})"))),
+            Ok(()) => {
+                let successor = cluster.name(member);
+                let role = join_as.name();
+                Ok(Some(format!("replaced it with {successor}, which joined as a {role}")))
+            }
+            Err(_) if self.load.is_stopped() => Ok(Some(format!("not completed ({last_step})"))),
             Err(error) => Err(error),
         }
     }
+}
+
+/// An effect such as "killed 2 members"; `None` if no member was hit.
+fn effect_on_members(verb: &str, hit: &[usize]) -> Option<String> {
+    if hit.is_empty() {
+        return None;
+    }
+    Some(format!("{verb} {}", counted(hit.len() as u64, "member")))
 }

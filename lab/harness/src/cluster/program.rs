@@ -5,9 +5,9 @@ use std::path::Path;
 use anyhow::{Result, bail};
 use synod_rig::Program;
 
-/// Flags that the harness sets, or that would put two members in one place or hide their traffic
-/// from the relays.
-const RESERVED: [&str; 11] = [
+/// The flags that the user must not pass. The test sets most of them itself. The others would give
+/// two members the same files, or let their traffic bypass the relays that inject partitions.
+const RESERVED_FLAGS: [&str; 11] = [
     "name",
     "config-file",
     "data-dir",
@@ -24,11 +24,10 @@ const RESERVED: [&str; 11] = [
 /// Finds out whether an executable is Synod or etcd. `flags` are passed to every member.
 ///
 /// # Errors
-/// If it is neither, or a flag is one that the harness sets.
+/// If it is neither, or a flag is reserved.
 pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
-    if let Some(name) =
-        flags.iter().filter_map(|flag| flag_name(flag)).find(|name| RESERVED.contains(name))
-    {
+    let mut names = flags.iter().filter_map(|flag| flag_name(flag));
+    if let Some(name) = names.find(|name| RESERVED_FLAGS.contains(name)) {
         bail!(
             "--{name} cannot be passed to the members: the test sets their names, directories and URLs"
         );
@@ -43,18 +42,25 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
         // Otherwise etcd adds a member only after five seconds without any fault.
         program = program.with_flags(["--strict-reconfig-check=false"]);
     }
-    program.needs_keys = flags.join("=").contains("-protocol=pbft");
+    // PBFT's members sign their messages, so the rig must create keys for them.
+    program.needs_keys = joined(flags).contains("-protocol=pbft");
     Ok(program.with_flags(flags))
 }
 
-/// Whether the protocol that these flags choose has learners.
+/// Whether the protocol that these flags choose has learners. The default protocol has them.
 pub(super) fn has_learners(flags: &[String]) -> bool {
-    let flags = flags.join("=");
+    let flags = joined(flags);
+    // If the flag is repeated, the last one counts.
     let Some((_, chosen)) = flags.rsplit_once("-protocol=") else { return true };
     ["raft", "multipaxos", "primary-backup"].iter().any(|name| chosen.starts_with(name))
 }
 
-/// The name in `--name`, `-name` or `--name=value`.
+/// Joins all words with `=`, so that one search finds both `--protocol=pbft` and `--protocol pbft`.
+fn joined(flags: &[String]) -> String {
+    flags.join("=")
+}
+
+/// The name in `--name`, `-name` or `--name=value`; `None` if the word is no flag.
 fn flag_name(word: &str) -> Option<&str> {
     word.strip_prefix('-')?.trim_start_matches('-').split('=').next()
 }

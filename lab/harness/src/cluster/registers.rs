@@ -1,5 +1,11 @@
-//! The register workload: reads, writes and transactions on a few keys that all clients share.
+//! The register workload: reads, writes and transactions on a few keys that all clients share. The
+//! checker requires these operations to be linearizable.
+//!
+//! A key's *mod revision* is the revision of its last write, or 0 if the key does not exist. Each
+//! client remembers the last one that it saw, and makes some of its writes conditional on it, as a
+//! compare-and-set.
 
+use synod_api::etcdserverpb::TxnRequest;
 use synod_api::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestPut, RequestRange};
 use synod_api::mvccpb::KeyValue;
 
@@ -7,34 +13,39 @@ use super::client::Failure;
 use super::requests::{delete, get, list, modified_at, pairs_read, put, revision, txn};
 use super::session::Session;
 
-/// The directory of the keys.
+/// The keys are `register/0`, `register/1` and so on.
 pub(super) const DIRECTORY: &str = "register";
+/// There are few keys, so that the clients' operations often conflict.
 const KEYS: usize = 5;
 
 fn key(number: usize) -> String {
-    format!("{DIRECTORY}/{}", number % KEYS)
+    format!("{DIRECTORY}/{number}")
 }
 
-/// Runs one client until the load ends.
+/// Runs one client until it has no more rounds.
 pub(super) fn run(session: &mut Session<'_>) {
-    if session.process % 3 == 2 {
-        return read_from_one_member(session);
+    // Every third client is a reader, and the readers are spread over the members in turn.
+    let is_reader = session.process % 3 == 2;
+    if is_reader {
+        let member = session.process / 3 % session.load.cluster.size();
+        read_from_one_member(session, member);
+        return;
     }
-    // The revision of each key's last write, as far as this client knows.
-    let mut known = [0; KEYS];
+    let mut known_revisions = [0; KEYS];
     while session.next_round() {
         let number = session.rng.below(KEYS as u64) as usize;
-        if let Ok(modified) = operate(session, number, known[number]) {
-            known[number] = modified;
+        if let Ok(revision) = operate(session, number, known_revisions[number]) {
+            known_revisions[number] = revision;
             session.complete_round();
         }
     }
 }
 
 /// A member is most likely to be stale just after a restart, a pause or a partition, when the other
-/// clients have left it. This client has a read waiting for it then.
-fn read_from_one_member(session: &mut Session<'_>) {
-    (session.member, session.is_pinned) = (session.process / 3 % session.load.cluster.size(), true);
+/// clients have left it. This client never leaves, so it has a read waiting for the member then.
+fn read_from_one_member(session: &mut Session<'_>, member: usize) {
+    session.member = member;
+    session.is_pinned = true;
     while session.next_round() {
         if session.execute(&list(DIRECTORY)).is_ok() {
             session.complete_round();
@@ -42,30 +53,51 @@ fn read_from_one_member(session: &mut Session<'_>) {
     }
 }
 
-/// One random operation on a key that was last seen at revision `known`. Returns the key's revision
-/// after it.
-fn operate(session: &mut Session<'_>, number: usize, known: i64) -> Result<i64, Failure> {
-    let (name, value) = (key(number), session.load.unique());
-    let modified = |pair: Option<&KeyValue>| pair.map_or(0, |pair| pair.mod_revision);
-    let (unchanged, read) = (Some(modified_at(&name, known)), Some(RequestRange(get(&name))));
-    let transaction = match session.rng.below(20) {
-        0..8 => return Ok(modified(session.execute(&get(&name))?.kvs.first())),
-        8 => {
-            return Ok(modified(
-                session.execute(&list(DIRECTORY))?.kvs.iter().find(|pair| pair.key == name),
-            ));
+/// Executes a random operation on the key with this number, and returns the key's mod revision
+/// after it. `known_revision` is the mod revision that this client saw last.
+fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Result<i64, Failure> {
+    let name = key(number);
+    let value = session.load.unique_number();
+    let if_unchanged = Some(modified_at(&name, known_revision));
+    // After a failed comparison the client learns the current revision, so its next can succeed.
+    let else_read = Some(RequestRange(get(&name)));
+    // Nearly half of the operations only read, and the others change something for them to see.
+    match session.rng.below(20) {
+        0..8 => {
+            let response = session.execute(&get(&name))?;
+            Ok(mod_revision(response.kvs.first()))
         }
-        9..13 => return Ok(revision(&session.execute(&put(&name, value))?.header)),
-        13..15 => txn(None, [&name, &key(number + 1)].map(|key| RequestPut(put(key, value))), None),
-        15..18 => txn(unchanged, [RequestPut(put(&name, value))], read),
-        // With a condition, so that the checker need not consider a timed-out deletion for the rest
-        // of the run.
-        _ => txn(unchanged, [RequestDeleteRange(delete(&name))], read),
-    };
-    let response = session.execute(&transaction)?;
-    Ok(if response.succeeded {
-        revision(&response.header)
-    } else {
-        modified(pairs_read(&response).next())
-    })
+        8 => {
+            let response = session.execute(&list(DIRECTORY))?;
+            Ok(mod_revision(response.kvs.iter().find(|pair| pair.key == name)))
+        }
+        9..13 => {
+            let response = session.execute(&put(&name, value))?;
+            Ok(revision(&response.header))
+        }
+        // Two keys at once: no read and no watcher may see only one of the writes.
+        13..15 => {
+            let neighbor = key((number + 1) % KEYS);
+            let writes = [RequestPut(put(&name, value)), RequestPut(put(&neighbor, value))];
+            transact(session, &txn(None, writes, None))
+        }
+        15..18 => transact(session, &txn(if_unchanged, [RequestPut(put(&name, value))], else_read)),
+        // A deletion has a condition, so that the checker need not consider a timed-out one for the
+        // rest of the run.
+        _ => transact(session, &txn(if_unchanged, [RequestDeleteRange(delete(&name))], else_read)),
+    }
+}
+
+/// Executes a transaction that changes a key or else reads it. Returns the revision of the change,
+/// or the mod revision that was read.
+fn transact(session: &mut Session<'_>, transaction: &TxnRequest) -> Result<i64, Failure> {
+    let response = session.execute(transaction)?;
+    if response.succeeded {
+        return Ok(revision(&response.header));
+    }
+    Ok(mod_revision(pairs_read(&response).next()))
+}
+
+fn mod_revision(pair: Option<&KeyValue>) -> i64 {
+    pair.map_or(0, |pair| pair.mod_revision)
 }

@@ -1,4 +1,9 @@
-//! The requests that clients send, and their form in a history (docs/reference/history-format.md).
+//! Builds the etcd requests that the workloads send, and describes requests and responses as JSON
+//! for the history (docs/reference/history-format.md).
+//!
+//! A *revision* numbers the changes of the whole store. Each response reports the store's revision,
+//! and each key-value *pair* has the revisions of its creation and of its last write. The history
+//! keeps all of them, because the checker's model of the store predicts them too.
 
 use bytes::Bytes;
 use prost::Message;
@@ -12,10 +17,10 @@ pub(super) trait Request: Message {
     const METHOD: Method;
     type Response: Message + Default;
 
-    /// The `request` of its line in the history.
+    /// The field `request` of the operation's line in the history.
     fn describe(&self) -> Value;
 
-    /// The `reply` of that line.
+    /// The field `reply` of the operation's line in the history.
     fn describe_response(response: &Self::Response) -> Value;
 }
 
@@ -25,8 +30,9 @@ pub(super) fn get(key: &str) -> pb::RangeRequest {
 
 /// Reads all keys below `directory/`.
 pub(super) fn list(directory: &str) -> pb::RangeRequest {
-    // '0' follows '/'.
-    pb::RangeRequest { range_end: bytes(&format!("{directory}0")), ..get(&format!("{directory}/")) }
+    // '0' is the byte after '/', so this is the first key that does not start with `directory/`.
+    let range_end = bytes(&format!("{directory}0"));
+    pb::RangeRequest { range_end, ..get(&format!("{directory}/")) }
 }
 
 pub(super) fn put(key: &str, value: i64) -> pb::PutRequest {
@@ -37,7 +43,7 @@ pub(super) fn delete(key: &str) -> pb::DeleteRangeRequest {
     pb::DeleteRangeRequest { key: bytes(key), ..Default::default() }
 }
 
-/// Holds if the key was last written at this revision; 0 is a key that does not exist.
+/// The condition that the key was last written at this revision. With 0, the key must not exist.
 pub(super) fn modified_at(key: &str, revision: i64) -> pb::Compare {
     pb::Compare {
         key: bytes(key),
@@ -47,11 +53,12 @@ pub(super) fn modified_at(key: &str, revision: i64) -> pb::Compare {
     }
 }
 
-/// Holds if the key exists.
+/// The condition that the key exists, which is that its last write has a revision above 0.
 pub(super) fn exists(key: &str) -> pb::Compare {
     pb::Compare { result: CompareResult::Greater.into(), ..modified_at(key, 0) }
 }
 
+/// A transaction that executes `then` if the condition holds or is `None`, and else `otherwise`.
 pub(super) fn txn(
     condition: Option<pb::Compare>,
     then: impl IntoIterator<Item = request_op::Request>,
@@ -73,6 +80,7 @@ pub(super) fn pairs_read(response: &pb::TxnResponse) -> impl Iterator<Item = &mv
     })
 }
 
+/// The store's revision in a response; 0 if the header is missing.
 pub(super) fn revision(header: &Option<pb::ResponseHeader>) -> i64 {
     header.as_ref().map_or(0, |header| header.revision)
 }
@@ -97,9 +105,11 @@ pub(super) fn describe_pair(pair: &mvccpb::KeyValue) -> Value {
 }
 
 fn describe_pairs(response: &pb::RangeResponse) -> Value {
-    json!({ "count": response.count, "pairs": Value::from_iter(response.kvs.iter().map(describe_pair)) })
+    let pairs: Value = response.kvs.iter().map(describe_pair).collect();
+    json!({ "count": response.count, "pairs": pairs })
 }
 
+/// Adds the store's revision to the description of a response.
 fn with_revision(mut reply: Value, header: &Option<pb::ResponseHeader>) -> Value {
     reply["revision"] = revision(header).into();
     reply
@@ -110,9 +120,10 @@ impl Request for pb::RangeRequest {
     type Response = pb::RangeResponse;
 
     fn describe(&self) -> Value {
-        match self.range_end.is_empty() {
-            true => json!({ "range": { "key": text(&self.key) } }),
-            false => json!({ "range": { "key": text(&self.key), "end": text(&self.range_end) } }),
+        if self.range_end.is_empty() {
+            json!({ "range": { "key": text(&self.key) } })
+        } else {
+            json!({ "range": { "key": text(&self.key), "end": text(&self.range_end) } })
         }
     }
 
@@ -178,38 +189,46 @@ impl Request for pb::TxnRequest {
     type Response = pb::TxnResponse;
 
     fn describe(&self) -> Value {
-        let compare = |compare: &pb::Compare| {
-            let Some(TargetUnion::ModRevision(to)) = compare.target_union else {
-                unreachable!("clients compare only the revision of the last write")
-            };
-            let result = if compare.result() == CompareResult::Greater { ">" } else { "=" };
-            json!({ "key": text(&compare.key), "target": "mod", "result": result, "to": to })
-        };
-        let step = |step: &pb::RequestOp| match &step.request {
-            Some(request_op::Request::RequestRange(range)) => range.describe(),
-            Some(request_op::Request::RequestPut(put)) => put.describe(),
-            Some(request_op::Request::RequestDeleteRange(delete)) => delete.describe(),
-            _ => unreachable!("clients do not nest transactions"),
-        };
-        json!({ "txn": {
-            "compare": Value::from_iter(self.compare.iter().map(compare)),
-            "then": Value::from_iter(self.success.iter().map(step)),
-            "else": Value::from_iter(self.failure.iter().map(step)),
-        } })
+        let conditions: Value = self.compare.iter().map(describe_condition).collect();
+        let then: Value = self.success.iter().map(describe_step).collect();
+        let otherwise: Value = self.failure.iter().map(describe_step).collect();
+        json!({ "txn": { "compare": conditions, "then": then, "else": otherwise } })
     }
 
     fn describe_response(response: &Self::Response) -> Value {
-        let replies = response.responses.iter().map(|step| match &step.response {
-            Some(response_op::Response::ResponseRange(range)) => {
-                json!({ "range": describe_pairs(range) })
-            }
-            Some(response_op::Response::ResponseDeleteRange(delete)) => {
-                json!({ "delete": { "deleted": delete.deleted } })
-            }
-            _ => json!({ "put": {} }),
-        });
-        let reply =
-            json!({ "succeeded": response.succeeded, "replies": Value::from_iter(replies) });
+        let replies: Value = response.responses.iter().map(describe_step_response).collect();
+        let reply = json!({ "succeeded": response.succeeded, "replies": replies });
         with_revision(reply, &response.header)
+    }
+}
+
+/// Describes a condition from [`modified_at`] or [`exists`]. The workloads use no others.
+fn describe_condition(condition: &pb::Compare) -> Value {
+    let Some(TargetUnion::ModRevision(revision)) = condition.target_union else {
+        unreachable!("clients compare only the revision of the last write")
+    };
+    let relation = if condition.result() == CompareResult::Greater { ">" } else { "=" };
+    json!({ "key": text(&condition.key), "target": "mod", "result": relation, "to": revision })
+}
+
+fn describe_step(step: &pb::RequestOp) -> Value {
+    match &step.request {
+        Some(request_op::Request::RequestRange(range)) => range.describe(),
+        Some(request_op::Request::RequestPut(put)) => put.describe(),
+        Some(request_op::Request::RequestDeleteRange(delete)) => delete.describe(),
+        _ => unreachable!("clients do not nest transactions"),
+    }
+}
+
+/// Describes the response to one step of a transaction. Only the whole transaction has a revision.
+fn describe_step_response(step: &pb::ResponseOp) -> Value {
+    match &step.response {
+        Some(response_op::Response::ResponseRange(range)) => {
+            json!({ "range": describe_pairs(range) })
+        }
+        Some(response_op::Response::ResponseDeleteRange(delete)) => {
+            json!({ "delete": { "deleted": delete.deleted } })
+        }
+        _ => json!({ "put": {} }),
     }
 }

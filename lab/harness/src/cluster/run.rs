@@ -1,6 +1,16 @@
-//! One run: start the members, run clients and faults until the time limit, and require that the
-//! cluster recovers.
+//! One run of `synod test --cluster`, in four phases:
+//!
+//! 1. The members start, and each must serve a read.
+//! 2. Clients send requests and faults are injected, each on its own thread, until the time limit.
+//! 3. All faults end, and the cluster must *recover*: every member serves, every client succeeds
+//!    again, all leases expire, and every watcher catches up. A step of the recovery that does not
+//!    succeed in time is a *stall*.
+//! 4. The members are killed, and the checker judges the history.
+//!
+//! Whenever the main thread waits, it *supervises* the members: it notices crashes, starts members
+//! that are joining, and copies their logs to the page.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
 use std::thread::{self, Scope, ScopedJoinHandle};
 use std::time::{Duration, Instant};
@@ -14,7 +24,7 @@ use synod_rig::interrupted;
 use super::client::{Client, Failure};
 use super::history::History;
 use super::members::{Cluster, Crash};
-use super::membership::{Entry, Replacement};
+use super::membership::{JoinAs, MembershipChange};
 use super::nemesis::Nemesis;
 use super::requests::{get, list, put, revision, text};
 use super::session::{Load, Session};
@@ -29,10 +39,15 @@ use crate::subject::{Subject, Trial};
 /// recovery after the faults, before the run fails; five times as long with `--slow`.
 const RECOVERY_MAX: Duration = Duration::from_secs(60);
 
-/// The interval in which the members' processes and logs are looked at.
+/// The interval at which the members are supervised.
 const TICK: Duration = Duration::from_millis(10);
 /// The average time between the rounds of a lease or lock client.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
+
+// More lease and lock clients would only wait for each other, and give the checker more expiries to
+// order.
+const LEASE_CLIENTS: usize = 2;
+const LOCK_CLIENTS: usize = 3;
 
 /// The cluster has not recovered from the faults.
 #[derive(Debug, thiserror::Error)]
@@ -49,88 +64,112 @@ fn recovery_limit(cluster: &Cluster) -> Duration {
 /// Executes a trial.
 pub(super) fn run(test: &ClusterTest, trial: &Trial) -> Result<Outcome> {
     let cluster = Cluster::start(test, &trial.directory)?;
+    let mut client = Client::new()?;
+    wait_until_serving(&cluster, &mut client)?;
     let mut warnings = Vec::new();
-    let workloads = prepare(test, &cluster, &mut warnings)?;
+    let workloads = choose_workloads(test, &cluster, client, &mut warnings)?;
     for _ in test.voters..test.members {
         add_read_replica(&cluster).context("cannot add a read replica")?;
     }
 
     let path = trial.directory.join("history.jsonl");
     let cannot_write = || format!("cannot write {}", path.display());
-    let load = Load::new(
-        &cluster,
-        History::create(&path, &test.nodes()).with_context(cannot_write)?,
-        trial.time_limit,
-    );
+    let history = History::create(&path, &test.nodes()).with_context(cannot_write)?;
+    let load = Load::new(&cluster, history, trial.time_limit);
     let nemesis = Nemesis::new(&load, trial.seed);
-    // One watcher is always needed: its events show the end of leases, and which timed-out writes
-    // took effect.
-    let watchers = if workloads.contains(&Workload::Watch) { test.members } else { 1 };
-    let watched: Vec<AtomicI64> = (0..watchers).map(|_| AtomicI64::new(1)).collect();
-    let run = ClusterRun {
-        test,
-        trial,
-        load: &load,
-        nemesis: &nemesis,
-        workloads: &workloads,
-        watched: &watched,
-    };
-    let ended = thread::scope(|scope| {
-        let _stop = StopGuard(&load);
-        run.drive(scope)
-    });
-    let mut crash = None;
-    let mut stall = None;
-    match ended {
-        Ok(()) => {}
-        Err(error) if error.is::<Crash>() => {
-            crash = Some(failure("crash", &error, load.history.now()))
-        }
-        Err(error) if error.is::<Stall>() => {
-            stall = Some(failure("availability", &error, load.history.now()))
-        }
-        Err(error) => return Err(error),
-    }
+    let breakdown = run_load(test, trial, &load, &nemesis, &workloads)?;
 
     let mut faults = nemesis.injected.into_inner();
     let mut downtimes = nemesis.downtimes.into_inner();
     let (totals, mut events) = load.history.finish().with_context(cannot_write)?;
+    // The faults were recorded in the order of their ends.
     faults.sort_by_key(|fault| fault.from);
     downtimes.sort_by_key(|(_, from, _)| *from);
     for (member, from, to) in downtimes {
         events.down(member, from, to);
     }
     coverage::assess(&mut faults, &events, test.members, Failover::Possible);
-    let verdict = match crash.or(load.violation.into_inner()) {
-        Some(verdict) => verdict,
-        // A wrong result matters more than a stall, and may have caused it.
-        None => match (verdict::check(&path, &trial.directory, &workloads)?, stall) {
-            (verdict, Some(stall)) if !verdict.is_invalid() => stall,
-            (verdict, _) => verdict,
-        },
-    };
-    let figures =
-        verdict::figures(test, &totals, &workloads, load.completed.map(|count| count.into_inner()));
+
+    let violation = load.violation.into_inner();
+    let verdict = worst_verdict(breakdown, violation, &path, &trial.directory, &workloads)?;
+    let completed = load.completed.map(|count| count.into_inner());
+    let figures = verdict::figures(test, &totals, &workloads, completed);
     Ok(Outcome { verdict, faults, figures, warnings, events })
+}
+
+/// A failure of the cluster that has ended a run early, with the verdict that describes it.
+enum Breakdown {
+    Crash(TrialVerdict),
+    Stall(TrialVerdict),
+}
+
+/// Runs the clients, the faults and the recovery. When it returns, all their threads have ended and
+/// the members are killed.
+fn run_load<'a>(
+    test: &'a ClusterTest,
+    trial: &'a Trial,
+    load: &'a Load<'a>,
+    nemesis: &'a Nemesis<'a>,
+    workloads: &'a [Workload],
+) -> Result<Option<Breakdown>> {
+    // One watcher is always needed: its events show the end of leases, and which timed-out writes
+    // took effect.
+    let watchers = if workloads.contains(&Workload::Watch) { test.members } else { 1 };
+    // An empty store is at revision 1.
+    let watcher_revisions: Vec<AtomicI64> = (0..watchers).map(|_| AtomicI64::new(1)).collect();
+    let run =
+        ClusterRun { test, trial, load, nemesis, workloads, watcher_revisions: &watcher_revisions };
+    let result = thread::scope(|scope| {
+        let _stop = StopGuard(load);
+        run.drive(scope)
+    });
+    let Err(error) = result else { return Ok(None) };
+    if error.is::<Crash>() {
+        Ok(Some(Breakdown::Crash(error_verdict("crash", &error, load.history.now()))))
+    } else if error.is::<Stall>() {
+        Ok(Some(Breakdown::Stall(error_verdict("availability", &error, load.history.now()))))
+    } else {
+        // Any other error is one of the test, and says nothing about the cluster.
+        Err(error)
+    }
 }
 
 /// Turns a crash or a stall into a verdict. The error's first line becomes the sentence, and the
 /// quoted log after it the evidence.
-fn failure(class: &'static str, error: &anyhow::Error, at: Duration) -> TrialVerdict {
+fn error_verdict(class: &'static str, error: &anyhow::Error, at: Duration) -> TrialVerdict {
     let message = error.to_string();
-    let (sentence, evidence) = message.split_once('\n').unwrap_or((&message, ""));
-    let verdict =
-        TrialVerdict::new(Validity::Invalid(class), sentence.trim_end_matches("; its log ends:"));
-    TrialVerdict { evidence: evidence.to_owned(), at: Some(at), ..verdict }
+    let (first_line, log) = message.split_once('\n').unwrap_or((&message, ""));
+    let sentence = first_line.trim_end_matches("; its log ends:");
+    let verdict = TrialVerdict::new(Validity::Invalid(class), sentence);
+    TrialVerdict { evidence: log.to_owned(), at: Some(at), ..verdict }
 }
 
-/// Waits until every member serves, and returns the workloads that the cluster supports.
-fn prepare(
-    test: &ClusterTest,
-    cluster: &Cluster,
-    warnings: &mut Vec<String>,
-) -> Result<Vec<Workload>> {
-    let mut client = Client::new()?;
+/// Chooses the verdict. A crash comes first, then a `violation` that a client has found, then a
+/// violation in the history, and then a stall.
+fn worst_verdict(
+    breakdown: Option<Breakdown>,
+    violation: Option<TrialVerdict>,
+    history: &Path,
+    directory: &Path,
+    workloads: &[Workload],
+) -> Result<TrialVerdict> {
+    if let Some(Breakdown::Crash(crash)) = breakdown {
+        return Ok(crash);
+    }
+    if let Some(violation) = violation {
+        return Ok(violation);
+    }
+    let checked = verdict::check(history, directory, workloads)?;
+    match breakdown {
+        // A wrong result matters more than a stall, and may have caused it.
+        Some(Breakdown::Stall(stall)) if !checked.is_invalid() => Ok(stall),
+        _ => Ok(checked),
+    }
+}
+
+/// Waits until every member serves a linearizable read. A failure here is an error, not a verdict:
+/// no fault was injected yet, so the likely cause is a wrong flag.
+fn wait_until_serving(cluster: &Cluster, client: &mut Client) -> Result<()> {
     let began = Instant::now();
     let timeout = Duration::from_secs(1) * cluster.timeout_factor;
     for member in 0..cluster.size() {
@@ -154,19 +193,29 @@ fn prepare(
             thread::sleep(2 * TICK);
         }
     }
-    let mut workloads =
-        if test.workloads.is_empty() { Workload::ALL.to_vec() } else { test.workloads.clone() };
-    let needs_leases = |workload: &Workload| matches!(workload, Workload::Lease | Workload::Lock);
+    Ok(())
+}
+
+/// The workloads to run: those that the user has named, or else all that the cluster supports. Not
+/// every replication protocol has leases.
+fn choose_workloads(
+    test: &ClusterTest,
+    cluster: &Cluster,
+    mut client: Client,
+    warnings: &mut Vec<String>,
+) -> Result<Vec<Workload>> {
+    let uses_default = test.workloads.is_empty();
+    let mut workloads = if uses_default { Workload::ALL.to_vec() } else { test.workloads.clone() };
     let probe = client.call::<()>(cluster.endpoint(0), Method::LeaseLeases, &(), RECOVERY_MAX);
-    if let Some(reason) = probe.as_ref().err().and_then(Failure::unsupported) {
-        ensure!(
-            !test.workloads.iter().any(needs_leases),
-            "cannot test leases and locks ({reason})"
-        );
-        if test.workloads.is_empty() {
+    if let Err(failure) = probe
+        && let Some(reason) = failure.unsupported()
+    {
+        let asks_for_leases = test.workloads.iter().any(|workload| workload.needs_leases());
+        ensure!(!asks_for_leases, "cannot test leases and locks ({reason})");
+        if uses_default {
             warnings.push(format!("leases and locks were not tested ({reason})"));
         }
-        workloads.retain(|workload| !needs_leases(workload));
+        workloads.retain(|workload| !workload.needs_leases());
     }
     Ok(workloads)
 }
@@ -179,12 +228,17 @@ fn add_read_replica(cluster: &Cluster) -> Result<()> {
     let is_cancelled =
         &|| has_failed.load(Relaxed) || interrupted() || began.elapsed() > recovery_limit(cluster);
     let status = &Mutex::default();
-    let addition = Replacement { cluster, number, entry: Entry::ReadReplica, status, is_cancelled };
+    let addition =
+        MembershipChange { cluster, number, join_as: JoinAs::ReadReplica, status, is_cancelled };
     thread::scope(|scope| {
+        // The change needs a second thread, because only supervision starts the new member.
         let joining = scope.spawn(|| addition.join(&mut Client::new()?));
         while !joining.is_finished() {
-            // The scope waits for the other thread, so an error here must cancel that thread.
-            cluster.supervise().inspect_err(|_| has_failed.store(true, Relaxed))?;
+            if let Err(error) = cluster.supervise() {
+                // The scope waits for the other thread, so that thread must be cancelled.
+                has_failed.store(true, Relaxed);
+                return Err(error);
+            }
             thread::sleep(TICK);
         }
         let joined = joining.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic));
@@ -192,19 +246,43 @@ fn add_read_replica(cluster: &Cluster) -> Result<()> {
     })
 }
 
-/// Stops the threads of a run, however it ends.
+/// Stops the threads of a run, even after an error or a panic. Their scope would otherwise wait
+/// for them for ever.
 struct StopGuard<'a>(&'a Load<'a>);
 
 impl Drop for StopGuard<'_> {
     fn drop(&mut self) {
-        self.0.finish();
+        self.0.stop();
         // This ends the calls in flight.
         self.0.cluster.rig.kill_all();
     }
 }
 
+/// Creates the sessions of a run. Each gets the next process number, and a seed of its own.
+struct SessionFactory<'a> {
+    load: &'a Load<'a>,
+    seeds: Rng,
+    next_process: usize,
+}
+
+impl<'a> SessionFactory<'a> {
+    fn create(&mut self, workload: Workload, interval: Duration) -> Result<Session<'a>> {
+        let process = self.next_process;
+        self.next_process += 1;
+        Session::new(self.load, workload, process, interval, self.seeds.fork()).context(
+            "cannot create a client; lower --concurrency, or raise the limit on open files",
+        )
+    }
+}
+
+/// The thread of a client that works in rounds. It ends after its first success after the faults.
+struct ClientThread<'scope> {
+    workload: Workload,
+    thread: ScopedJoinHandle<'scope, ()>,
+}
+
 /// The main thread's view of a run. That thread starts a thread for each client and each fault,
-/// and watches for crashed members whenever it waits.
+/// and supervises the members whenever it waits.
 #[derive(Clone, Copy)]
 struct ClusterRun<'a> {
     test: &'a ClusterTest,
@@ -213,7 +291,7 @@ struct ClusterRun<'a> {
     nemesis: &'a Nemesis<'a>,
     workloads: &'a [Workload],
     /// The revision that each watcher has reached.
-    watched: &'a [AtomicI64],
+    watcher_revisions: &'a [AtomicI64],
 }
 
 impl<'a> ClusterRun<'a> {
@@ -222,61 +300,55 @@ impl<'a> ClusterRun<'a> {
     where
         'a: 'scope,
     {
-        let load = self.load;
-        let mut seeds = Rng::new(self.trial.seed);
-        let mut processes = 0..;
-        let mut session = |workload, interval| {
-            Session::new(
-                load,
-                workload,
-                processes.next().unwrap_or_default(),
-                interval,
-                Rng::new(seeds.next_u64()),
-            )
-            .context(
-                "cannot create a client; lower --concurrency, or raise the limit on open files",
-            )
-        };
-        let mut clients: Vec<(Workload, ScopedJoinHandle<'_, ()>)> = Vec::new();
-        let tests = |workload| self.workloads.contains(&workload);
-        // The watchers need the writes of the register clients.
-        let needs_writes = tests(Workload::Register) || tests(Workload::Watch);
-        let register_clients = if needs_writes { self.test.clients } else { 0 };
-        // More lease and lock clients would only wait for each other, and give the checker more
-        // expiries to order.
-        let lease_clients = if tests(Workload::Lease) { 2 } else { 0 };
-        let lock_clients = if tests(Workload::Lock) { 3 } else { 0 };
-        for (workload, count, interval, body) in [
-            (
-                Workload::Register,
-                register_clients,
-                self.test.interval,
-                registers::run as fn(&mut Session<'_>),
-            ),
-            (Workload::Lease, lease_clients, ROUND_INTERVAL, leases::run),
-            (Workload::Lock, lock_clients, ROUND_INTERVAL, locks::run),
-        ] {
-            for _ in 0..count {
-                let mut session = session(workload, interval)?;
-                clients.push((workload, scope.spawn(move || body(&mut session))));
-            }
-        }
-        for reached in self.watched {
-            let mut session = session(Workload::Watch, Duration::ZERO)?;
+        let seeds = Rng::new(self.trial.seed);
+        let mut sessions = SessionFactory { load: self.load, seeds, next_process: 0 };
+        let clients = self.start_clients(scope, &mut sessions)?;
+        for reached in self.watcher_revisions {
+            let mut session = sessions.create(Workload::Watch, Duration::ZERO)?;
             scope.spawn(move || watches::run(&mut session, reached));
         }
 
         self.inject_faults(scope)?;
 
-        let mut final_session = session(Workload::Register, Duration::ZERO)?;
-        self.check_members(&mut final_session)?;
-        self.retry(|| match clients.iter().find(|(_, client)| !client.is_finished()) {
-            Some((workload, _)) => {
-                Err(format!("a client of the {} workload has not succeeded", workload.name()))
+        let session = &mut sessions.create(Workload::Register, Duration::ZERO)?;
+        self.await_members(session)?;
+        self.await_clients(&clients)?;
+        self.await_expiry_of_leases(session)?;
+        self.await_watchers(session)
+    }
+
+    /// Starts the register, lease and lock clients. The register clients come first, because their
+    /// process numbers decide which of them only read.
+    fn start_clients<'scope>(
+        self,
+        scope: &'scope Scope<'scope, '_>,
+        sessions: &mut SessionFactory<'a>,
+    ) -> Result<Vec<ClientThread<'scope>>>
+    where
+        'a: 'scope,
+    {
+        let mut clients = Vec::new();
+        let mut start = |workload, count, interval, run: fn(&mut Session<'_>)| -> Result<()> {
+            for _ in 0..count {
+                let mut session = sessions.create(workload, interval)?;
+                let thread = scope.spawn(move || run(&mut session));
+                clients.push(ClientThread { workload, thread });
             }
-            None => Ok(()),
-        })?;
-        self.check_leases_and_watches(&mut final_session)
+            Ok(())
+        };
+        let workloads = self.workloads;
+        // The watchers need the writes of the register clients.
+        if workloads.contains(&Workload::Register) || workloads.contains(&Workload::Watch) {
+            let ClusterTest { register_clients, register_interval, .. } = *self.test;
+            start(Workload::Register, register_clients, register_interval, registers::run)?;
+        }
+        if workloads.contains(&Workload::Lease) {
+            start(Workload::Lease, LEASE_CLIENTS, ROUND_INTERVAL, leases::run)?;
+        }
+        if workloads.contains(&Workload::Lock) {
+            start(Workload::Lock, LOCK_CLIENTS, ROUND_INTERVAL, locks::run)?;
+        }
+        Ok(clients)
     }
 
     /// Starts each fault at its time. Returns when the time limit has passed and all are undone.
@@ -284,27 +356,18 @@ impl<'a> ClusterRun<'a> {
     where
         'a: 'scope,
     {
-        let load = self.load;
         let mut faults = Vec::new();
         for (position, fault) in self.trial.schedule.0.iter().enumerate() {
             self.supervise_until(fault.at)?;
             faults.push(scope.spawn(move || self.nemesis.inject(position, fault)));
         }
-        self.supervise_until(load.time_limit)?;
+        self.supervise_until(self.load.time_limit)?;
         // A membership change has no fixed duration, so it can outlast the time limit.
         self.retry(|| {
             if faults.iter().all(ScopedJoinHandle::is_finished) {
                 return Ok(());
             }
-            let log = load
-                .cluster
-                .changing()
-                .map(|member| load.cluster.log_tail(member))
-                .unwrap_or_default();
-            Err(format!(
-                "a membership change has not completed ({})\n{log}",
-                self.nemesis.change_status.lock()
-            ))
+            Err(self.describe_pending_change())
         })?;
         for fault in faults {
             fault.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic))?;
@@ -312,68 +375,76 @@ impl<'a> ClusterRun<'a> {
         Ok(())
     }
 
-    /// Checks that every member serves the registers, and lists exactly the members that run.
-    fn check_members(self, session: &mut Session<'_>) -> Result<()> {
+    fn describe_pending_change(self) -> String {
         let cluster = self.load.cluster;
-        let mut expected: Vec<String> =
+        let log = match cluster.changing_member() {
+            Some(member) => cluster.log_tail(member),
+            None => String::new(),
+        };
+        let step = self.nemesis.change_status.lock();
+        format!("a membership change has not completed ({step})\n{log}")
+    }
+
+    /// Waits until every member serves the registers, and lists exactly the members that run.
+    fn await_members(self, session: &mut Session<'_>) -> Result<()> {
+        let cluster = self.load.cluster;
+        let mut peer_urls: Vec<String> =
             (0..cluster.size()).map(|member| cluster.peer_url(member)).collect();
-        expected.sort_unstable();
-        (0..cluster.size()).try_for_each(|member| {
-            let name = cluster.name(member);
-            self.retry(|| {
-                let silent = |failure| {
-                    format!(
-                        "member {name} does not serve reads ({failure})\n{}",
-                        cluster.log_tail(member)
-                    )
-                };
-                session.member = member;
-                session.execute(&list(registers::DIRECTORY)).map_err(silent)?;
-                let listed =
-                    membership::list(&mut session.client, cluster, member).map_err(silent)?;
-                let mut urls: Vec<String> =
-                    listed.iter().map(|member| member.peer_urls.join(",")).collect();
-                urls.sort_unstable();
-                if urls == expected {
-                    return Ok(());
-                }
-                Err(format!(
-                    "member {name} lists the peers [{}], not [{}]",
-                    urls.join(", "),
-                    expected.join(", ")
-                ))
-            })
+        peer_urls.sort_unstable();
+        for member in 0..cluster.size() {
+            self.retry(|| check_member(session, member, &peer_urls))?;
+        }
+        Ok(())
+    }
+
+    /// Waits until every client has had a successful round after the faults.
+    fn await_clients(self, clients: &[ClientThread<'_>]) -> Result<()> {
+        self.retry(|| match clients.iter().find(|client| !client.thread.is_finished()) {
+            Some(client) => Err(format!(
+                "a client of the {} workload has not succeeded",
+                client.workload.name()
+            )),
+            None => Ok(()),
         })
     }
 
-    /// Checks that all leases expire now that nobody renews them, and that every watcher receives
-    /// one more write.
-    fn check_leases_and_watches(self, session: &mut Session<'_>) -> Result<()> {
+    /// Waits until the keys of all leases are gone. The clients have ended, so nobody renews them.
+    fn await_expiry_of_leases(self, session: &mut Session<'_>) -> Result<()> {
         for directory in [leases::DIRECTORY, locks::DIRECTORY] {
             self.retry(|| {
                 let response = session
                     .execute(&list(directory))
                     .map_err(|failure| format!("reads fail ({failure})"))?;
                 let Some(pair) = response.kvs.first() else { return Ok(()) };
+                // An expiry takes seconds, and each of these reads lengthens the history.
                 thread::sleep(10 * TICK);
                 Err(format!("{} still exists, although its lease is not renewed", text(&pair.key)))
             })?;
         }
-        let last = self.retry(|| {
-            let response = session.execute(&put("end", self.load.unique()));
-            response
-                .map(|response| revision(&response.header))
-                .map_err(|failure| format!("writes fail ({failure})"))
-        })?;
-        self.retry(|| match self.watched.iter().map(|reached| reached.load(Relaxed)).min() {
-            Some(reached) if reached < last => {
-                Err(format!("a watcher has reached revision {reached} of {last}"))
+        Ok(())
+    }
+
+    /// Writes once more, and waits until every watcher has received that write. The history then
+    /// has the events of all earlier writes.
+    fn await_watchers(self, session: &mut Session<'_>) -> Result<()> {
+        let last =
+            self.retry(|| match session.execute(&put("end", self.load.unique_number())) {
+                Ok(response) => Ok(revision(&response.header)),
+                Err(failure) => Err(format!("writes fail ({failure})")),
+            })?;
+        self.retry(|| {
+            let slowest = self.watcher_revisions.iter().map(|reached| reached.load(Relaxed)).min();
+            match slowest {
+                Some(reached) if reached < last => {
+                    Err(format!("a watcher has reached revision {reached} of {last}"))
+                }
+                _ => Ok(()),
             }
-            _ => Ok(()),
         })
     }
 
-    /// Repeats a step of the recovery until it succeeds. Its last error becomes a [`Stall`].
+    /// Repeats a step of the recovery until it succeeds. If that takes too long, its last error
+    /// becomes a [`Stall`].
     fn retry<T>(self, mut step: impl FnMut() -> Result<T, String>) -> Result<T> {
         let began = Instant::now();
         let limit = recovery_limit(self.load.cluster);
@@ -410,4 +481,31 @@ impl<'a> ClusterRun<'a> {
         }
         cluster.supervise()
     }
+}
+
+/// Checks once that a member serves the registers, and lists exactly the sorted `peer_urls`. The
+/// read goes into the history, so the checker notices a member that has lost writes.
+fn check_member(
+    session: &mut Session<'_>,
+    member: usize,
+    peer_urls: &[String],
+) -> Result<(), String> {
+    let cluster = session.load.cluster;
+    let name = cluster.name(member);
+    let not_serving = |failure: Failure| {
+        format!("member {name} does not serve reads ({failure})\n{}", cluster.log_tail(member))
+    };
+    session.member = member;
+    session.execute(&list(registers::DIRECTORY)).map_err(not_serving)?;
+    let listed = membership::list(&mut session.client, cluster, member).map_err(not_serving)?;
+    let mut listed_urls: Vec<String> = listed.iter().map(|peer| peer.peer_urls.join(",")).collect();
+    listed_urls.sort_unstable();
+    if listed_urls == peer_urls {
+        return Ok(());
+    }
+    Err(format!(
+        "member {name} lists the peers [{}], not [{}]",
+        listed_urls.join(", "),
+        peer_urls.join(", ")
+    ))
 }

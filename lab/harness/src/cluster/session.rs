@@ -1,4 +1,13 @@
-//! What the clients of a run share, and one client's way to send and record requests.
+//! The clients of a run: what they share ([`Load`]), and how one of them sends and records its
+//! requests ([`Session`]).
+//!
+//! Each client is a thread that works in *rounds*. Its workload decides what a round is: one
+//! operation on a register, or the whole life of a lease or a lock. A run has three phases:
+//!
+//! 1. Until the time limit, faults are injected, and rounds start at random intervals.
+//! 2. Then the faults are over, and each client continues until one more round succeeds. That
+//!    shows that the cluster has recovered.
+//! 3. The run is *stopped*, and all threads return. After a crash this comes early.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, AtomicI64, AtomicU64, Ordering::Relaxed};
@@ -11,7 +20,7 @@ use synod_api::Method;
 use synod_core::Rng;
 
 use super::client::{Client, Failure};
-use super::history::{History, Outcome};
+use super::history::{Completion, History};
 use super::members::Cluster;
 use super::requests::Request;
 use super::settings::Workload;
@@ -19,81 +28,105 @@ use crate::outcome::{TrialVerdict, Validity};
 
 /// How long a client waits for a response before it tries another member.
 const TIMEOUT: Duration = Duration::from_secs(1);
-/// The same after the faults have ended, so that a slow machine does not count as a cluster that
-/// never recovers.
+/// The timeout after the faults have ended. It is longer, so that a slow machine does not count as
+/// a cluster that never recovers.
 const TIMEOUT_AFTER_FAULTS: Duration = Duration::from_secs(5);
+
+/// The pause after a failed call. A member that is down refuses at once, and without a pause the
+/// client would spin.
+const PAUSE_AFTER_FAILURE: Duration = Duration::from_millis(10);
+
+/// The chance that a client moves to a random member before a round, although nothing has failed.
+const SWITCH_CHANCE: f64 = 0.05;
+
+/// How often a sleeping thread checks whether the faults are over.
+const SLEEP_STEP: Duration = Duration::from_millis(20);
+/// How often a fault that waits for an acknowledgement checks whether it should give up.
+const ACKNOWLEDGEMENT_WAIT_STEP: Duration = Duration::from_millis(50);
 
 /// The state that all clients and faults of a run share.
 pub(super) struct Load<'a> {
     pub(super) cluster: &'a Cluster,
     pub(super) history: History,
-    /// When the faults end.
+    /// When the faults end, on the clock of the history.
     pub(super) time_limit: Duration,
     /// For each [`Workload`], how many requests, events, leases or locks have succeeded.
     pub(super) completed: [AtomicU64; 4],
-    /// The first violation that a client has seen by itself.
+    /// The first violation that a client has found without the checker.
     pub(super) violation: Mutex<Option<TrialVerdict>>,
-    /// The member that acknowledged the last write, and the signal of the next one.
-    acknowledged: (Mutex<usize>, Condvar),
-    last_unique: AtomicI64,
-    finished: AtomicBool,
+    /// The member that acknowledged the last put.
+    last_acknowledger: Mutex<usize>,
+    /// Signals each acknowledged put to the faults that are aimed at one.
+    put_acknowledged: Condvar,
+    last_unique_number: AtomicI64,
+    is_stopped: AtomicBool,
 }
 
 impl<'a> Load<'a> {
     pub(super) fn new(cluster: &'a Cluster, history: History, time_limit: Duration) -> Load<'a> {
-        let (completed, violation, acknowledged, last_unique, finished) = Default::default();
         Load {
             cluster,
             history,
             time_limit,
-            completed,
-            violation,
-            acknowledged,
-            last_unique,
-            finished,
+            completed: Default::default(),
+            violation: Mutex::new(None),
+            last_acknowledger: Mutex::new(0),
+            put_acknowledged: Condvar::new(),
+            last_unique_number: AtomicI64::new(0),
+            is_stopped: AtomicBool::new(false),
         }
     }
 
-    /// A positive number that no other call returns: a value to write, or the ID of a lease.
-    pub(super) fn unique(&self) -> i64 {
-        self.last_unique.fetch_add(1, Relaxed) + 1
+    /// A positive number that no other call returns, for the ID of a lease or a value to write.
+    /// With unique values, a read shows which write it saw.
+    pub(super) fn unique_number(&self) -> i64 {
+        self.last_unique_number.fetch_add(1, Relaxed) + 1
     }
 
     /// Makes all clients and faults return.
-    pub(super) fn finish(&self) {
-        self.finished.store(true, Relaxed);
+    pub(super) fn stop(&self) {
+        self.is_stopped.store(true, Relaxed);
     }
 
-    pub(super) fn is_finished(&self) -> bool {
-        self.finished.load(Relaxed)
+    pub(super) fn is_stopped(&self) -> bool {
+        self.is_stopped.load(Relaxed)
     }
 
-    /// Whether the time limit has passed, or the run has ended early.
-    pub(super) fn is_over(&self) -> bool {
-        self.is_finished() || self.history.now() >= self.time_limit
+    /// Whether the time limit has passed, or the run was stopped before it.
+    pub(super) fn faults_are_over(&self) -> bool {
+        self.is_stopped() || self.history.now() >= self.time_limit
     }
 
-    /// Sleeps, at most until [`Load::is_over`].
+    /// Sleeps for this duration, or until the faults are over.
     pub(super) fn sleep(&self, duration: Duration) {
         let end = self.history.now() + duration;
-        while let Some(left) = end.checked_sub(self.history.now()).filter(|_| !self.is_over()) {
-            std::thread::sleep(left.min(Duration::from_millis(20)));
+        while let Some(left) = end.checked_sub(self.history.now())
+            && !self.faults_are_over()
+        {
+            std::thread::sleep(left.min(SLEEP_STEP));
         }
     }
 
-    /// Waits for the next acknowledged write, and returns the member that acknowledged it.
+    /// Waits for the next acknowledged put, and returns the member that acknowledged it. Returns
+    /// `None` at the deadline, or when the faults are over.
     pub(super) fn next_acknowledgement(&self, deadline: Duration) -> Option<usize> {
-        let mut member = self.acknowledged.0.lock();
-        while self.history.now() < deadline && !self.is_over() {
-            if !self.acknowledged.1.wait_for(&mut member, Duration::from_millis(50)).timed_out() {
+        let mut member = self.last_acknowledger.lock();
+        while self.history.now() < deadline && !self.faults_are_over() {
+            let wait = self.put_acknowledged.wait_for(&mut member, ACKNOWLEDGEMENT_WAIT_STEP);
+            if !wait.timed_out() {
                 return Some(*member);
             }
         }
         None
     }
+
+    fn signal_acknowledgement(&self, member: usize) {
+        *self.last_acknowledger.lock() = member;
+        self.put_acknowledged.notify_all();
+    }
 }
 
-/// A call that has ended.
+/// A call that has ended. Its times are on the clock of the history.
 pub(super) struct Call<M> {
     pub(super) member: usize,
     pub(super) start: Duration,
@@ -107,11 +140,11 @@ pub(super) struct Session<'a> {
     pub(super) load: &'a Load<'a>,
     pub(super) client: Client,
     pub(super) rng: Rng,
-    /// Its number in the history.
+    /// The client's number in the history.
     pub(super) process: usize,
     /// The member that gets the next request.
     pub(super) member: usize,
-    /// Whether it stays with that member whatever happens.
+    /// Whether the client stays with that member even after failures.
     pub(super) is_pinned: bool,
     workload: Workload,
     /// The average time from one round to the next.
@@ -131,7 +164,6 @@ impl<'a> Session<'a> {
     ) -> std::io::Result<Session<'a>> {
         let client = Client::new()?;
         let member = rng.below(load.cluster.size() as u64) as usize;
-        let round_began = Duration::ZERO;
         Ok(Session {
             load,
             client,
@@ -141,7 +173,7 @@ impl<'a> Session<'a> {
             is_pinned: false,
             workload,
             interval,
-            round_began,
+            round_began: Duration::ZERO,
             has_recovered: false,
         })
     }
@@ -155,19 +187,20 @@ impl<'a> Session<'a> {
         let due = self.round_began + self.rng.span(Duration::ZERO, 2 * self.interval);
         self.load.sleep(due.saturating_sub(self.load.history.now()));
         self.round_began = self.load.history.now();
-        if self.rng.chance(0.05) {
+        if self.rng.chance(SWITCH_CHANCE) {
             self.switch_member();
         }
-        !self.load.is_finished()
+        !self.load.is_stopped()
     }
 
     /// Counts the current round as successful.
     pub(super) fn complete_round(&mut self) {
         self.load.completed[self.workload as usize].fetch_add(1, Relaxed);
+        // A round that began earlier may have succeeded just before a fault broke the cluster.
         self.has_recovered = self.round_began >= self.load.time_limit;
     }
 
-    /// Chooses a member at random, unless it is pinned, and returns its endpoint.
+    /// Moves to a random member, unless the client is pinned. Returns the endpoint of its member.
     pub(super) fn switch_member(&mut self) -> SocketAddr {
         if !self.is_pinned {
             self.member = self.rng.below(self.load.cluster.size() as u64) as usize;
@@ -177,11 +210,11 @@ impl<'a> Session<'a> {
 
     /// The timeout of an ordinary call.
     pub(super) fn timeout(&self) -> Duration {
-        let timeout = if self.load.is_over() { TIMEOUT_AFTER_FAULTS } else { TIMEOUT };
+        let timeout = if self.load.faults_are_over() { TIMEOUT_AFTER_FAULTS } else { TIMEOUT };
         timeout * self.load.cluster.timeout_factor
     }
 
-    /// Makes any call, without recording it.
+    /// Calls the client's member, without recording the call. After a failure the client moves on.
     pub(super) fn call<M: Message + Default>(
         &mut self,
         method: Method,
@@ -195,16 +228,14 @@ impl<'a> Session<'a> {
         let end = load.history.now();
         if result.is_err() {
             self.switch_member();
-            // A member that is down refuses at once.
-            std::thread::sleep(Duration::from_millis(10));
+            std::thread::sleep(PAUSE_AFTER_FAILURE);
         } else if method == Method::Put {
-            *load.acknowledged.0.lock() = member;
-            load.acknowledged.1.notify_all();
+            load.signal_acknowledgement(member);
         }
         Call { member, start, end, result }
     }
 
-    /// Sends a request, without recording it.
+    /// Sends a request with the ordinary timeout, without recording it.
     pub(super) fn send<R: Request>(&mut self, request: &R) -> Call<R::Response> {
         self.call(R::METHOD, request, self.timeout())
     }
@@ -216,33 +247,30 @@ impl<'a> Session<'a> {
         call.result
     }
 
+    /// Adds a request that was sent with [`Session::send`] to the history.
     pub(super) fn record<R: Request>(&self, request: &R, call: &Call<R::Response>) {
-        let outcome = match &call.result {
-            Ok(response) => Outcome::Ok(R::describe_response(response)),
-            Err(_) if R::METHOD == Method::Range => Outcome::Failed,
-            Err(failure) => Outcome::of_write(failure),
+        let completion = match &call.result {
+            Ok(response) => Completion::Ok(R::describe_response(response)),
+            // A read has no effect, whatever became of it.
+            Err(_) if R::METHOD == Method::Range => Completion::Failed,
+            Err(failure) => Completion::of_write(failure),
         };
-        self.record_as(request.describe(), call, outcome);
+        self.record_as(request.describe(), call, completion);
     }
 
-    /// Records a call as another request with the same effect.
-    pub(super) fn record_as<M>(&self, request: Value, call: &Call<M>, outcome: Outcome) {
-        self.load.history.record(
-            Some(self.process),
-            call.member,
-            call.start..call.end,
-            request,
-            outcome,
-        );
+    /// Adds a call to the history as `request`. A call that the checker's model does not know, such
+    /// as Lock, can be recorded as another request with the same effect.
+    pub(super) fn record_as<M>(&self, request: Value, call: &Call<M>, completion: Completion) {
+        let time = call.start..call.end;
+        self.load.history.record(Some(self.process), call.member, time, request, completion);
     }
 
-    /// Reports a violation that the checker cannot see. `predicate` continues "process 3".
-    pub(super) fn report(&self, predicate: &str) {
-        let sentence = format!("process {} {predicate}", self.process);
-        let verdict = TrialVerdict::new(Validity::Invalid(self.workload.name()), sentence);
-        self.load
-            .violation
-            .lock()
-            .get_or_insert(TrialVerdict { at: Some(self.load.history.now()), ..verdict });
+    /// Reports a violation that the history does not show. `what_happened` continues the sentence
+    /// "process 3 ". Only the first violation of a run is kept.
+    pub(super) fn report(&self, what_happened: &str) {
+        let sentence = format!("process {} {what_happened}", self.process);
+        let mut verdict = TrialVerdict::new(Validity::Invalid(self.workload.name()), sentence);
+        verdict.at = Some(self.load.history.now());
+        self.load.violation.lock().get_or_insert(verdict);
     }
 }

@@ -1,10 +1,11 @@
-//! What a test of real members runs: the program, the workloads, and the numbers of members and
-//! clients.
+//! Turns the flags of `synod test --cluster` into a [`ClusterTest`]: the program, the workloads,
+//! and the numbers of members and clients. Flags that cannot work are refused here, before any
+//! member starts.
 
 use std::path::Path;
 use std::time::Duration;
 
-use anyhow::{Result, anyhow, ensure};
+use anyhow::{Result, bail, ensure};
 use synod_rig::{Program, slow};
 
 use super::Args;
@@ -17,7 +18,19 @@ const CLUSTER_MEMBERS_MAX: usize = 15;
 /// The most register clients in a run of `synod test --cluster`; each is a thread.
 const CLUSTER_CLIENTS_MAX: usize = 200;
 
-/// What clients do.
+/// The default of `--rate`: the requests per second of all register clients together.
+const DEFAULT_RATE: f64 = 300.0;
+
+/// The default of `--concurrency`. Every third register client only reads from one member, so this
+/// gives each member such a reader.
+const DEFAULT_CONCURRENCY: Concurrency = Concurrency::PerNode(3);
+
+/// The time between a client's requests if `--rate` is 0 or nearly so, in seconds. The exact time
+/// could be too long for a `Duration`.
+const LONGEST_INTERVAL_SECONDS: f64 = 1e6;
+
+/// A kind of client. Each has a module of its own, which says what it does and what it checks.
+/// Cast to `usize`, a workload is its position in [`Workload::ALL`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Workload {
     Register,
@@ -31,45 +44,54 @@ impl Workload {
         [Workload::Register, Workload::Watch, Workload::Lease, Workload::Lock];
 
     pub(super) fn name(self) -> &'static str {
-        ["register", "watch", "lease", "lock"][self as usize]
+        match self {
+            Workload::Register => "register",
+            Workload::Watch => "watch",
+            Workload::Lease => "lease",
+            Workload::Lock => "lock",
+        }
     }
 
-    /// Parses names separated by commas.
+    pub(super) fn needs_leases(self) -> bool {
+        matches!(self, Workload::Lease | Workload::Lock)
+    }
+
+    /// Parses names separated by commas. The result is sorted, and has no workload twice.
     pub(super) fn parse_list(text: &str) -> Result<Vec<Workload>> {
-        let parse = |name: &str| {
-            let found = Workload::ALL.into_iter().find(|workload| workload.name() == name);
-            let known = Workload::ALL.map(Workload::name).join(", ");
-            found.ok_or_else(|| {
-                anyhow!("unknown workload `{name}` for --cluster; use one or more of {known}")
-            })
-        };
-        let names = text.split(',').map(str::trim).filter(|name| !name.is_empty());
-        let mut workloads = names.map(parse).collect::<Result<Vec<_>>>()?;
+        let mut workloads = Vec::new();
+        for name in text.split(',').map(str::trim).filter(|name| !name.is_empty()) {
+            let Some(workload) = Workload::ALL.into_iter().find(|known| known.name() == name)
+            else {
+                let known = Workload::ALL.map(Workload::name).join(", ");
+                bail!("unknown workload `{name}` for --cluster; use one or more of {known}");
+            };
+            workloads.push(workload);
+        }
         workloads.sort_unstable();
         workloads.dedup();
         Ok(workloads)
     }
 }
 
-/// A test of real members.
+/// The settings that all runs of one `synod test --cluster` share.
 pub(crate) struct ClusterTest {
     pub(super) program: Program,
     /// The number of voters and read replicas together.
     pub(super) members: usize,
     /// The number of voters, which are the first members.
     pub(super) voters: usize,
-    /// The workloads that the user has named; if none, all that the cluster supports.
+    /// The workloads that the user has named. If it is empty, all that the cluster supports run.
     pub(super) workloads: Vec<Workload>,
-    /// The number of register clients.
-    pub(super) clients: usize,
-    /// The average time between the requests of one of them.
-    pub(super) interval: Duration,
-    /// Whether the members run in the slow profile.
+    pub(super) register_clients: usize,
+    /// The average time between the requests of one register client.
+    pub(super) register_interval: Duration,
+    /// Whether the members run in the slow profile (`--slow`), which imitates a distant network.
     pub(super) is_slow: bool,
 }
 
 impl ClusterTest {
-    /// `workloads` are names separated by commas, and `flags` are passed to the members.
+    /// `path` is the members' executable, and `flags` are passed to it. `workloads` are names
+    /// separated by commas.
     pub(crate) fn new(
         path: &Path,
         workloads: &str,
@@ -77,33 +99,43 @@ impl ClusterTest {
         flags: &[String],
         common: &Common,
     ) -> Result<ClusterTest> {
-        let (workloads, program) = (Workload::parse_list(workloads)?, identify(path, flags)?);
-        let read_replicas = args.read_replicas.unwrap_or(0);
-        // PBFT needs 3f + 1 members.
-        let voters = common.node_count.unwrap_or(if program.needs_keys { 4 } else { 3 });
+        let workloads = Workload::parse_list(workloads)?;
+        let program = identify(path, flags)?;
+
+        // By default the cluster tolerates one failure. Only PBFT needs keys, and 3f + 1 members.
+        let default_voters = if program.needs_keys { 4 } else { 3 };
+        let voters = common.node_count.unwrap_or(default_voters);
         ensure!(
             voters <= CLUSTER_MEMBERS_MAX,
             "--node-count {voters}: the limit with --cluster is {CLUSTER_MEMBERS_MAX}"
         );
+        let read_replicas = args.read_replicas.unwrap_or(0);
         let members = voters.saturating_add(read_replicas);
         ensure!(
             members <= CLUSTER_MEMBERS_MAX,
             "--read-replicas {read_replicas}: the limit with --cluster is {CLUSTER_MEMBERS_MAX} members, including the voters"
         );
-        ensure!(
-            read_replicas == 0 || program.is_synod(),
-            "--read-replicas needs Synod: the learners of etcd do not serve clients"
-        );
-        ensure!(
-            read_replicas == 0 || has_learners(flags),
-            "--read-replicas needs the protocol raft, multipaxos or primary-backup"
-        );
-        let clients = common.concurrency.unwrap_or(Concurrency::PerNode(3)).clients(members)?;
+        // A read replica is a learner that serves clients.
+        if read_replicas > 0 {
+            ensure!(
+                program.is_synod(),
+                "--read-replicas needs Synod: the learners of etcd do not serve clients"
+            );
+            ensure!(
+                has_learners(flags),
+                "--read-replicas needs the protocol raft, multipaxos or primary-backup"
+            );
+        }
+
+        let clients = common.concurrency.unwrap_or(DEFAULT_CONCURRENCY).clients(members)?;
         ensure!(
             clients <= CLUSTER_CLIENTS_MAX,
             "--concurrency gives {clients} clients; the limit with --cluster is {CLUSTER_CLIENTS_MAX}"
         );
-        let seconds = (clients as f64 / common.rate.unwrap_or(300.0)).abs().min(1e6);
+        // `--rate` may be -0, which would give a negative interval.
+        let rate = common.rate.unwrap_or(DEFAULT_RATE).abs();
+        let interval_seconds = (clients as f64 / rate).min(LONGEST_INTERVAL_SECONDS);
+
         if args.slow {
             slow::check_support()?;
         }
@@ -112,8 +144,8 @@ impl ClusterTest {
             members,
             voters,
             workloads,
-            clients,
-            interval: Duration::from_secs_f64(seconds),
+            register_clients: clients,
+            register_interval: Duration::from_secs_f64(interval_seconds),
             is_slow: args.slow,
         })
     }

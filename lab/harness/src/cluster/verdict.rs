@@ -1,4 +1,8 @@
-//! The checker's verdict on the history of a cluster, and the figures of the report.
+//! The result of a run of `synod test --cluster`: the checker's verdict on its history, and the
+//! figures for its report.
+//!
+//! Crashes, a failure to recover, and violations that a client finds by itself are not in the
+//! history. `run` weighs those against this verdict.
 
 use std::path::Path;
 
@@ -15,39 +19,46 @@ use crate::judge;
 use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 
 /// Checks the watch streams and the timing of leases, and then that all operations are
-/// linearizable.
+/// linearizable. The checker's page on a violation is written into `directory`.
 pub(super) fn check(
     history: &Path,
     directory: &Path,
     workloads: &[Workload],
 ) -> Result<TrialVerdict> {
     let recording = judge::read(&Reader::default(), history)?;
-    // First, because the search for a linearization relies on the events.
+    // The watches come first. The search for a linearization learns from their events which
+    // timed-out writes took effect, so a wrong event would be blamed on the operations.
     for finding in watch::check(&recording.history) {
-        let Finding::Violated(evidence) = finding.verdict else { continue };
-        let (workload, promise) = match finding.guarantee {
-            "lease-timing" => (Workload::Lease, "lease timing".to_owned()),
-            guarantee => (Workload::Watch, format!("the watch guarantee \"{guarantee}\"")),
-        };
-        return Ok(TrialVerdict::new(
-            Validity::Invalid(workload.name()),
-            format!("violates {promise}: {}", evidence.reason),
-        ));
+        if let Finding::Violated(evidence) = finding.verdict {
+            return Ok(violation(finding.guarantee, &evidence.reason));
+        }
     }
     let mut verdict = judge::judge(&recording, Requirement::Level(Level::Linearizable), directory)?;
     if verdict.validity == Validity::Valid {
-        let promises = workloads.iter().filter_map(|workload| match workload {
-            Workload::Register => None,
-            Workload::Watch => Some("; watches were complete and in order"),
-            Workload::Lease => Some("; no lease ended early"),
-            Workload::Lock => Some("; the lock never had two holders"),
-        });
-        verdict.sentence.extend(promises);
+        for workload in workloads {
+            verdict.sentence += match workload {
+                // Linearizability is all that registers promise.
+                Workload::Register => "",
+                Workload::Watch => "; watches were complete and in order",
+                Workload::Lease => "; no lease ended early",
+                Workload::Lock => "; the lock never had two holders",
+            };
+        }
     }
     Ok(verdict)
 }
 
-/// `completed` has a count for each of [`Workload::ALL`].
+/// The verdict on a guarantee that the watch events violate. They also show when leases ended.
+fn violation(guarantee: &str, reason: &str) -> TrialVerdict {
+    if guarantee == "lease-timing" {
+        let sentence = format!("violates lease timing: {reason}");
+        return TrialVerdict::new(Validity::Invalid(Workload::Lease.name()), sentence);
+    }
+    let sentence = format!("violates the watch guarantee \"{guarantee}\": {reason}");
+    TrialVerdict::new(Validity::Invalid(Workload::Watch.name()), sentence)
+}
+
+/// The figures of the report. `completed` has the successes of each of [`Workload::ALL`].
 pub(super) fn figures(
     test: &ClusterTest,
     totals: &Totals,
@@ -55,25 +66,33 @@ pub(super) fn figures(
     completed: [u64; 4],
 ) -> Vec<Figure> {
     let Totals { ok, failed, unknown, latencies } = totals;
-    let count = |workload: &Workload| completed[*workload as usize];
-    let nouns = ["register operation", "watch event", "lease", "lock acquisition"];
-    let counts: Vec<String> = workloads
-        .iter()
-        .map(|workload| counted(count(workload), nouns[*workload as usize]))
-        .collect();
-    let figure = |name, line, json| Figure { name, lines: vec![line], json };
+    let program = &test.program.name;
     vec![
-        figure("program", test.program.name.clone(), json!(test.program.name)),
-        figure(
-            "operations",
-            format!("{ok} ok, {failed} failed, {unknown} unknown"),
-            json!({ "ok": ok, "failed": failed, "unknown": unknown }),
-        ),
-        figure(
-            "workloads",
-            counts.join(", "),
-            workloads.iter().map(|workload| (workload.name(), count(workload))).collect(),
-        ),
-        figure("latency", latencies.text(), latencies.json()),
+        Figure { name: "program", lines: vec![program.clone()], json: json!(program) },
+        Figure {
+            name: "operations",
+            lines: vec![format!("{ok} ok, {failed} failed, {unknown} unknown")],
+            json: json!({ "ok": ok, "failed": failed, "unknown": unknown }),
+        },
+        workloads_figure(workloads, completed),
+        Figure { name: "latency", lines: vec![latencies.text()], json: latencies.json() },
     ]
+}
+
+/// How much each workload has achieved. A valid verdict says little about one with a low count.
+fn workloads_figure(workloads: &[Workload], completed: [u64; 4]) -> Figure {
+    let mut texts = Vec::new();
+    let mut json = json!({});
+    for &workload in workloads {
+        let count = completed[workload as usize];
+        let noun = match workload {
+            Workload::Register => "register operation",
+            Workload::Watch => "watch event",
+            Workload::Lease => "lease",
+            Workload::Lock => "lock acquisition",
+        };
+        texts.push(counted(count, noun));
+        json[workload.name()] = count.into();
+    }
+    Figure { name: "workloads", lines: vec![texts.join(", ")], json }
 }

@@ -1,8 +1,9 @@
-//! The watch workload: a watcher follows all keys from the first revision, and moves from member to
-//! member.
+//! The watch workload: a *watcher* follows the changes of all keys from the first revision.
 //!
-//! Each stream is a line of the history. The events also tell the checker which of the timed-out
-//! writes took effect.
+//! It reads a stream from one member for a few seconds, and then resumes at a random member after
+//! the last event that it got. Each stream becomes a line of the history, and the checker verifies
+//! that its events are ordered, unique and complete. The events also tell the checker which of the
+//! timed-out writes took effect, and when leases ended.
 
 use std::ops::ControlFlow;
 use std::sync::atomic::{AtomicI64, Ordering::Relaxed};
@@ -12,94 +13,132 @@ use serde_json::{Value, json};
 use synod_api::etcdserverpb::watch_request::RequestUnion;
 use synod_api::mvccpb::event::EventType;
 use synod_api::{Method, etcdserverpb as pb, mvccpb};
+use tokio::sync::mpsc::UnboundedSender;
 
 use super::history::nanos;
 use super::requests::{describe_pair, revision, text};
-use super::session::Session;
+use super::session::{Load, Session};
 use super::settings::Workload;
 
-/// All keys of the workloads lie in this range.
-const RANGE: [&str; 2] = ["a", "z"];
-/// The interval of progress requests, and of the check whether the run has ended.
-const TICK: Duration = Duration::from_millis(100);
+// All keys of the workloads lie in this range.
+const RANGE_START: &str = "a";
+const RANGE_END: &str = "z";
 
-/// Watches until the run ends. `reached` is the revision of the last event received.
+/// The interval of progress requests, and of the check whether the run was stopped.
+const TICK: Duration = Duration::from_millis(100);
+/// A stream that does not resume at the next revision starts less than this many revisions away.
+const REVISION_SPREAD: u64 = 200;
+/// A member that is down refuses a stream at once, and without a pause the watcher would spin.
+const PAUSE_BETWEEN_STREAMS: Duration = Duration::from_millis(20);
+
+/// Watches until the run is stopped. `reached` is the revision up to which the watcher has received
+/// all events.
 pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
-    while !session.load.is_finished() {
-        let (next, distance) = (reached.load(Relaxed) + 1, session.rng.below(200) as i64);
+    while !session.load.is_stopped() {
+        let next = reached.load(Relaxed) + 1;
+        let distance = session.rng.below(REVISION_SPREAD) as i64;
         match session.rng.below(10) {
-            // In the past, so that the member must catch up while new writes arrive.
+            // Start in the past, so that the member must catch up while new writes arrive.
             0..3 => watch(session, (next - distance).max(1), reached),
-            // In the future. That skips events, so the next stream resumes where this one should
-            // have.
-            3 if !session.load.is_over() => watch(session, next + distance, &AtomicI64::new(0)),
+            // Start in the future. That skips events, so this stream must not advance `reached`.
+            // After the faults the writes end, and the revision might never come.
+            3 if !session.load.faults_are_over() => {
+                let ignored = AtomicI64::new(0);
+                watch(session, next + distance, &ignored);
+            }
             _ => watch(session, next, reached),
         }
-        std::thread::sleep(Duration::from_millis(20));
+        std::thread::sleep(PAUSE_BETWEEN_STREAMS);
     }
 }
 
-/// One stream, for a few seconds.
-fn watch(session: &mut Session<'_>, from: i64, reached: &AtomicI64) {
-    let request = |request| pb::WatchRequest { request_union: Some(request) };
+/// Reads one stream from a random member, and records it.
+fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
     let create = request(RequestUnion::CreateRequest(pb::WatchCreateRequest {
-        key: RANGE[0].into(),
-        range_end: RANGE[1].into(),
-        start_revision: from,
+        key: RANGE_START.into(),
+        range_end: RANGE_END.into(),
+        start_revision,
         prev_kv: true,
         ..Default::default()
     }));
-    let (load, ticks) = (session.load, 5 + session.rng.below(40));
-    let mut responses = Vec::new();
+    let load = session.load;
+    // From half a second to 4.4 s: long enough to meet a fault, and short enough to resume often.
+    let ticks = 5 + session.rng.below(40);
     let member = session.switch_member();
+
+    let mut responses = Vec::new();
+    let on_response = |response: pb::WatchResponse| {
+        if response.canceled {
+            return ControlFlow::Break(());
+        }
+        if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
+            reached.fetch_max(last.mod_revision, Relaxed);
+        }
+        load.completed[Workload::Watch as usize].fetch_add(response.events.len() as u64, Relaxed);
+        // The confirmation of the watch has no events, and would be taken for a progress response.
+        if !response.created {
+            responses.push(describe_response(&response, load.history.now()));
+        }
+        ControlFlow::Continue(())
+    };
+    let send_more = async |requests| request_progress(load, ticks, requests).await;
     // A broken stream is normal under faults: the next one resumes after the last event.
-    let _ = session.client.stream(
-        member,
-        Method::Watch,
-        &create,
-        async |requests| {
-            for _ in (0..ticks).take_while(|_| !load.is_finished()) {
-                tokio::time::sleep(TICK).await;
-                let _ = requests.send(request(RequestUnion::ProgressRequest(Default::default())));
-            }
-        },
-        |response: pb::WatchResponse| {
-            if response.canceled {
-                return ControlFlow::Break(());
-            }
-            if let Some(last) = response.events.last().and_then(|event| event.kv.as_ref()) {
-                reached.fetch_max(last.mod_revision, Relaxed);
-            }
-            load.completed[Workload::Watch as usize]
-                .fetch_add(response.events.len() as u64, Relaxed);
-            if !response.created {
-                responses.push(json!({
-                    "time": nanos(load.history.now()),
-                    "revision": revision(&response.header),
-                    "progress": response.events.is_empty(),
-                    "events": Value::from_iter(response.events.iter().filter_map(describe_event)),
-                }));
-            }
-            ControlFlow::Continue(())
-        },
-    );
+    let _ = session.client.stream(member, Method::Watch, &create, send_more, on_response);
+
     if !responses.is_empty() {
-        let (client, [key, end]) = (session.process, RANGE);
-        let watch = json!({ "client": client, "key": key, "end": end, "revision": from, "progress": true, "previous": true });
+        let watch = json!({
+            "client": session.process,
+            "key": RANGE_START,
+            "end": RANGE_END,
+            "revision": start_revision,
+            "progress": true,
+            "previous": true,
+        });
         load.history.record_stream(watch, responses);
     }
 }
 
+/// Sends a progress request after each tick. The member answers with a revision up to which it has
+/// sent all events, and the checker holds it to that. The stream ends when this returns.
+async fn request_progress(
+    load: &Load<'_>,
+    ticks: u64,
+    requests: UnboundedSender<pb::WatchRequest>,
+) {
+    for _ in 0..ticks {
+        if load.is_stopped() {
+            return;
+        }
+        tokio::time::sleep(TICK).await;
+        let _ = requests.send(request(RequestUnion::ProgressRequest(Default::default())));
+    }
+}
+
+fn request(request: RequestUnion) -> pb::WatchRequest {
+    pb::WatchRequest { request_union: Some(request) }
+}
+
+fn describe_response(response: &pb::WatchResponse, received: Duration) -> Value {
+    let events: Value = response.events.iter().filter_map(describe_event).collect();
+    json!({
+        "time": nanos(received),
+        "revision": revision(&response.header),
+        "progress": response.events.is_empty(),
+        "events": events,
+    })
+}
+
+/// An event for the history; `None` if it lacks its key.
 fn describe_event(event: &mvccpb::Event) -> Option<Value> {
     let pair = event.kv.as_ref()?;
+    let is_put = event.r#type() == EventType::Put;
     let mut described = json!({
-        "type": "delete",
+        "type": if is_put { "put" } else { "delete" },
         "key": text(&pair.key),
         "revision": pair.mod_revision,
         "previous": event.prev_kv.as_ref().map(describe_pair),
     });
-    if event.r#type() == EventType::Put {
-        described["type"] = "put".into();
+    if is_put {
         described["value"] = text(&pair.value).into();
         described["created"] = (pair.create_revision == pair.mod_revision).into();
     }
