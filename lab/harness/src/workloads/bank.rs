@@ -1,5 +1,10 @@
 //! The bank workload: clients transfer money between accounts, and every read of all accounts must
-//! have the same total. In the end, the balances must reflect the acknowledged transfers.
+//! have the same total and no negative balance. The checker judges that.
+//!
+//! Losing a whole transfer keeps the total, so the ledger [`Transfers`] also compares the final
+//! balances with the transfers. One of unknown outcome may or may not have happened, so each
+//! account has a range of possible balances. For example, an account that opens with 10, certainly
+//! gets 3 and perhaps pays 5 must end between 8 and 13.
 
 use std::collections::BTreeMap;
 
@@ -10,6 +15,7 @@ use super::ledger::{Audit, Ledger, Origin};
 use super::simple::FinalReads;
 use super::workload::{Missing, Reply, Request, Workload};
 
+/// There are few accounts, so that concurrent transfers often conflict.
 const ACCOUNTS: u64 = 8;
 const OPENING_BALANCE: u64 = 10;
 
@@ -33,20 +39,19 @@ impl Bank {
 impl Workload for Bank {
     fn setup(&self, _nodes: &[String]) -> Option<Request> {
         let accounts: Vec<u64> = (0..ACCOUNTS).collect();
-        Some(Request::new(
-            "open_accounts",
-            json!({"accounts": accounts, "balance": OPENING_BALANCE}),
-        ))
+        let body = json!({"accounts": accounts, "balance": OPENING_BALANCE});
+        Some(Request::new("open_accounts", body))
     }
 
     fn next(&mut self, _client: usize) -> Request {
         if self.rng.chance(0.5) {
-            return Request::query("read", json!({}));
+            return Request::read_all();
         }
         let from = self.rng.below(ACCOUNTS);
+        // This is any account but `from`.
         let to = (from + self.rng.between(1, ACCOUNTS - 1)) % ACCOUNTS;
-        let transfer =
-            json!({"from": from, "to": to, "amount": self.rng.between(1, LARGEST_AMOUNT)});
+        let amount = self.rng.between(1, LARGEST_AMOUNT);
+        let transfer = json!({"from": from, "to": to, "amount": amount});
         Request::update("transfer", transfer.clone(), transfer)
     }
 
@@ -72,31 +77,38 @@ impl Workload for Bank {
     }
 }
 
+/// The bounds on how much the transfers have changed one account's balance. They differ by the
+/// transfers of unknown outcome.
+#[derive(Clone, Copy, Default)]
+struct ChangeBounds {
+    least: i64,
+    greatest: i64,
+}
+
 /// The ledger of a bank. Balances do not show which or how many transfers are missing, so an audit
-/// counts one.
+/// counts at most one as lost or late.
 #[derive(Default)]
 pub(super) struct Transfers {
     acknowledged: u64,
-    /// The least and the greatest change of each account. They differ by the transfers of unknown
-    /// outcome.
-    changes: [(i64, i64); ACCOUNTS as usize],
+    changes: [ChangeBounds; ACCOUNTS as usize],
+    /// The balances in each node's last final read.
     final_reads: BTreeMap<usize, Value>,
 }
 
 impl Transfers {
     /// Describes the first balance that the transfers do not explain.
     fn wrong_balance(&self, balances: &Value) -> Option<String> {
-        for (account, (least, greatest)) in self.changes.iter().enumerate() {
+        for (account, change) in self.changes.iter().enumerate() {
             let balance = balances[account.to_string()].as_i64().unwrap_or(0);
-            let low = OPENING_BALANCE as i64 + least;
-            let high = OPENING_BALANCE as i64 + greatest;
-            if !(low..=high).contains(&balance) {
-                let expected =
-                    if low == high { low.to_string() } else { format!("{low} to {high}") };
-                return Some(format!(
-                    "account {account} ends with {balance}, but its transfers give {expected}, so a transfer was lost or repeated"
-                ));
+            let low = OPENING_BALANCE as i64 + change.least;
+            let high = OPENING_BALANCE as i64 + change.greatest;
+            if (low..=high).contains(&balance) {
+                continue;
             }
+            let expected = if low == high { low.to_string() } else { format!("{low} to {high}") };
+            return Some(format!(
+                "account {account} ends with {balance}, but its transfers give {expected}, so a transfer was lost or repeated"
+            ));
         }
         None
     }
@@ -116,32 +128,39 @@ impl Ledger for Transfers {
         let from = field("from") as usize;
         let to = field("to") as usize;
         let amount = field("amount");
-        self.changes[from].0 -= amount;
-        self.changes[to].1 += amount;
+        // The transfer may have happened, which widens both ranges.
+        self.changes[from].least -= amount;
+        self.changes[to].greatest += amount;
+        // If it has certainly happened, the other bounds move too.
         if result.is_some() {
-            self.changes[from].1 -= amount;
-            self.changes[to].0 += amount;
+            self.changes[from].greatest -= amount;
+            self.changes[to].least += amount;
             self.acknowledged += 1;
         }
     }
 
     fn audit(&self, _nodes: &[String]) -> Audit {
         let mut audit = Audit { acknowledged: self.acknowledged, ..Audit::default() };
-        let reads = self.final_reads.iter();
-        let wrong: Vec<_> = reads
-            .filter_map(|(node, balances)| Some((*node, self.wrong_balance(balances)?)))
-            .collect();
-        match wrong.first() {
-            None if self.final_reads.is_empty() => {}
-            None => audit.read_back = self.acknowledged,
-            Some((_, sentence)) if wrong.len() == self.final_reads.len() => {
-                audit.lost = 1;
-                audit.loss = Some(sentence.clone());
+        if self.final_reads.is_empty() {
+            return audit;
+        }
+        let mut wrong_reads = Vec::new();
+        for (&node, balances) in &self.final_reads {
+            if let Some(description) = self.wrong_balance(balances) {
+                wrong_reads.push((node, description));
             }
-            Some((node, _)) => {
-                audit.late = 1;
-                audit.lagging_node = Some(*node);
-            }
+        }
+        let Some((node, description)) = wrong_reads.first() else {
+            audit.read_back = self.acknowledged;
+            return audit;
+        };
+        // While one node has the right balances, the others may only lag behind it.
+        if wrong_reads.len() < self.final_reads.len() {
+            audit.late = 1;
+            audit.lagging_node = Some(*node);
+        } else {
+            audit.lost = 1;
+            audit.loss = Some(description.clone());
         }
         audit
     }

@@ -1,8 +1,16 @@
 //! The kafka workload: clients append to logs, and consume them as Kafka's consumers do.
 //!
-//! A consumer is assigned some keys and starts at their committed offsets. It polls from its
-//! position, and commits what it has polled. In the end a new consumer on each node reads every log
-//! from its start.
+//! Each key names a log, and an *offset* is a position in it. A client sends four requests:
+//!
+//! | request | meaning | in the history |
+//! |---|---|---|
+//! | `send` | append a message to a log, and get its offset | `send` |
+//! | `list_committed_offsets` | start to consume some keys at their committed offsets | `assign` |
+//! | `poll` | read each assigned key from the client's position | `poll` |
+//! | `commit_offsets` | store the offsets that the last poll has reached | not recorded |
+//!
+//! In the end a new consumer on each node reads every log from its start, in the *final polls*. The
+//! checker judges the history, and `offsets` judges what the history lacks.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -17,29 +25,43 @@ use crate::outcome::{TrialVerdict, Validity};
 /// How many keys a final poll asks for, so that it does not time out.
 const FINAL_POLL_KEYS: usize = 8;
 
-/// How many final polls of a client in a row may miss an acknowledged message. A poll is allowed to
-/// be stale.
+/// How many final polls of a client in a row may miss an acknowledged message before the client
+/// gives up. A poll is allowed to be stale, but the run must end.
 const STALE_POLLS: u32 = 200;
 
+/// The chance that a consumer takes new keys instead of polling. The writes move on to new keys,
+/// and the consumers must follow them.
+const REASSIGN_CHANCE: f64 = 0.2;
+
+/// How many keys are drawn for an assignment. Repeated keys and empty logs are then left out.
+const KEYS_PER_ASSIGNMENT: usize = 3;
+
+/// An offset for each of some keys.
 type Offsets = BTreeMap<String, i64>;
+
+/// The `[offset, message]` pairs that a poll returns for one key.
+type Records = Vec<(i64, i64)>;
 
 #[derive(Default)]
 struct Consumer {
     /// The assigned keys, each with the next offset to poll.
     positions: Offsets,
+    /// The highest polled offset of each key that has had messages since the last commit.
     uncommitted: Offsets,
+    /// How many polls it has made since the last one that advanced.
     stale_polls: u32,
 }
 
 pub(super) struct Kafka {
     keys: KeyPool,
-    /// The keys that have an acknowledged message, each with the highest offset.
-    existing: Offsets,
+    /// The keys that have an acknowledged message, each with the highest such offset.
+    log_ends: Offsets,
     consumers: HashMap<usize, Consumer>,
-    /// For each client of the final reads, the keys that it has not read to their end.
-    unread: HashMap<usize, Offsets>,
+    /// For each client of the final polls, its positions in the logs that it has yet to finish.
+    /// They are not in its [`Consumer`], which is dropped after a timeout.
+    final_positions: HashMap<usize, Offsets>,
     checker: OffsetChecker,
-    /// Why the final polls show too little.
+    /// Why the final polls show too little, if a client has given up on a log.
     shortfall: Option<String>,
     rng: Rng,
 }
@@ -48,61 +70,122 @@ impl Kafka {
     pub(super) fn new(keys: KeyPool, rng: Rng) -> Kafka {
         Kafka {
             keys,
-            existing: Offsets::new(),
+            log_ends: Offsets::new(),
             consumers: HashMap::new(),
-            unread: HashMap::new(),
+            final_positions: HashMap::new(),
             checker: OffsetChecker::default(),
             shortfall: None,
             rng,
         }
     }
 
-    fn polled(
+    /// Draws new keys for a consumer, and returns the request for their committed offsets. Returns
+    /// `None` if none of the keys has a message.
+    fn reassign(&mut self) -> Option<Request> {
+        let mut keys = BTreeSet::new();
+        for _ in 0..KEYS_PER_ASSIGNMENT {
+            keys.insert(self.keys.key_to_read(&mut self.rng).to_string());
+        }
+        keys.retain(|key| self.log_ends.contains_key(key));
+        if keys.is_empty() {
+            return None;
+        }
+        let request = Request::new("list_committed_offsets", json!({"keys": keys}));
+        Some(Request { function: Some("assign"), value: json!(keys), ..request })
+    }
+
+    /// Starts a client's final polls at offset 0 of every log. Returns the assignment for the
+    /// history, which needs no message because the committed offsets are not used.
+    fn start_final_polls(&mut self, client: usize) -> Option<Request> {
+        let starts = self.log_ends.keys().map(|key| (key.clone(), 0)).collect();
+        self.final_positions.insert(client, starts);
+        if self.log_ends.is_empty() {
+            return None;
+        }
+        let keys: Value = self.log_ends.keys().map(String::as_str).collect();
+        Some(Request { body: Value::Null, value: keys, ..Request::query("assign", json!({})) })
+    }
+
+    fn on_send_reply(&mut self, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
+        let offset: i64 = reply.body.get("offset").ok_or("an integer \"offset\"")?;
+        let key = request.body["key"].as_str().unwrap_or_default();
+        let message = &request.body["msg"];
+        self.checker.record_send(key, offset, message, reply);
+        let end = self.log_ends.entry(key.to_owned()).or_insert(offset);
+        *end = offset.max(*end);
+        Ok(json!([["send", key, [offset, message]]]))
+    }
+
+    /// Replaces a consumer's keys with those of the request.
+    fn on_list_reply(
         &mut self,
         client: usize,
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
-        type Messages = Option<BTreeMap<String, Option<Vec<(i64, i64)>>>>;
-        let messages = reply
-            .body
-            .get::<Messages>("msgs")
-            .ok_or("lists of [offset, message] for each key in \"msgs\"")?;
-        let mut messages = messages.unwrap_or_default();
+        // Go prints an empty map as null.
+        let listed: Option<BTreeMap<String, Option<i64>>> =
+            reply.body.get("offsets").ok_or("an integer for each key in \"offsets\"")?;
+        let listed = listed.unwrap_or_default();
+        let consumer = self.consumers.entry(client).or_default();
+        let mut positions = Offsets::new();
+        for key in request.value.as_array().into_iter().flatten().filter_map(Value::as_str) {
+            let committed = listed.get(key).copied().flatten();
+            self.checker.check_committed_offset(client, key, committed, reply);
+            // As in Kafka, a key that stays assigned keeps its position.
+            let kept = consumer.positions.get(key).copied();
+            positions.insert(key.to_owned(), kept.or(committed).unwrap_or(0));
+        }
+        consumer.positions = positions;
+        Ok(request.value.clone())
+    }
+
+    /// Moves the client's position in each polled log past the messages that it got.
+    fn on_poll_reply(
+        &mut self,
+        client: usize,
+        request: &Request,
+        reply: &Reply<'_>,
+    ) -> Result<Value, Missing> {
+        // Go prints an empty map or list as null.
+        let by_key: Option<BTreeMap<String, Option<Records>>> =
+            reply.body.get("msgs").ok_or("lists of [offset, message] for each key in \"msgs\"")?;
+        let mut by_key = by_key.unwrap_or_default();
         let Consumer { positions, uncommitted, stale_polls } =
             self.consumers.entry(client).or_default();
-        let positions =
-            if request.is_final { self.unread.entry(client).or_default() } else { positions };
-        let mut result = BTreeMap::new();
+        let positions = if request.is_final {
+            self.final_positions.entry(client).or_default()
+        } else {
+            positions
+        };
         *stale_polls += 1;
-        for (key, from) in request.body["offsets"].as_object().into_iter().flatten() {
-            let records = messages.remove(key).flatten().unwrap_or_default();
-            if let (Some(from), Some((first, _))) = (from.as_i64(), records.first()) {
-                self.checker.polled(key, from, *first, reply);
+
+        let mut result = BTreeMap::new();
+        for (key, from) in offsets_in(request) {
+            let records = by_key.remove(key).flatten().unwrap_or_default();
+            if let Some(&(first, _)) = records.first() {
+                self.checker.check_poll(key, from, first, reply);
             }
-            match records
-                .iter()
-                .map(|(offset, _)| *offset)
-                .max()
-                .filter(|last| Some(*last) >= from.as_i64())
+            let highest = records.iter().map(|(offset, _)| *offset).max();
+            if let Some(highest) = highest
+                && highest >= from
             {
-                Some(last) => {
-                    positions.insert(key.clone(), last.saturating_add(1));
-                    uncommitted.insert(key.clone(), last);
-                    if self.shortfall.is_none() {
-                        *stale_polls = 0;
-                    }
+                positions.insert(key.to_owned(), highest.saturating_add(1));
+                uncommitted.insert(key.to_owned(), highest);
+                // After a shortfall the verdict cannot be valid, so do not wait for each further
+                // log again.
+                if self.shortfall.is_none() {
+                    *stale_polls = 0;
                 }
-                None if !request.is_final => {}
-                None if from.as_i64() > self.existing.get(key).copied() => {
-                    _ = positions.remove(key)
-                }
-                None if *stale_polls < STALE_POLLS => {}
-                None => {
+            } else if request.is_final {
+                // A poll without news ends a log only if it is past the last acknowledged message.
+                // Before that it may be stale, and the log is polled again.
+                let end = self.log_ends[key];
+                if from > end {
                     positions.remove(key);
-                    let process = reply.process;
-                    let last = self.existing[key];
-                    self.shortfall.get_or_insert(format!("the final polls by {process} never reached offset {last} of key {key:?}, which was acknowledged"));
+                } else if *stale_polls >= STALE_POLLS {
+                    positions.remove(key);
+                    self.shortfall.get_or_insert(describe_shortfall(reply.process, key, end));
                 }
             }
             if !records.is_empty() {
@@ -112,29 +195,29 @@ impl Kafka {
         Ok(json!([["poll", result]]))
     }
 
-    fn assigned(
-        &mut self,
-        client: usize,
-        request: &Request,
-        reply: &Reply<'_>,
-    ) -> Result<Value, Missing> {
-        let committed = reply.body.get::<Option<BTreeMap<String, Option<i64>>>>("offsets");
-        let committed =
-            committed.ok_or("an integer for each key in \"offsets\"")?.unwrap_or_default();
-        let positions = &mut self.consumers.entry(client).or_default().positions;
-        let start =
-            |key: &str| positions.get(key).copied().or_else(|| *committed.get(key)?).unwrap_or(0);
-        let keys = request.value.as_array().into_iter().flatten().filter_map(Value::as_str);
-        for key in keys.clone() {
-            self.checker.listed(client, key, committed.get(key).copied().flatten(), reply);
+    fn on_commit_reply(&mut self, client: usize, request: &Request) -> Value {
+        for (key, offset) in offsets_in(request) {
+            self.checker.record_commit(client, key, offset);
         }
-        *positions = keys.map(|key| (key.to_owned(), start(key))).collect();
-        Ok(request.value.clone())
+        request.body["offsets"].clone()
     }
 }
 
+/// A poll of these keys, each from its offset.
 fn poll(offsets: &impl serde::Serialize) -> Request {
     Request { value: json!([["poll"]]), ..Request::query("poll", json!({"offsets": offsets})) }
+}
+
+/// The keys and offsets in a poll or a commit.
+fn offsets_in(request: &Request) -> impl Iterator<Item = (&str, i64)> {
+    let offsets = request.body["offsets"].as_object().into_iter().flatten();
+    offsets.map(|(key, offset)| (key.as_str(), offset.as_i64().unwrap_or_default()))
+}
+
+fn describe_shortfall(process: &str, key: &str, end: i64) -> String {
+    format!(
+        "the final polls by {process} never reached offset {end} of key {key:?}, which was acknowledged"
+    )
 }
 
 impl Workload for Kafka {
@@ -144,30 +227,19 @@ impl Workload for Kafka {
         {
             return request;
         }
-        let (key, message) = self.keys.write(&mut self.rng);
+        let (key, message) = self.keys.next_write(&mut self.rng);
         let key = key.to_string();
-        Request::update(
-            "send",
-            json!({"key": key, "msg": message}),
-            json!([["send", key, message]]),
-        )
+        let body = json!({"key": key, "msg": message});
+        Request::update("send", body, json!([["send", key, message]]))
     }
 
     fn next_read(&mut self, client: usize) -> Option<Request> {
         let positions = &self.consumers.entry(client).or_default().positions;
-        let reassigns = self.rng.chance(0.2);
-        if !reassigns && !positions.is_empty() {
-            return Some(poll(positions));
+        let wants_new_keys = self.rng.chance(REASSIGN_CHANCE);
+        if wants_new_keys || positions.is_empty() {
+            return self.reassign();
         }
-        let keys: BTreeSet<String> =
-            (0..3).map(|_| self.keys.read(&mut self.rng).to_string()).collect();
-        let keys: Vec<&String> =
-            keys.iter().filter(|key| self.existing.contains_key(*key)).collect();
-        if keys.is_empty() {
-            return None;
-        }
-        let request = Request::new("list_committed_offsets", json!({"keys": keys}));
-        Some(Request { function: Some("assign"), value: json!(keys), ..request })
+        Some(poll(positions))
     }
 
     fn result(
@@ -177,41 +249,24 @@ impl Workload for Kafka {
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
         match request.kind {
-            "send" => {
-                let offset: i64 = reply.body.get("offset").ok_or("an integer \"offset\"")?;
-                let key = &request.body["key"];
-                self.checker.sent(
-                    key.as_str().unwrap_or_default(),
-                    offset,
-                    &request.body["msg"],
-                    reply,
-                );
-                let highest = self
-                    .existing
-                    .entry(key.as_str().unwrap_or_default().to_owned())
-                    .or_insert(offset);
-                *highest = offset.max(*highest);
-                Ok(json!([["send", key, [offset, request.body["msg"]]]]))
-            }
-            "poll" => self.polled(client, request, reply),
-            "list_committed_offsets" => self.assigned(client, request, reply),
-            _ => {
-                for (key, offset) in request.body["offsets"].as_object().into_iter().flatten() {
-                    self.checker.commit_acknowledged(
-                        client,
-                        key,
-                        offset.as_i64().unwrap_or_default(),
-                    );
-                }
-                Ok(request.body["offsets"].clone())
-            }
+            "send" => self.on_send_reply(request, reply),
+            "list_committed_offsets" => self.on_list_reply(client, request, reply),
+            "poll" => self.on_poll_reply(client, request, reply),
+            _ => Ok(self.on_commit_reply(client, request)),
         }
     }
 
+    /// Commits what the client has just polled.
     fn follow_up(&mut self, client: usize) -> Option<Request> {
-        let offsets = std::mem::take(&mut self.consumers.get_mut(&client)?.uncommitted);
-        offsets.iter().for_each(|(key, offset)| self.checker.commit_sent(key, *offset));
-        (!offsets.is_empty()).then(|| Request::new("commit_offsets", json!({"offsets": offsets})))
+        let consumer = self.consumers.get_mut(&client)?;
+        let offsets = std::mem::take(&mut consumer.uncommitted);
+        if offsets.is_empty() {
+            return None;
+        }
+        for (key, offset) in &offsets {
+            self.checker.record_commit_attempt(key, *offset);
+        }
+        Some(Request::new("commit_offsets", json!({"offsets": offsets})))
     }
 
     fn forget(&mut self, client: usize) {
@@ -219,22 +274,21 @@ impl Workload for Kafka {
     }
 
     fn objection(&self) -> Option<TrialVerdict> {
-        let shortfall =
-            self.shortfall.as_ref().map(|reason| TrialVerdict::new(Validity::Unknown, reason));
-        self.checker.violation.clone().or(shortfall)
+        if let Some(violation) = &self.checker.violation {
+            return Some(violation.clone());
+        }
+        let reason = self.shortfall.as_ref()?;
+        Some(TrialVerdict::new(Validity::Unknown, reason))
     }
 
     fn final_read(&mut self, client: usize) -> Option<Request> {
-        let Some(unread) = self.unread.get(&client) else {
-            self.unread.insert(client, self.existing.keys().map(|key| (key.clone(), 0)).collect());
-            let assign = Request {
-                body: Value::Null,
-                value: self.existing.keys().map(String::as_str).collect(),
-                ..Request::query("assign", json!({}))
-            };
-            return (!self.existing.is_empty()).then_some(assign);
+        let Some(positions) = self.final_positions.get(&client) else {
+            return self.start_final_polls(client);
         };
-        let offsets: BTreeMap<_, _> = unread.iter().take(FINAL_POLL_KEYS).collect();
-        (!offsets.is_empty()).then(|| Request { is_final: true, ..poll(&offsets) })
+        if positions.is_empty() {
+            return None;
+        }
+        let offsets: BTreeMap<_, _> = positions.iter().take(FINAL_POLL_KEYS).collect();
+        Some(Request { is_final: true, ..poll(&offsets) })
     }
 }

@@ -1,80 +1,105 @@
-//! Chooses keys and values. Each write of a key has its own value, so that a read shows which write
-//! it saw.
+//! Chooses the keys and values of registers, lists and logs.
+//!
+//! The writes of each key have the values 1, 2, 3 and so on, so a read shows which write it saw.
+//! Writes go to a fixed number of *active* keys. A key that has had its share of writes is
+//! *retired* and replaced by a new one, which keeps each key's history short for the checker.
 
 use std::collections::HashMap;
 
 use synod_core::Rng;
 
-/// The keys in use. A key that has had its share of writes is replaced, which keeps the checker's
-/// work small.
+/// The share of reads that go to any key, even a retired one. No later write can hide lost data
+/// there. The other reads go to the active keys, where they can conflict with writes.
+const ANY_KEY_CHANCE: f64 = 0.25;
+
+struct ActiveKey {
+    key: u64,
+    /// How many writes the key has had, which is also the value of the last one.
+    writes: u64,
+}
+
+/// The keys of one run. They are numbered from 0, in the order in which they became active.
 pub(super) struct KeyPool {
-    /// Each key with its number of writes.
-    active: Vec<(u64, u64)>,
-    writes_max: u64,
+    /// At first, each position has the key with the same number.
+    active: Vec<ActiveKey>,
+    writes_per_key: u64,
+    /// The lowest key that has never been active.
     next_key: u64,
-    /// The key of the last write that succeeded.
+    /// The key of the last write that succeeded. The workload sets it.
     pub(super) last_written: Option<u64>,
-    /// For each client of the final reads, how many keys it has yet to read.
-    unread: HashMap<usize, u64>,
+    /// For each client of the final reads, the key that it read last. All lower keys are unread.
+    final_read_positions: HashMap<usize, u64>,
 }
 
 impl KeyPool {
-    pub(super) fn new(count: usize, writes_max: usize) -> KeyPool {
+    /// A pool with `count` active keys.
+    pub(super) fn new(count: usize, writes_per_key: usize) -> KeyPool {
         let count = count as u64;
         KeyPool {
-            active: (0..count).map(|key| (key, 0)).collect(),
-            writes_max: writes_max as u64,
+            active: (0..count).map(|key| ActiveKey { key, writes: 0 }).collect(),
+            writes_per_key: writes_per_key as u64,
             next_key: count,
             last_written: None,
-            unread: HashMap::new(),
+            final_read_positions: HashMap::new(),
         }
     }
 
-    /// The key of a client's next final read. Each client reads all keys, the newest first.
-    pub(super) fn final_read(&mut self, client: usize) -> Option<u64> {
-        let unread = self.unread.entry(client).or_insert(self.next_key);
-        loop {
-            *unread = unread.checked_sub(1)?;
-            // With a large `--key-count`, most keys are never written.
-            if self.active.get(*unread as usize) != Some(&(*unread, 0)) {
-                return Some(*unread);
-            }
-        }
-    }
-
-    pub(super) fn repeat_final_reads(&mut self) {
-        self.unread.clear();
-    }
-
-    /// Some keys are more popular than others, which causes conflicts.
-    fn pick(&self, rng: &mut Rng) -> usize {
+    /// Draws a position in `active`. The smaller of two draws favors the first positions, and
+    /// popular keys cause conflicts.
+    fn draw_position(&self, rng: &mut Rng) -> usize {
         let count = self.active.len() as u64;
         rng.below(count).min(rng.below(count)) as usize
     }
 
-    /// Some reads go to keys that are no longer written, where no later write can hide lost data.
-    pub(super) fn read(&self, rng: &mut Rng) -> u64 {
-        if rng.chance(0.25) { rng.below(self.next_key) } else { self.active[self.pick(rng)].0 }
-    }
-
-    /// A key for a client that looks for stale reads. Failed writes use up keys too, so during a
-    /// fault the active keys may have no new value.
-    pub(super) fn read_recent(&self, rng: &mut Rng) -> u64 {
-        match self.last_written {
-            Some(key) if rng.chance(0.5) => key,
-            _ => self.read(rng),
-        }
-    }
-
-    /// A key and its next value, from 1.
-    pub(super) fn write(&mut self, rng: &mut Rng) -> (u64, u64) {
-        let place = self.pick(rng);
-        let entry = &mut self.active[place];
-        if entry.1 == self.writes_max {
-            *entry = (self.next_key, 0);
+    /// Draws a key to write, and returns it with its next value.
+    pub(super) fn next_write(&mut self, rng: &mut Rng) -> (u64, u64) {
+        let position = self.draw_position(rng);
+        let active = &mut self.active[position];
+        if active.writes == self.writes_per_key {
+            *active = ActiveKey { key: self.next_key, writes: 0 };
             self.next_key += 1;
         }
-        entry.1 += 1;
-        *entry
+        active.writes += 1;
+        (active.key, active.writes)
+    }
+
+    pub(super) fn key_to_read(&self, rng: &mut Rng) -> u64 {
+        if rng.chance(ANY_KEY_CHANCE) {
+            rng.below(self.next_key)
+        } else {
+            self.active[self.draw_position(rng)].key
+        }
+    }
+
+    /// Draws a key for a client that looks for stale reads, which needs a key that has just
+    /// changed. The active keys are not enough: failed writes use up keys too, so during a fault
+    /// none of them may have a value.
+    pub(super) fn recent_key_to_read(&self, rng: &mut Rng) -> u64 {
+        match self.last_written {
+            Some(key) if rng.chance(0.5) => key,
+            _ => self.key_to_read(rng),
+        }
+    }
+
+    /// The key of a client's next final read; `None` when it is done. Each client reads all keys
+    /// that got a write, the newest first.
+    pub(super) fn next_final_key(&mut self, client: usize) -> Option<u64> {
+        let position = self.final_read_positions.entry(client).or_insert(self.next_key);
+        while *position > 0 {
+            *position -= 1;
+            let key = *position;
+            // With a large `--key-count`, most keys are never written. A replacement is written at
+            // once, so such a key is one of the first, and is still at its original position.
+            let original_place = self.active.get(key as usize);
+            let is_unwritten = original_place.is_some_and(|it| it.key == key && it.writes == 0);
+            if !is_unwritten {
+                return Some(key);
+            }
+        }
+        None
+    }
+
+    pub(super) fn repeat_final_reads(&mut self) {
+        self.final_read_positions.clear();
     }
 }

@@ -1,7 +1,11 @@
-//! The interface for comparing the final reads with the acknowledged writes.
+//! The interface for checking durability: whether acknowledged writes are still there in the end.
 //!
 //! No isolation level below strict serializability forbids losing a commit: a transaction that
 //! nobody sees may simply come last in the order. So durability needs a check of its own.
+//!
+//! A *ledger* records the writes of a run, and the *final reads* that nodes answer after the faults
+//! have ended. Its *audit* compares the two. `writes` has the ledger of sets, lists and registers,
+//! and `bank` has that of the bank.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -11,28 +15,32 @@ use serde_json::Value;
 use super::workload::Request;
 use crate::outcome::CitedOperation;
 
-/// Who sent a request, and when it was in flight.
+/// Who sent a request to which node, and when it was in flight.
 #[derive(Clone)]
 pub(crate) struct Origin {
     pub(crate) node: usize,
-    /// The number in the client's name.
+    /// The number in the client's name: 7 for `c7`.
     pub(crate) client: u64,
+    /// From the request to its reply or timeout, counted from the start of the run.
     pub(crate) time: Range<Duration>,
 }
 
-/// What the final reads show of the writes.
+/// What the final reads show of the writes. An acknowledged write is read back, lost or late,
+/// unless its key got no final read.
 #[derive(Default)]
 pub(crate) struct Audit {
+    /// The writes that have succeeded. Each write of a transaction counts.
     pub(crate) acknowledged: u64,
-    /// Acknowledged writes that all final reads of their key have, or have a successor of.
+    /// Acknowledged writes that all final reads of their key have. In a register, a later write may
+    /// have replaced them.
     pub(crate) read_back: u64,
     /// Acknowledged writes that no node has any more.
     pub(crate) lost: u64,
     /// Writes without an acknowledgement that were read once, and that no node has any more.
     pub(crate) vanished: u64,
-    /// Acknowledged writes that some final read lacks, but that may only be late.
+    /// Acknowledged writes that some final read lacks, but that may still reach its node.
     pub(crate) late: u64,
-    /// A node that lacks a late write.
+    /// One of the nodes that lack a late write.
     pub(crate) lagging_node: Option<usize>,
     /// The first loss, as a sentence.
     pub(crate) loss: Option<String>,
@@ -42,8 +50,9 @@ pub(crate) struct Audit {
 
 /// The record of a workload's writes and final reads.
 pub(crate) trait Ledger {
-    /// Notes a request that has succeeded with `result`, or whose outcome is unknown. A repeated
-    /// final read replaces the earlier one.
+    /// Records a request that has succeeded with `result`, or whose outcome is unknown (`None`).
+    /// Requests that certainly failed are not passed. A node's repeated final read replaces its
+    /// earlier one.
     fn record(&mut self, request: &Request, result: Option<&Value>, origin: &Origin);
 
     /// Compares the writes with the final reads. `nodes` has the names of the nodes.

@@ -1,5 +1,17 @@
-//! Maelstrom's workloads: what clients ask, what a reply means for the history, and what the
-//! history must satisfy.
+//! The workloads of `synod test --bin` and `--server`. Most are Maelstrom's, and
+//! docs/reference/test.md lists their requests.
+//!
+//! A *workload* decides what clients ask, what a reply means for the history, and what the history
+//! must satisfy. After the load, when all faults have ended, most workloads make *final reads* of
+//! all data, which show whether acknowledged writes have survived.
+//!
+//! This file has the properties of each workload, and chooses its three parts:
+//!
+//! | part | interface | implementations |
+//! |---|---|---|
+//! | the clients | `workload` | `simple`, `set`, `kafka`, `register`, `transactions`, `bank` |
+//! | the comparison of final reads with writes | `ledger` | `writes`, `bank` |
+//! | the check of the history | [`Options::check`] | `synod_check`, through `models` and `judge` |
 
 mod bank;
 mod kafka;
@@ -19,10 +31,10 @@ use std::fmt;
 use std::path::Path;
 
 use clap::ValueEnum;
-use synod_check::assessment::Requirement;
+use synod_check::assessment::{Recording, Requirement};
 use synod_check::formats::{Format, Keys, Reader};
 use synod_check::guarantees::Guarantee;
-use synod_check::history::{Datum, ModelKind};
+use synod_check::history::{self, Datum, ModelKind};
 use synod_check::verdict::Level;
 use synod_core::Rng;
 
@@ -30,11 +42,22 @@ use self::keys::KeyPool;
 pub(crate) use self::ledger::{Audit, Ledger, Origin};
 pub(crate) use self::models::ConsistencyModel;
 pub(crate) use self::topology::Topology;
+use self::transactions::{Transactions, WriteKind};
 pub(crate) use self::workload::{Reply, Request, Workload};
 use self::writes::{Data, Freshness, Writes};
 use crate::judge::{self, judge};
 use crate::outcome::{TrialVerdict, Validity};
 
+// The defaults of `--key-count`. Few keys cause many conflicts; a transaction uses several.
+const DEFAULT_REGISTER_KEYS: usize = 2;
+const DEFAULT_KAFKA_KEYS: usize = 4;
+const DEFAULT_TRANSACTION_KEYS: usize = 10;
+/// The default of `--max-writes-per-key`. More give each key a longer history to check.
+const DEFAULT_WRITES_PER_KEY: usize = 16;
+/// The default of `--max-txn-length`, in steps.
+const DEFAULT_TRANSACTION_LENGTH: usize = 4;
+
+/// The value of `--workload`.
 #[derive(ValueEnum, Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Name {
     Echo,
@@ -51,11 +74,14 @@ pub(crate) enum Name {
 }
 
 impl Name {
+    /// Parses a name in any case, with hyphens or underscores.
     pub(crate) fn parse(name: &str) -> anyhow::Result<Name> {
-        Name::from_str(&name.trim().replace('_', "-"), true).map_err(|_| {
-            let known: Vec<String> = Name::value_variants().iter().map(Name::to_string).collect();
-            anyhow::anyhow!("unknown workload `{name}`; use one of {}", known.join(", "))
-        })
+        let ignore_case = true;
+        if let Ok(parsed) = Name::from_str(&name.trim().replace('_', "-"), ignore_case) {
+            return Ok(parsed);
+        }
+        let known: Vec<String> = Name::value_variants().iter().map(Name::to_string).collect();
+        anyhow::bail!("unknown workload `{name}`; use one of {}", known.join(", "))
     }
 }
 
@@ -65,29 +91,34 @@ impl fmt::Display for Name {
     }
 }
 
-/// A workload with its flags.
+/// A workload with its flags. A flag that the user has not given is `None`.
 pub(crate) struct Options {
     pub(crate) name: Name,
     pub(crate) topology: Option<Topology>,
     pub(crate) key_count: Option<usize>,
     pub(crate) max_writes_per_key: Option<usize>,
     pub(crate) max_txn_length: Option<usize>,
+    /// `--consistency-models`. If it is empty, the history must be linearizable.
     pub(crate) models: Vec<ConsistencyModel>,
 }
 
-/// What limits the demands on a run's history.
+/// The circumstances of a run that limit what can be demanded of its history.
 #[derive(Clone, Copy)]
 pub(crate) struct Conditions {
+    /// Whether a fault may have kept a node from answering, as a kill or a pause does.
     pub(crate) nodes_were_stopped: bool,
+    /// Whether the final reads have all succeeded. Otherwise, data that seems lost may be unread.
     pub(crate) final_reads_are_complete: bool,
 }
 
 /// Which nodes must answer the final reads of a workload.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) enum FinalReaders {
+    /// The workload stores nothing, so it has no final reads.
     None,
-    /// Followers may refuse.
+    /// One node is enough, because followers may refuse to serve.
     Any,
+    /// Every node, because the workload promises that all of them get all data.
     All,
 }
 
@@ -104,27 +135,35 @@ impl Options {
         }
     }
 
-    /// A read that all replicas must answer alike in the end, if the workload has one.
+    /// A read that all replicas must answer alike in the end, if the workload has one. Its results
+    /// show whether a replica is still catching up.
     pub(crate) fn comparable_read(&self) -> Option<Request> {
-        let converges =
-            matches!(self.name, Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter);
-        converges.then(|| Request::query("read", serde_json::json!({})))
+        match self.name {
+            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => {
+                Some(Request::read_all())
+            }
+            _ => None,
+        }
     }
 
     pub(crate) fn has_reads(&self) -> bool {
         !matches!(self.name, Name::Echo | Name::UniqueIds)
     }
 
+    /// Whether this is lin-kv, and `--consistency-models` has not weakened it.
     pub(crate) fn is_linearizable_register(&self) -> bool {
         self.name == Name::LinKv && !self.allows_stale_final_reads()
     }
 
     /// Whether the checker accepts a final read that lacks an acknowledged write.
     pub(crate) fn allows_stale_final_reads(&self) -> bool {
-        let is_strict =
+        // The checker demands only the right total of a bank, and every old state has that.
+        if self.name == Name::Bank {
+            return true;
+        }
+        let must_be_linearizable =
             self.models.is_empty() || self.models.iter().any(ConsistencyModel::is_linearizable);
-        let has_models = self.is_transactional() || self.name == Name::LinKv;
-        self.name == Name::Bank || (has_models && !is_strict)
+        self.takes_models() && !must_be_linearizable
     }
 
     /// Whether the final reads wait for `--recovery-time`, because the checker may demand that
@@ -134,7 +173,81 @@ impl Options {
             || (self.name == Name::LinKv && self.allows_stale_final_reads())
     }
 
-    /// The ledger of the writes. Counters and logs need none: the checker judges their final reads.
+    fn is_transactional(&self) -> bool {
+        matches!(self.name, Name::TxnListAppend | Name::TxnRwRegister)
+    }
+
+    /// Whether `--consistency-models` applies to this workload.
+    fn takes_models(&self) -> bool {
+        self.is_transactional() || self.name == Name::LinKv
+    }
+
+    /// Fails if the checker could not judge this workload by one of the models.
+    pub(crate) fn validate(&self) -> anyhow::Result<()> {
+        if !self.is_transactional() {
+            return Ok(());
+        }
+        for model in &self.models {
+            anyhow::ensure!(
+                model.applies_to_transactions(),
+                "--consistency-models {model} is not defined for transactions; choose an isolation level"
+            );
+        }
+        Ok(())
+    }
+
+    /// Warnings for flags of other workloads. They are no error, because scripts pass the same
+    /// flags to all.
+    pub(crate) fn unused_flags(&self) -> Vec<String> {
+        let has_keys = self.takes_models() || self.name == Name::Kafka;
+        let mut warnings = Vec::new();
+        for (flag, is_given, applies) in [
+            ("--topology", self.topology.is_some(), self.name == Name::Broadcast),
+            ("--key-count", self.key_count.is_some(), has_keys),
+            ("--max-writes-per-key", self.max_writes_per_key.is_some(), has_keys),
+            ("--max-txn-length", self.max_txn_length.is_some(), self.is_transactional()),
+            ("--consistency-models", !self.models.is_empty(), self.takes_models()),
+        ] {
+            if is_given && !applies {
+                warnings.push(format!("{flag} does not apply to the workload {}", self.name));
+            }
+        }
+        warnings
+    }
+
+    /// Creates the clients' side of one run.
+    pub(crate) fn create(&self, rng: Rng) -> Box<dyn Workload> {
+        match self.name {
+            Name::Echo => Box::new(simple::Echo { rng }),
+            Name::UniqueIds => Box::new(simple::UniqueIds),
+            Name::Broadcast => {
+                Box::new(set::Set::new(Some(self.topology.unwrap_or_default()), rng))
+            }
+            Name::GSet => Box::new(set::Set::new(None, rng)),
+            Name::GCounter => Box::new(simple::Counter::new(&[1, 2, 3, 4, 5], rng)),
+            Name::PnCounter => {
+                Box::new(simple::Counter::new(&[-5, -4, -3, -2, -1, 1, 2, 3, 4, 5], rng))
+            }
+            Name::Kafka => Box::new(kafka::Kafka::new(self.keys(DEFAULT_KAFKA_KEYS), rng)),
+            Name::LinKv => Box::new(register::Register::new(self.keys(DEFAULT_REGISTER_KEYS), rng)),
+            Name::TxnListAppend => Box::new(self.transactions(WriteKind::Append, rng)),
+            Name::TxnRwRegister => Box::new(self.transactions(WriteKind::Overwrite, rng)),
+            Name::Bank => Box::new(bank::Bank::new(rng)),
+        }
+    }
+
+    fn keys(&self, default_count: usize) -> KeyPool {
+        let writes_per_key = self.max_writes_per_key.unwrap_or(DEFAULT_WRITES_PER_KEY);
+        KeyPool::new(self.key_count.unwrap_or(default_count), writes_per_key)
+    }
+
+    fn transactions(&self, write_kind: WriteKind, rng: Rng) -> Transactions {
+        let length = self.max_txn_length.unwrap_or(DEFAULT_TRANSACTION_LENGTH);
+        Transactions::new(write_kind, self.keys(DEFAULT_TRANSACTION_KEYS), length, rng)
+    }
+
+    /// Creates the ledger of one run. Counters and logs need none: the checker judges their final
+    /// reads.
     pub(crate) fn ledger(&self) -> Option<Box<dyn Ledger>> {
         let data = match self.name {
             Name::Broadcast | Name::GSet => Data::Set,
@@ -153,134 +266,117 @@ impl Options {
         Some(Box::new(Writes::new(data, freshness)))
     }
 
-    fn is_transactional(&self) -> bool {
-        matches!(self.name, Name::TxnListAppend | Name::TxnRwRegister)
-    }
-
-    pub(crate) fn validate(&self) -> anyhow::Result<()> {
-        match self.models.iter().find(|model| !model.applies_to_transactions()) {
-            Some(model) if self.is_transactional() => {
-                anyhow::bail!(
-                    "--consistency-models {model} is not defined for transactions; choose an isolation level"
-                )
-            }
-            _ => Ok(()),
-        }
-    }
-
-    /// Warnings for flags of other workloads. They are no error, because scripts pass the same
-    /// flags to all.
-    pub(crate) fn unused_flags(&self) -> Vec<String> {
-        let has_models = self.is_transactional() || self.name == Name::LinKv;
-        let has_keys = has_models || self.name == Name::Kafka;
-        let flags = [
-            ("--topology", self.topology.is_some(), self.name == Name::Broadcast),
-            ("--key-count", self.key_count.is_some(), has_keys),
-            ("--max-writes-per-key", self.max_writes_per_key.is_some(), has_keys),
-            ("--max-txn-length", self.max_txn_length.is_some(), self.is_transactional()),
-            ("--consistency-models", !self.models.is_empty(), has_models),
-        ];
-        let unused = flags.into_iter().filter(|(_, given, applies)| *given && !applies);
-        unused
-            .map(|(flag, ..)| format!("{flag} does not apply to the workload {}", self.name))
-            .collect()
-    }
-
-    pub(crate) fn create(&self, rng: Rng) -> Box<dyn Workload> {
-        let keys = |default| {
-            KeyPool::new(self.key_count.unwrap_or(default), self.max_writes_per_key.unwrap_or(16))
-        };
-        let length = self.max_txn_length.unwrap_or(4);
-        match self.name {
-            Name::Echo => Box::new(simple::Echo(rng)),
-            Name::UniqueIds => Box::new(simple::UniqueIds),
-            Name::Broadcast => {
-                Box::new(set::Set::new(Some(self.topology.unwrap_or_default()), rng))
-            }
-            Name::GSet => Box::new(set::Set::new(None, rng)),
-            Name::GCounter => Box::new(simple::Counter::new(&[1, 2, 3, 4, 5], rng)),
-            Name::PnCounter => {
-                Box::new(simple::Counter::new(&[-5, -4, -3, -2, -1, 1, 2, 3, 4, 5], rng))
-            }
-            Name::Kafka => Box::new(kafka::Kafka::new(keys(4), rng)),
-            Name::LinKv => Box::new(register::Register::new(keys(2), rng)),
-            Name::TxnListAppend => {
-                Box::new(transactions::Transactions::new("append", keys(10), length, rng))
-            }
-            Name::TxnRwRegister => {
-                Box::new(transactions::Transactions::new("w", keys(10), length, rng))
-            }
-            Name::Bank => Box::new(bank::Bank::new(rng)),
-        }
-    }
-
-    /// The checker's verdict on the history in `file`.
+    /// The checker's verdict on the history in `file`. Its page on a violation is written into
+    /// `directory`.
     pub(crate) fn check(
         &self,
         file: &Path,
         directory: &Path,
         conditions: Conditions,
     ) -> anyhow::Result<TrialVerdict> {
+        let recording = &self.read_history(file)?;
+        match self.name {
+            Name::Echo => check_echo(recording, directory, conditions),
+            Name::UniqueIds => {
+                judge(recording, Requirement::Guarantee(Guarantee::UniqueIds), directory)
+            }
+            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => {
+                judge(recording, Requirement::Level(Level::Eventual), directory)
+            }
+            Name::Kafka => check_kafka(recording, directory, conditions),
+            Name::LinKv | Name::TxnListAppend | Name::TxnRwRegister => {
+                self.check_models(recording, directory)
+            }
+            Name::Bank => judge(recording, Requirement::Guarantee(Guarantee::Bank), directory),
+        }
+    }
+
+    /// Reads a history. It tells the checker all that the checker would otherwise guess from the
+    /// operations, because a short or faulty run could mislead it.
+    fn read_history(&self, file: &Path) -> anyhow::Result<Recording> {
         let mut reader = Reader::default();
         reader.options.format = Format::by_name("events");
+        // A value such as the `[from, to]` of a cas must not be taken for a key and a value.
         reader.keys = Some(Keys::One);
-        (reader.options.model, reader.options.initial) = match self.name {
-            Name::Echo | Name::UniqueIds | Name::Kafka => (None, None),
-            Name::Broadcast | Name::GSet => (Some(ModelKind::Set), None),
-            Name::GCounter | Name::PnCounter => (Some(ModelKind::Counter), None),
-            Name::LinKv => (Some(ModelKind::Register), Some(Datum::Nil)),
-            Name::TxnListAppend => (Some(ModelKind::ListAppend), None),
-            Name::TxnRwRegister => (Some(ModelKind::TxnRegister), Some(Datum::Nil)),
-            Name::Bank => (Some(ModelKind::Bank), None),
+        reader.options.model = match self.name {
+            Name::Echo | Name::UniqueIds | Name::Kafka => None,
+            Name::Broadcast | Name::GSet => Some(ModelKind::Set),
+            Name::GCounter | Name::PnCounter => Some(ModelKind::Counter),
+            Name::LinKv => Some(ModelKind::Register),
+            Name::TxnListAppend => Some(ModelKind::ListAppend),
+            Name::TxnRwRegister => Some(ModelKind::TxnRegister),
+            Name::Bank => Some(ModelKind::Bank),
+        };
+        reader.options.initial = match self.name {
+            Name::LinKv | Name::TxnRwRegister => Some(Datum::Nil),
+            _ => None,
         };
         let mut recording = judge::read(&reader, file)?;
         if self.name == Name::Bank {
             recording.set_total(bank::TOTAL);
-            return judge(&recording, Requirement::Guarantee(Guarantee::Bank), directory);
-        }
-        if self.models.iter().any(ConsistencyModel::is_isolation_level) {
+        } else if self.models.iter().any(ConsistencyModel::is_isolation_level) {
+            // Each operation of lin-kv then counts as a transaction of one step.
             recording.judge_as_transactions();
         }
-        // Violations that need no failed comparison are faster to find and easier to explain.
+        Ok(recording)
+    }
+
+    /// Checks registers or transactions against `--consistency-models`.
+    fn check_models(
+        &self,
+        recording: &Recording,
+        directory: &Path,
+    ) -> anyhow::Result<TrialVerdict> {
+        let linearizable = Requirement::Level(Level::Linearizable);
+        // A failed comparison only observes a register, so a linearizable history stays so without
+        // it. A violation in the rest is faster to find and easier to explain.
         if self.is_linearizable_register() {
-            let mut plain = recording.clone();
-            plain
-                .history
-                .operations
-                .retain(|it| it.reply() != Some(&synod_check::history::Reply::Flag(false)));
-            let verdict = judge(&plain, Requirement::Level(Level::Linearizable), directory)?;
+            let verdict = judge(&without_failed_comparisons(recording), linearizable, directory)?;
             if verdict.is_invalid() {
                 return Ok(verdict);
             }
         }
-        let level = |level| judge(&recording, Requirement::Level(level), directory);
-        let guarantee = |guarantee| judge(&recording, Requirement::Guarantee(guarantee), directory);
-        match self.name {
-            // A stopped node cannot answer, so only the replies that came are judged.
-            Name::Echo if conditions.nodes_were_stopped => {
-                level(Level::Linearizable).map(|verdict| match verdict.validity {
-                    Validity::Valid => {
-                        TrialVerdict::new(Validity::Valid, "every reply echoes its request")
-                    }
-                    _ => verdict,
-                })
-            }
-            Name::Echo => guarantee(Guarantee::Echo),
-            Name::UniqueIds => guarantee(Guarantee::UniqueIds),
-            Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => {
-                level(Level::Eventual)
-            }
-            Name::Kafka => {
-                let invariants = guarantee(Guarantee::Kafka)?;
-                if invariants.is_invalid() || !conditions.final_reads_are_complete {
-                    return Ok(invariants);
-                }
-                Ok(Some(guarantee(Guarantee::Delivered)?)
-                    .filter(TrialVerdict::is_invalid)
-                    .unwrap_or(invariants))
-            }
-            _ if self.models.is_empty() => level(Level::Linearizable),
-            _ => models::check_all(&self.models, &recording, directory),
+        if self.models.is_empty() {
+            return judge(recording, linearizable, directory);
         }
+        models::check_all(&self.models, recording, directory)
     }
+}
+
+fn without_failed_comparisons(recording: &Recording) -> Recording {
+    let failed_comparison = history::Reply::Flag(false);
+    let mut rest = recording.clone();
+    rest.history.operations.retain(|operation| operation.reply() != Some(&failed_comparison));
+    rest
+}
+
+fn check_echo(
+    recording: &Recording,
+    directory: &Path,
+    conditions: Conditions,
+) -> anyhow::Result<TrialVerdict> {
+    if !conditions.nodes_were_stopped {
+        return judge(recording, Requirement::Guarantee(Guarantee::Echo), directory);
+    }
+    // The guarantee demands a reply to every request, but a stopped node cannot answer.
+    // Linearizability judges only the replies that came.
+    let verdict = judge(recording, Requirement::Level(Level::Linearizable), directory)?;
+    if verdict.validity == Validity::Valid {
+        return Ok(TrialVerdict::new(Validity::Valid, "every reply echoes its request"));
+    }
+    Ok(verdict)
+}
+
+fn check_kafka(
+    recording: &Recording,
+    directory: &Path,
+    conditions: Conditions,
+) -> anyhow::Result<TrialVerdict> {
+    let invariants = judge(recording, Requirement::Guarantee(Guarantee::Kafka), directory)?;
+    // A message that no poll has returned is lost only if the final polls have read everything.
+    if invariants.is_invalid() || !conditions.final_reads_are_complete {
+        return Ok(invariants);
+    }
+    let delivery = judge(recording, Requirement::Guarantee(Guarantee::Delivered), directory)?;
+    Ok(if delivery.is_invalid() { delivery } else { invariants })
 }

@@ -1,4 +1,9 @@
 //! The names of `--consistency-models`, and the verdict on each.
+//!
+//! The flag takes the checker's own levels, and the names that Elle uses. The checker lacks some of
+//! Elle's models, but each lies in a *bracket*: a stronger level implies it, and it implies weaker
+//! ones. For example, `monotonic-atomic-view` is valid if read atomic holds, invalid if read
+//! committed fails, and otherwise unknown.
 
 use std::fmt;
 use std::path::Path;
@@ -12,6 +17,7 @@ use synod_check::verdict::Level;
 use crate::judge::judge;
 use crate::outcome::{TrialVerdict, Validity};
 
+/// One item of `--consistency-models`.
 #[derive(Clone, Debug)]
 pub(crate) struct ConsistencyModel(Bracket);
 
@@ -19,21 +25,26 @@ impl FromStr for ConsistencyModel {
     type Err = String;
 
     fn from_str(name: &str) -> Result<ConsistencyModel, String> {
-        let is_model = |it: &Bracket| {
-            matches!(
-                it.stronger,
-                Requirement::Level(_) | Requirement::Guarantee(Guarantee::ReadUncommitted)
-            )
-        };
-        match Bracket::by_name(name).filter(is_model) {
-            Some(bracket) => Ok(ConsistencyModel(bracket)),
-            _ => Err(format!(
-                "unknown model; use strict-serializable, strong-session-serializable, serializable, snapshot-isolation, \
-                 repeatable-read, causal, read-atomic, read-committed, read-uncommitted, linearizable, sequential, {}",
-                Bracket::names().join(", ")
-            )),
+        if let Some(bracket) = Bracket::by_name(name)
+            && is_consistency_model(bracket.stronger)
+        {
+            return Ok(ConsistencyModel(bracket));
         }
+        Err(format!(
+            "unknown model; use strict-serializable, strong-session-serializable, serializable, snapshot-isolation, \
+             repeatable-read, causal, read-atomic, read-committed, read-uncommitted, linearizable, sequential, {}",
+            Bracket::names().join(", ")
+        ))
     }
+}
+
+/// The checker also has names for guarantees, such as `kafka`, which the flag must not accept. Read
+/// uncommitted is the exception: to the checker it is a guarantee, but to users a level.
+fn is_consistency_model(requirement: Requirement) -> bool {
+    matches!(
+        requirement,
+        Requirement::Level(_) | Requirement::Guarantee(Guarantee::ReadUncommitted)
+    )
 }
 
 impl fmt::Display for ConsistencyModel {
@@ -47,46 +58,56 @@ impl ConsistencyModel {
         self.0.is_isolation_level()
     }
 
+    /// Whether the model demands linearizability, under any of its names.
     pub(super) fn is_linearizable(&self) -> bool {
         self.0.weaker == [Requirement::Level(Level::Linearizable)]
     }
 
     pub(super) fn applies_to_transactions(&self) -> bool {
-        !matches!(self.0.stronger, Requirement::Level(level) if !Level::TRANSACTIONS.contains(&level))
+        match self.0.stronger {
+            Requirement::Level(level) => Level::TRANSACTIONS.contains(&level),
+            _ => true,
+        }
     }
 
     fn check(&self, recording: &Recording, directory: &Path) -> anyhow::Result<TrialVerdict> {
-        let mut sentences = Vec::new();
-        for &weaker in &self.0.weaker {
-            let weaker = judge(recording, weaker, directory)?;
-            if self.0.is_exact() || weaker.is_invalid() {
+        let bracket = &self.0;
+        if bracket.is_exact() {
+            return judge(recording, bracket.stronger, directory);
+        }
+
+        // The model implies the weaker levels, so a violation of one is a violation of the model.
+        let mut weaker_sentences = Vec::new();
+        for &level in &bracket.weaker {
+            let weaker = judge(recording, level, directory)?;
+            if weaker.is_invalid() {
                 return Ok(weaker);
             }
-            sentences.push(weaker.sentence);
+            weaker_sentences.push(weaker.sentence);
         }
-        if let Some(guarantee) = self.0.own_guarantee() {
+
+        // A model may have a check of its own, which can decide it between its levels.
+        if let Some(guarantee) = bracket.own_guarantee() {
             let verdict = judge(recording, Requirement::Guarantee(guarantee), directory)?;
             if verdict.validity != Validity::Unknown {
                 return Ok(verdict);
             }
         }
-        let stronger = judge(recording, self.0.stronger, directory)?;
-        Ok(match stronger.validity {
-            Validity::Valid => TrialVerdict::new(
-                Validity::Valid,
-                format!("{}, which implies {self}", stronger.sentence),
-            ),
-            _ => {
-                let sentence =
-                    format!("the checker cannot decide {self}, which lies between these levels");
-                let evidence = format!("{}\n{}", sentences.join("\n"), stronger.sentence);
-                TrialVerdict { evidence, ..TrialVerdict::new(Validity::Unknown, sentence) }
-            }
-        })
+
+        let stronger = judge(recording, bracket.stronger, directory)?;
+        if stronger.validity == Validity::Valid {
+            let sentence = format!("{}, which implies {self}", stronger.sentence);
+            return Ok(TrialVerdict::new(Validity::Valid, sentence));
+        }
+        // The model may allow what the stronger level forbids, so this is no violation.
+        let sentence = format!("the checker cannot decide {self}, which lies between these levels");
+        let evidence = format!("{}\n{}", weaker_sentences.join("\n"), stronger.sentence);
+        Ok(TrialVerdict { evidence, ..TrialVerdict::new(Validity::Unknown, sentence) })
     }
 }
 
-/// The worst verdict on these models.
+/// The worst verdict on these models: the first invalid one, or else the last unknown one, or else
+/// a valid one that names all models.
 pub(super) fn check_all(
     models: &[ConsistencyModel],
     recording: &Recording,

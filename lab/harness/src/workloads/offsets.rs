@@ -1,22 +1,31 @@
-//! Judges what a Kafka history does not record: the offsets that polls ask for, and the committed
-//! offsets.
+//! Judges what the history of the kafka workload does not record: the offsets that polls ask for,
+//! and the committed offsets.
 //!
-//! Each rule uses only what was acknowledged before the request was sent, and allows replies to be
-//! stale.
+//! A key names a log, and an *offset* is a position in it. A consumer *commits* the offset that it
+//! has reached, and the next consumer of that log starts there. The rules are:
+//!
+//! - A poll returns nothing before the requested offset, and skips no message.
+//! - A committed offset that a node lists is one that some client has committed.
+//!
+//! Replies may be stale, and requests overlap. So a reply is blamed only for what was acknowledged
+//! before, and an older committed offset is accepted.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
+
+use serde_json::Value;
 
 use super::workload::Reply;
 use crate::outcome::{CitedOperation, TrialVerdict, Validity};
 
+/// What the clients have done with one key.
 #[derive(Default)]
 struct Log {
     /// The acknowledged sends, by offset.
     sends: BTreeMap<i64, CitedOperation>,
-    /// All offsets that a client has tried to commit.
-    commits: BTreeSet<i64>,
-    /// The last acknowledged commit of each client.
-    committed: HashMap<usize, i64>,
+    /// All offsets that a client has tried to commit. A commit without a reply may have succeeded.
+    attempted_commits: BTreeSet<i64>,
+    /// The offset of each client's last acknowledged commit.
+    last_commit_by_client: HashMap<usize, i64>,
 }
 
 #[derive(Default)]
@@ -26,8 +35,8 @@ pub(super) struct OffsetChecker {
     pub(super) violation: Option<TrialVerdict>,
 }
 
-fn cite(reply: &Reply<'_>, did: &str) -> CitedOperation {
-    let text = format!("process {} {did}", reply.process);
+fn cite(reply: &Reply<'_>, action: &str) -> CitedOperation {
+    let text = format!("process {} {action}", reply.process);
     CitedOperation { text, invoked: reply.sent, completed: reply.received, written: Vec::new() }
 }
 
@@ -36,11 +45,12 @@ impl OffsetChecker {
         self.logs.entry(key.to_owned()).or_default()
     }
 
-    pub(super) fn sent(
+    /// Records that a node has acknowledged `message` with this offset.
+    pub(super) fn record_send(
         &mut self,
         key: &str,
         offset: i64,
-        message: &serde_json::Value,
+        message: &Value,
         reply: &Reply<'_>,
     ) {
         let mut send = cite(reply, &format!("sent {message} at offset {offset} of key {key:?}"));
@@ -48,35 +58,38 @@ impl OffsetChecker {
         self.log(key).sends.insert(offset, send);
     }
 
-    /// A poll from the offset `from` has returned `first` as its first one.
-    pub(super) fn polled(&mut self, key: &str, from: i64, first: i64, reply: &Reply<'_>) {
-        let poll = || {
-            cite(
-                reply,
-                &format!("polled key {key:?} from offset {from} and got offset {first} first"),
-            )
+    pub(super) fn record_commit_attempt(&mut self, key: &str, offset: i64) {
+        self.log(key).attempted_commits.insert(offset);
+    }
+
+    pub(super) fn record_commit(&mut self, client: usize, key: &str, offset: i64) {
+        self.log(key).last_commit_by_client.insert(client, offset);
+    }
+
+    /// Checks a poll that has asked for the offset `from`, and whose first message has the offset
+    /// `first`. The checker finds gaps between the later messages in the history.
+    pub(super) fn check_poll(&mut self, key: &str, from: i64, first: i64, reply: &Reply<'_>) {
+        let cite_poll = || {
+            let action =
+                format!("polled key {key:?} from offset {from} and got offset {first} first");
+            cite(reply, &action)
         };
         if first < from {
-            return self.accuse(poll(), None, "but a poll must start at the requested offset");
+            self.report(cite_poll(), None, "but a poll must start at the requested offset");
+            return;
         }
-        let mut skipped = self.log(key).sends.range(from..first).map(|(_, send)| send);
-        if let Some(send) = skipped.find(|send| send.completed < reply.sent).cloned() {
+        // A log need not use every offset, so a gap alone is no violation. Nor need a poll see a
+        // send that was still in flight.
+        let mut sends_in_gap = self.log(key).sends.range(from..first).map(|(_, send)| send);
+        let skipped = sends_in_gap.find(|send| send.completed < reply.sent).cloned();
+        if let Some(send) = skipped {
             let reason = format!("although {}: skipped message", send.text);
-            self.accuse(poll(), Some(send), &reason);
+            self.report(cite_poll(), Some(send), &reason);
         }
     }
 
-    pub(super) fn commit_sent(&mut self, key: &str, offset: i64) {
-        self.log(key).commits.insert(offset);
-    }
-
-    pub(super) fn commit_acknowledged(&mut self, client: usize, key: &str, offset: i64) {
-        self.log(key).committed.insert(client, offset);
-    }
-
-    /// A client has got the committed offset of a key. Programs report a missing one as absent, 0
-    /// or -1.
-    pub(super) fn listed(
+    /// Checks the committed offset of a key that a node has `listed` to a client.
+    pub(super) fn check_committed_offset(
         &mut self,
         client: usize,
         key: &str,
@@ -84,31 +97,41 @@ impl OffsetChecker {
         reply: &Reply<'_>,
     ) {
         let log = self.log(key);
+        // For a key without a commit, programs list nothing, 0 or -1.
         let offset = listed.unwrap_or(0).max(0);
-        // Kafka itself stores the next offset to read. Any commit may overwrite a higher one.
-        if log.commits.contains(&offset) || log.commits.contains(&(offset - 1)) {
+        // Kafka itself stores the next offset to read, which is one more than our clients commit.
+        // The offset need not be the highest, because any commit may overwrite a higher one.
+        let was_committed = log.attempted_commits.contains(&offset)
+            || log.attempted_commits.contains(&(offset - 1));
+        if was_committed {
             return;
         }
-        let reason = match log.committed.get(&client) {
-            Some(own) if offset < *own => format!("although it had committed {own}: lost commit"),
-            _ if log.sends.range(..offset).next().is_some() => {
-                "which no client has committed: a consumer that starts there skips messages"
-                    .to_owned()
-            }
-            _ => return,
+
+        // An offset that nobody has committed may still stand for "no commit yet". That is wrong
+        // only if this client knows of a commit, or if the offset is past a message.
+        let reason = if let Some(&own) = log.last_commit_by_client.get(&client)
+            && offset < own
+        {
+            format!("although it had committed {own}: lost commit")
+        } else if log.sends.range(..offset).next().is_some() {
+            "which no client has committed: a consumer that starts there skips messages".to_owned()
+        } else {
+            return;
         };
-        let what = listed.map_or("no committed offset".to_owned(), |offset| {
-            format!("the committed offset {offset}")
-        });
-        self.accuse(cite(reply, &format!("got {what} for key {key:?}")), None, &reason);
+        let what = match listed {
+            Some(listed) => format!("the committed offset {listed}"),
+            None => "no committed offset".to_owned(),
+        };
+        self.report(cite(reply, &format!("got {what} for key {key:?}")), None, &reason);
     }
 
-    fn accuse(&mut self, operation: CitedOperation, cause: Option<CitedOperation>, reason: &str) {
-        let sentence = format!("violates Kafka invariants: {}, {reason}", operation.text);
-        self.violation.get_or_insert(TrialVerdict {
-            at: Some(operation.completed),
-            operations: cause.into_iter().chain([operation]).collect(),
-            ..TrialVerdict::new(Validity::Invalid("consistency"), sentence)
-        });
+    /// Keeps a violation if it is the first. `earlier` is an operation that `wrong` contradicts.
+    fn report(&mut self, wrong: CitedOperation, earlier: Option<CitedOperation>, reason: &str) {
+        let sentence = format!("violates Kafka invariants: {}, {reason}", wrong.text);
+        let mut verdict = TrialVerdict::new(Validity::Invalid("consistency"), sentence);
+        verdict.at = Some(wrong.completed);
+        verdict.operations.extend(earlier);
+        verdict.operations.push(wrong);
+        self.violation.get_or_insert(verdict);
     }
 }

@@ -1,4 +1,8 @@
-//! The lin-kv workload: reads, writes and compare-and-sets of independent registers.
+//! The lin-kv workload: reads, writes and compare-and-sets (`cas`) of independent registers, which
+//! by default must be linearizable.
+//!
+//! Half of the requests are reads, a quarter writes and a quarter compare-and-sets. `keys` gives
+//! each write of a register a new value, counted from 1.
 
 use std::collections::HashMap;
 
@@ -8,9 +12,13 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::workload::{Missing, Reply, Request, Workload};
 
+/// The chance that a compare-and-set expects a random older value instead of the last one seen.
+/// Such a request should usually fail, which tests that the node compares at all.
+const GUESS_CHANCE: f64 = 0.3;
+
 pub(super) struct Register {
     keys: KeyPool,
-    /// The value that each key had when it was last seen, so that most compare-and-sets can
+    /// The value that each key had when any client last saw it, so that most compare-and-sets can
     /// succeed.
     last_seen: HashMap<u64, i64>,
     rng: Rng,
@@ -26,29 +34,39 @@ fn read(key: u64) -> Request {
     Request { key: Some(key), ..Request::query("read", json!({"key": key})) }
 }
 
+fn write(key: u64, value: u64) -> Request {
+    let body = json!({"key": key, "value": value});
+    Request { key: Some(key), ..Request::update("write", body, json!(value)) }
+}
+
+fn compare_and_set(key: u64, from: i64, to: u64) -> Request {
+    let body = json!({"key": key, "from": from, "to": to});
+    Request { key: Some(key), ..Request::update("cas", body, json!([from, to])) }
+}
+
 impl Workload for Register {
     fn next(&mut self, _client: usize) -> Request {
         if self.rng.chance(0.5) {
-            return read(self.keys.read(&mut self.rng));
+            return read(self.keys.key_to_read(&mut self.rng));
         }
-        let (key, value) = self.keys.write(&mut self.rng);
-        let (is_write, is_guess, guess) =
-            (self.rng.chance(0.5), self.rng.chance(0.3), self.rng.below(value) as i64);
-        let request = if is_write {
-            Request::update("write", json!({"key": key, "value": value}), json!(value))
-        } else {
-            let from = self.last_seen.get(&key).copied().filter(|_| !is_guess).unwrap_or(guess);
-            Request::update(
-                "cas",
-                json!({"key": key, "from": from, "to": value}),
-                json!([from, value]),
-            )
+        let (key, value) = self.keys.next_write(&mut self.rng);
+        // Draw all of these even if they are not needed. Otherwise the later requests of a seed
+        // would depend on the replies so far.
+        let is_plain_write = self.rng.chance(0.5);
+        let is_guess = self.rng.chance(GUESS_CHANCE);
+        let guess = self.rng.below(value) as i64;
+        if is_plain_write {
+            return write(key, value);
+        }
+        let expected = match self.last_seen.get(&key) {
+            Some(&seen) if !is_guess => seen,
+            _ => guess,
         };
-        Request { key: Some(key), ..request }
+        compare_and_set(key, expected, value)
     }
 
     fn next_read(&mut self, _client: usize) -> Option<Request> {
-        Some(read(self.keys.read_recent(&mut self.rng)))
+        Some(read(self.keys.recent_key_to_read(&mut self.rng)))
     }
 
     fn result(
@@ -57,23 +75,25 @@ impl Workload for Register {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
-        let (seen, result) = match request.kind {
-            "read" => {
-                let value: Option<i64> = reply.body.get("value").ok_or("an integer \"value\"")?;
-                (value, json!(value))
-            }
-            "cas" => (request.value[1].as_i64(), request.value.clone()),
-            _ => (request.value.as_i64(), request.value.clone()),
+        // The register's value after the operation. A read returns null if it was never written.
+        let current: Option<i64> = match request.kind {
+            "read" => reply.body.get("value").ok_or("an integer \"value\"")?,
+            "cas" => request.value[1].as_i64(),
+            _ => request.value.as_i64(),
         };
-        if request.is_update {
-            self.keys.last_written = request.key;
+        if let (Some(key), Some(current)) = (request.key, current) {
+            self.last_seen.insert(key, current);
         }
-        self.last_seen.extend(request.key.zip(seen));
-        Ok(result)
+        if !request.is_update {
+            return Ok(json!(current));
+        }
+        self.keys.last_written = request.key;
+        Ok(request.value.clone())
     }
 
     fn final_read(&mut self, client: usize) -> Option<Request> {
-        Some(Request { is_final: true, ..read(self.keys.final_read(client)?) })
+        let key = self.keys.next_final_key(client)?;
+        Some(Request { is_final: true, ..read(key) })
     }
 
     fn repeat_final_reads(&mut self) {

@@ -1,9 +1,14 @@
-//! The broadcast and g-set workloads: clients add integers, and in the end every node must have all
-//! of them.
+//! The broadcast and g-set workloads: clients add the integers 0, 1, 2 and so on to a set, and in
+//! the end every node must have all of them. The two differ only in the names in their messages,
+//! and in that broadcast suggests a topology to the nodes.
 //!
-//! An element's stable latency is the time from when it is first known (its add or a read of it
-//! completes) to the start of the last read that lacks it. That is the latency that the Gossip
-//! Glomers challenges set limits for.
+//! The checker judges the history. This file also follows each element through the reads, to say
+//! where missing elements are, and to measure how fast elements spread.
+//!
+//! An element is *known* once its add, or a read that has it, completes. Its *stable latency* is
+//! the time from then to the start of the last read that lacks it. For example, if an add completes
+//! at 1.0 s and a read sent at 1.3 s is the last without the element, that is 0.3 s. The Gossip
+//! Glomers challenges set limits for this latency.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,17 +21,21 @@ use super::topology::Topology;
 use super::workload::{Missing, Reply, Request, Workload};
 use crate::outcome::{Figure, Latencies, counted};
 
+/// What the replies have shown of one element.
 #[derive(Clone, Default)]
 struct Element {
-    known: Option<Duration>,
+    /// `None` while nothing shows that its add has taken effect.
+    known_since: Option<Duration>,
+    /// The start of the last read that lacked it.
     last_absent: Duration,
-    is_lost: bool,
+    /// Whether the final read of some node lacked it.
+    is_missing_in_the_end: bool,
 }
 
 pub(super) struct Set {
-    /// Only broadcast has one.
+    /// `Some` for broadcast, and `None` for g-set.
     topology: Option<Topology>,
-    /// The element is the position.
+    /// The element with the value n is at position n.
     elements: Vec<Element>,
     finals: FinalReads,
     /// The sorted result of each node's final read.
@@ -44,23 +53,92 @@ impl Set {
             rng,
         }
     }
+
+    fn is_broadcast(&self) -> bool {
+        self.topology.is_some()
+    }
+
+    /// The integers in the reply to a read, sorted.
+    fn parse_members(&self, reply: &Reply<'_>) -> Result<Vec<i64>, Missing> {
+        let members: Option<Vec<i64>> = if self.is_broadcast() {
+            reply.body.get("messages").ok_or("a list of integers in \"messages\"")?
+        } else {
+            reply.body.get("value").ok_or("a list of integers in \"value\"")?
+        };
+        // Go prints an empty list as null.
+        let mut members = members.unwrap_or_default();
+        members.sort_unstable();
+        Ok(members)
+    }
+
+    /// Notes for each element whether a read has it. `members` are sorted and distinct, so one pass
+    /// over both lists is enough.
+    fn record_read(&mut self, members: &[i64], request: &Request, reply: &Reply<'_>) {
+        // A faulty node may return negative numbers. They match no element, and would block the
+        // pass.
+        let mut members = members.iter().copied().skip_while(|member| *member < 0).peekable();
+        for (value, element) in (0..).zip(&mut self.elements) {
+            let is_present = members.next_if_eq(&value).is_some();
+            if is_present {
+                element.known_since.get_or_insert(reply.received);
+            } else {
+                element.last_absent = element.last_absent.max(reply.sent);
+                element.is_missing_in_the_end |= request.is_final;
+            }
+        }
+    }
+
+    /// The elements that were known, and that the final read of some node lacks.
+    fn missing_elements(&self) -> Vec<i64> {
+        let mut missing = Vec::new();
+        for (value, element) in (0..).zip(&self.elements) {
+            if element.is_missing_in_the_end && element.known_since.is_some() {
+                missing.push(value);
+            }
+        }
+        missing
+    }
+
+    /// Says how many of the `missing` elements each node has, as in "n1 and n2 have all" and "n3
+    /// has 2". The nodes with the most come first, and those with none are left out.
+    fn describe_holders(&self, missing: &[i64], nodes: &[String]) -> Vec<String> {
+        let mut nodes_by_count: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
+        for (node, members) in &self.final_members {
+            let count = missing.iter().filter(|value| members.binary_search(value).is_ok()).count();
+            if count > 0 {
+                nodes_by_count.entry(count).or_default().push(&nodes[*node]);
+            }
+        }
+        let mut clauses = Vec::new();
+        for (count, names) in nodes_by_count.iter().rev() {
+            let verb = if names.len() == 1 { "has" } else { "have" };
+            let share = if *count == missing.len() { "all".to_owned() } else { count.to_string() };
+            clauses.push(format!("{} {verb} {share}", names.join(" and ")));
+        }
+        clauses
+    }
+
+    fn is_in_any_final_read(&self, value: i64) -> bool {
+        self.final_members.values().any(|members| members.binary_search(&value).is_ok())
+    }
 }
 
 impl Workload for Set {
     fn setup(&self, nodes: &[String]) -> Option<Request> {
-        self.topology
-            .map(|topology| Request::new("topology", json!({"topology": topology.of(nodes)})))
+        let topology = self.topology?;
+        Some(Request::new("topology", json!({"topology": topology.of(nodes)})))
     }
 
     fn next(&mut self, _client: usize) -> Request {
         if self.rng.chance(0.5) {
-            return Request::query("read", json!({}));
+            return Request::read_all();
         }
-        let element = json!(self.elements.len());
+        let value = json!(self.elements.len());
         self.elements.push(Element::default());
-        match self.topology {
-            Some(_) => Request::update("broadcast", json!({"message": element}), element),
-            None => Request::update("add", json!({"element": element}), element),
+        if self.is_broadcast() {
+            Request::update("broadcast", json!({"message": value}), value)
+        } else {
+            Request::update("add", json!({"element": value}), value)
         }
     }
 
@@ -70,31 +148,18 @@ impl Workload for Set {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
+        // Only an add has a value.
         if let Some(added) = request.value.as_u64() {
-            self.elements[added as usize].known.get_or_insert(reply.received);
+            self.elements[added as usize].known_since.get_or_insert(reply.received);
             return Ok(request.value.clone());
         }
-        let (field, missing) = match self.topology {
-            Some(_) => ("messages", "a list of integers in \"messages\""),
-            None => ("value", "a list of integers in \"value\""),
-        };
-        // Go prints an empty list as null.
-        let mut members =
-            reply.body.get::<Option<Vec<i64>>>(field).ok_or(missing)?.unwrap_or_default();
-        members.sort_unstable();
+        let mut members = self.parse_members(reply)?;
         // The history keeps duplicates, because they are a violation.
         let result = json!(members);
         members.dedup();
-        let mut present = members.iter().skip_while(|member| **member < 0).peekable();
-        for (number, element) in (0..).zip(&mut self.elements) {
-            if present.next_if_eq(&&number).is_some() {
-                element.known.get_or_insert(reply.received);
-            } else {
-                element.last_absent = element.last_absent.max(reply.sent);
-                element.is_lost |= request.is_final;
-            }
-        }
+        self.record_read(&members, request, reply);
         if request.is_final {
+            // The client of a final read has the number of its node.
             self.final_members.insert(client, members);
         }
         Ok(result)
@@ -105,55 +170,36 @@ impl Workload for Set {
     }
 
     fn locate_missing(&self, nodes: &[String]) -> Option<String> {
-        let mut missing = Vec::new();
-        for (number, element) in (0..).zip(&self.elements) {
-            if element.is_lost && element.known.is_some() {
-                missing.push(number);
-            }
-        }
+        let missing = self.missing_elements();
         if missing.is_empty() {
             return None;
         }
-        // The nodes, by how many of the missing elements they have.
-        let mut holders: BTreeMap<usize, Vec<&str>> = BTreeMap::new();
-        for (node, members) in &self.final_members {
-            let count =
-                missing.iter().filter(|element| members.binary_search(element).is_ok()).count();
-            if count > 0 {
-                holders.entry(count).or_default().push(&nodes[*node]);
-            }
-        }
-        if holders.is_empty() {
+        let mut clauses = self.describe_holders(&missing, nodes);
+        if clauses.is_empty() {
             return Some("no final read has the missing elements".to_owned());
         }
-        let mut parts = Vec::new();
-        for (count, names) in holders.iter().rev() {
-            let verb = if names.len() == 1 { "has" } else { "have" };
-            let share = if *count == missing.len() { "all".to_owned() } else { count.to_string() };
-            parts.push(format!("{} {verb} {share}", names.join(" and ")));
-        }
-        let is_anywhere = |element| {
-            self.final_members.values().any(|members| members.binary_search(element).is_ok())
-        };
-        let nowhere = missing.iter().filter(|element| !is_anywhere(element)).count();
+        let nowhere = missing.iter().filter(|value| !self.is_in_any_final_read(**value)).count();
         if nowhere > 0 {
-            parts.push(format!("no node has {nowhere}"));
+            clauses.push(format!("no node has {nowhere}"));
         }
-        Some(format!(
-            "of the {} that some node lacks, {}",
-            counted(missing.len() as u64, "element"),
-            parts.join(", ")
-        ))
+        let elements = counted(missing.len() as u64, "element");
+        Some(format!("of the {elements} that some node lacks, {}", clauses.join(", ")))
     }
 
     fn figure(&self) -> Option<Figure> {
         let mut latencies = Latencies::default();
-        for element in self.elements.iter().filter(|element| !element.is_lost) {
-            if let Some(known) = element.known {
-                latencies.record(element.last_absent.saturating_sub(known));
+        for element in &self.elements {
+            // An element that is missing in the end has never become stable.
+            if let Some(known_since) = element.known_since
+                && !element.is_missing_in_the_end
+            {
+                latencies.record(element.last_absent.saturating_sub(known_since));
             }
         }
-        (!latencies.is_empty()).then(|| Figure {
+        if latencies.is_empty() {
+            return None;
+        }
+        Some(Figure {
             name: "stable_latency",
             lines: vec![latencies.text()],
             json: latencies.json(),

@@ -1,4 +1,11 @@
-//! The workloads with little state: echo, unique-ids, g-counter and pn-counter.
+//! The workloads with little state:
+//!
+//! - echo: every request must get its own text back.
+//! - unique-ids: no ID may be returned twice.
+//! - g-counter and pn-counter: clients add to one counter, and in the end every node must have the
+//!   sum. A g-counter only grows, and a pn-counter also gets negative deltas.
+//!
+//! The checker judges those rules. This file only generates the requests and reads the replies.
 
 use std::collections::HashSet;
 
@@ -7,30 +14,35 @@ use synod_core::Rng;
 
 use super::workload::{Missing, Reply, Request, Workload};
 
-/// A reply's field as a value for the history: a string or an integer as it is, anything else as
-/// its JSON text.
+/// Converts a reply's field, which may be any JSON, to a string or an integer for the history.
+/// Different values must stay different, or two distinct IDs would count as a duplicate.
 fn scalar(reply: &Reply<'_>, field: &str) -> Option<Value> {
-    fn is_exact(value: &Value) -> bool {
-        match value {
-            Value::Number(number) => !number.is_f64(),
-            Value::Array(items) => items.iter().all(is_exact),
-            Value::Object(fields) => fields.values().all(is_exact),
-            _ => true,
-        }
+    match reply.body.get::<Value>(field) {
+        Some(value) if value.is_string() || value.is_i64() => Some(value),
+        // Printing the parsed value normalizes spaces and the order of fields.
+        Some(value) if is_exact(&value) => Some(value.to_string().into()),
+        // Parsing rounds an integer of more than 64 bits, so keep the node's own text.
+        _ => reply.body.raw(field).map(Value::from),
     }
-    Some(match reply.body.get::<Value>(field) {
-        Some(value) if value.is_string() || value.is_i64() => value,
-        Some(value) if is_exact(&value) => value.to_string().into(),
-        // Parsing would round an integer of more than 64 bits.
-        _ => reply.body.raw(field)?.into(),
-    })
 }
 
-pub(super) struct Echo(pub(super) Rng);
+/// Whether a parsed value has no floating-point number, which parsing may have rounded.
+fn is_exact(value: &Value) -> bool {
+    match value {
+        Value::Number(number) => !number.is_f64(),
+        Value::Array(items) => items.iter().all(is_exact),
+        Value::Object(fields) => fields.values().all(is_exact),
+        _ => true,
+    }
+}
+
+pub(super) struct Echo {
+    pub(super) rng: Rng,
+}
 
 impl Workload for Echo {
     fn next(&mut self, _client: usize) -> Request {
-        let text = json!(format!("hello {}", self.0.below(1_000_000)));
+        let text = json!(format!("hello {}", self.rng.below(1_000_000)));
         Request::update("echo", json!({"echo": text}), text)
     }
 
@@ -61,19 +73,25 @@ impl Workload for UniqueIds {
     }
 }
 
-/// The one final read of each client, for sets and counters.
+/// The final reads of a set, a counter or a bank. One read shows all the data, so each client makes
+/// exactly one.
 #[derive(Default)]
-pub(super) struct FinalReads(HashSet<usize>);
+pub(super) struct FinalReads {
+    clients_done: HashSet<usize>,
+}
 
 impl FinalReads {
     pub(super) fn next(&mut self, client: usize) -> Option<Request> {
-        self.0
-            .insert(client)
-            .then(|| Request { is_final: true, ..Request::query("read", json!({})) })
+        let is_first = self.clients_done.insert(client);
+        if !is_first {
+            return None;
+        }
+        Some(Request { is_final: true, ..Request::read_all() })
     }
 }
 
 pub(super) struct Counter {
+    /// The amounts that an `add` chooses from.
     deltas: &'static [i64],
     finals: FinalReads,
     rng: Rng,
@@ -88,7 +106,7 @@ impl Counter {
 impl Workload for Counter {
     fn next(&mut self, _client: usize) -> Request {
         if self.rng.chance(0.5) {
-            return Request::query("read", json!({}));
+            return Request::read_all();
         }
         let delta = self.deltas[self.rng.below(self.deltas.len() as u64) as usize];
         Request::update("add", json!({"delta": delta}), json!(delta))
@@ -100,10 +118,11 @@ impl Workload for Counter {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
-        match request.kind {
-            "read" => reply.body.get::<i64>("value").map(Value::from).ok_or("an integer \"value\""),
-            _ => Ok(request.value.clone()),
+        if request.is_update {
+            return Ok(request.value.clone());
         }
+        let sum: i64 = reply.body.get("value").ok_or("an integer \"value\"")?;
+        Ok(sum.into())
     }
 
     fn final_read(&mut self, client: usize) -> Option<Request> {

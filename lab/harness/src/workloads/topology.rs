@@ -1,13 +1,19 @@
-//! The neighbors that the broadcast workload suggests to each node.
+//! The neighbors that the broadcast workload suggests to each node (`--topology`).
+//!
+//! They are only advice: the network lets every node reach every other. Links are symmetric.
 
 use serde_json::Value;
 
+// Doc comments on the variants would become part of `--help`.
 #[derive(clap::ValueEnum, Clone, Copy, Debug, Default)]
 pub(crate) enum Topology {
+    // The nodes fill a square row by row, and each is linked to those beside, above and below it.
     #[default]
     Grid,
     Line,
+    // Every node is linked to every other.
     Total,
+    // Trees in which a node has up to 2, 3 or 4 children. The first node is the root.
     #[value(alias = "tree")]
     Tree2,
     Tree3,
@@ -15,24 +21,42 @@ pub(crate) enum Topology {
 }
 
 impl Topology {
-    /// An object with each node's neighbors.
+    /// An object with the names of each node's neighbors, such as `{"n1": ["n2"], "n2": ["n1"]}`.
     pub(super) fn of(self, nodes: &[String]) -> Value {
-        let side = (nodes.len() as f64).sqrt().ceil() as usize;
-        let linked = |low: usize, high: usize| match self {
-            Topology::Grid => high == low + side || (high == low + 1 && !high.is_multiple_of(side)),
+        let grid_columns = (nodes.len() as f64).sqrt().ceil() as usize;
+        let mut topology = serde_json::Map::new();
+        for (node, name) in nodes.iter().enumerate() {
+            let mut neighbors = Vec::new();
+            for (other, other_name) in nodes.iter().enumerate() {
+                if other != node && self.links(node.min(other), node.max(other), grid_columns) {
+                    neighbors.push(other_name.as_str());
+                }
+            }
+            topology.insert(name.clone(), neighbors.into());
+        }
+        topology.into()
+    }
+
+    /// Whether the nodes at these positions are neighbors. `low` is less than `high`.
+    fn links(self, low: usize, high: usize, grid_columns: usize) -> bool {
+        match self {
+            Topology::Grid => {
+                let is_below = high == low + grid_columns;
+                let starts_row = high.is_multiple_of(grid_columns);
+                is_below || (high == low + 1 && !starts_row)
+            }
             Topology::Line => high == low + 1,
             Topology::Total => true,
-            Topology::Tree2 => (high - 1) / 2 == low,
-            Topology::Tree3 => (high - 1) / 3 == low,
-            Topology::Tree4 => (high - 1) / 4 == low,
-        };
-        let neighbors = |node: usize| -> Value {
-            let others = (0..nodes.len())
-                .filter(|&other| other != node && linked(node.min(other), node.max(other)));
-            others.map(|other| nodes[other].as_str()).collect()
-        };
-        nodes.iter().enumerate().map(|(node, name)| (name.as_str(), neighbors(node))).collect()
+            Topology::Tree2 => low == parent(high, 2),
+            Topology::Tree3 => low == parent(high, 3),
+            Topology::Tree4 => low == parent(high, 4),
+        }
     }
+}
+
+/// The parent of a node in a tree that is numbered level by level, as a heap is.
+fn parent(node: usize, children_per_node: usize) -> usize {
+    (node - 1) / children_per_node
 }
 
 #[cfg(test)]

@@ -1,5 +1,13 @@
-//! The txn-list-append and txn-rw-register workloads: short transactions of reads, and of appends
-//! or writes.
+//! The txn-list-append and txn-rw-register workloads: short transactions over a few keys, from
+//! which the checker infers the isolation level.
+//!
+//! A transaction is a list of *steps*, each `[function, key, value]`. The reply repeats the steps,
+//! and fills in the values that were read:
+//!
+//! ```text
+//! request  [["r", 1, null],   ["append", 1, 3]]
+//! reply    [["r", 1, [1, 2]], ["append", 1, 3]]
+//! ```
 
 use serde_json::{Value, json};
 use synod_core::Rng;
@@ -7,45 +15,72 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::workload::{Missing, Reply, Request, Workload};
 
+/// The function of a step that reads.
+const READ: &str = "r";
+
+const SAME_STEPS: Missing = "the steps of the request, in their order, in \"txn\"";
+
+/// What a write does, which is the only difference between the two workloads.
+#[derive(Clone, Copy)]
+pub(super) enum WriteKind {
+    /// Each key holds a list, and a write appends to it.
+    Append,
+    /// Each key holds one integer, and a write replaces it.
+    Overwrite,
+}
+
+impl WriteKind {
+    fn function(self) -> &'static str {
+        match self {
+            WriteKind::Append => "append",
+            WriteKind::Overwrite => "w",
+        }
+    }
+}
+
 pub(super) struct Transactions {
-    /// `append` or `w`.
-    write: &'static str,
+    write_kind: WriteKind,
     keys: KeyPool,
+    /// The most steps in a transaction.
     length_max: u64,
+    /// Whether a read of a register has returned 0, which causes a warning.
     has_read_zero: bool,
     rng: Rng,
 }
 
 impl Transactions {
     pub(super) fn new(
-        write: &'static str,
+        write_kind: WriteKind,
         keys: KeyPool,
         length_max: usize,
         rng: Rng,
     ) -> Transactions {
-        Transactions { write, keys, length_max: length_max as u64, has_read_zero: false, rng }
+        Transactions { write_kind, keys, length_max: length_max as u64, has_read_zero: false, rng }
     }
 
-    fn value_read(&mut self, value: Value) -> Result<Value, Missing> {
-        match (self.write, &value) {
-            ("append", Value::Null) => Ok(json!([])),
-            ("append", Value::Array(list)) if list.iter().all(Value::is_i64) => Ok(value),
-            ("append", _) => Err("a list of integers or null for each read"),
-            // No write has this value. Maelstrom accepts it for a missing key, and many programs
+    /// Checks the type of a value that was read, and gives a missing key one form in the history.
+    fn normalize_read(&mut self, value: Value) -> Result<Value, Missing> {
+        match self.write_kind {
+            WriteKind::Append => match &value {
+                Value::Null => Ok(json!([])),
+                Value::Array(list) if list.iter().all(Value::is_i64) => Ok(value),
+                _ => Err("a list of integers or null for each read"),
+            },
+            // No write has the value 0. Maelstrom accepts it for a missing key, and many programs
             // rely on that.
-            _ if value == 0 => {
+            WriteKind::Overwrite if value == 0 => {
                 self.has_read_zero = true;
                 Ok(Value::Null)
             }
-            _ if value.is_null() || value.is_i64() => Ok(value),
-            _ => Err("an integer or null for each read"),
+            WriteKind::Overwrite if value.is_null() || value.is_i64() => Ok(value),
+            WriteKind::Overwrite => Err("an integer or null for each read"),
         }
     }
 }
 
-/// A transaction that reads these keys; `None` if there are none.
-fn read(keys: impl Iterator<Item = u64>) -> Option<Request> {
-    let steps: Vec<Value> = keys.map(|key| json!(["r", key, null])).collect();
+/// A transaction that only reads these keys; `None` if there are none.
+fn read_only(keys: impl Iterator<Item = u64>) -> Option<Request> {
+    let steps: Vec<Value> = keys.map(|key| json!([READ, key, null])).collect();
     if steps.is_empty() {
         return None;
     }
@@ -55,59 +90,64 @@ fn read(keys: impl Iterator<Item = u64>) -> Option<Request> {
 
 impl Workload for Transactions {
     fn next(&mut self, _client: usize) -> Request {
-        let (mut steps, mut is_update) = (Vec::new(), false);
-        for _ in 0..self.rng.between(1, self.length_max) {
+        let length = self.rng.between(1, self.length_max);
+        let mut steps = Vec::new();
+        let mut is_query = false;
+        let mut is_update = false;
+        for _ in 0..length {
             if self.rng.chance(0.5) {
-                steps.push(json!(["r", self.keys.read(&mut self.rng), null]));
+                let key = self.keys.key_to_read(&mut self.rng);
+                steps.push(json!([READ, key, null]));
+                is_query = true;
             } else {
-                let (key, value) = self.keys.write(&mut self.rng);
-                steps.push(json!([self.write, key, value]));
+                let (key, value) = self.keys.next_write(&mut self.rng);
+                steps.push(json!([self.write_kind.function(), key, value]));
                 is_update = true;
             }
         }
-        let is_query = steps.iter().any(|step| step[0] == "r");
-        Request {
-            is_update,
-            is_query,
-            ..Request::update("txn", json!({"txn": steps}), steps.into())
-        }
+        let request = Request::update("txn", json!({"txn": steps}), steps.into());
+        Request { is_update, is_query, ..request }
     }
 
     fn next_read(&mut self, _client: usize) -> Option<Request> {
         let length = self.rng.between(1, self.length_max);
-        read((0..length).map(|_| self.keys.read_recent(&mut self.rng)))
+        read_only((0..length).map(|_| self.keys.recent_key_to_read(&mut self.rng)))
     }
 
+    /// The result is the request's own steps, with the values that were read. So a malformed reply
+    /// is reported as such, and cannot appear as an anomaly of isolation.
     fn result(
         &mut self,
         _client: usize,
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
-        const STEPS: Missing = "the steps of the request, in their order, in \"txn\"";
         let mut steps = request.value.as_array().cloned().unwrap_or_default();
-        let answered = reply
-            .body
-            .get::<Vec<[Value; 3]>>("txn")
-            .filter(|it| it.len() == steps.len())
-            .ok_or(STEPS)?;
-        for (step, [function, key, value]) in steps.iter_mut().zip(answered) {
-            let writes_other_value = function != "r" && value.is_number() && value != step[2];
-            if step[0] != function || step[1] != key || writes_other_value {
-                return Err(STEPS);
+        let replied_steps: Vec<[Value; 3]> = reply.body.get("txn").ok_or(SAME_STEPS)?;
+        if replied_steps.len() != steps.len() {
+            return Err(SAME_STEPS);
+        }
+        for (step, [function, key, value]) in steps.iter_mut().zip(replied_steps) {
+            if step[0] != function || step[1] != key {
+                return Err(SAME_STEPS);
             }
-            if function == "r" {
-                step[2] = self.value_read(value)?;
-            } else {
-                self.keys.last_written = key.as_u64();
+            if function == READ {
+                step[2] = self.normalize_read(value)?;
+                continue;
             }
+            // A reply need not repeat the written value, but it must not name another number.
+            if value.is_number() && value != step[2] {
+                return Err(SAME_STEPS);
+            }
+            self.keys.last_written = key.as_u64();
         }
         Ok(steps.into())
     }
 
+    /// Reads the client's next keys, as many as a transaction may have.
     fn final_read(&mut self, client: usize) -> Option<Request> {
-        let request = read((0..self.length_max).map_while(|_| self.keys.final_read(client)))?;
-        Some(Request { is_final: true, ..request })
+        let keys = (0..self.length_max).map_while(|_| self.keys.next_final_key(client));
+        Some(Request { is_final: true, ..read_only(keys)? })
     }
 
     fn repeat_final_reads(&mut self) {
@@ -115,8 +155,9 @@ impl Workload for Transactions {
     }
 
     fn warning(&self) -> Option<String> {
-        self.has_read_zero.then(|| {
-            "reads returned 0, which was taken as null; return null for a missing key".to_owned()
-        })
+        if !self.has_read_zero {
+            return None;
+        }
+        Some("reads returned 0, which was taken as null; return null for a missing key".to_owned())
     }
 }

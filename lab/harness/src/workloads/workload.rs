@@ -1,4 +1,8 @@
-//! The interface between a workload and the clients that run it: requests, replies, final reads.
+//! The interface between a workload and the clients that run it.
+//!
+//! A [`Workload`] does no I/O. `nodes` asks it for a client's next [`Request`], sends that, and
+//! handles errors and timeouts. A successful [`Reply`] goes back to the workload, which extracts
+//! the operation's result for the history.
 
 use std::time::Duration;
 
@@ -7,26 +11,30 @@ use serde_json::{Value, json};
 use crate::message::Object;
 use crate::outcome::{Figure, TrialVerdict};
 
-/// A request, and its invocation in the history.
+/// A request: the message to a node, and the operation that stands for it in the history.
 #[derive(Debug)]
 pub(crate) struct Request {
     /// The message's `type`.
     pub(crate) kind: &'static str,
-    /// The message's body; null for an operation that the client performs by itself.
+    /// The message's body. It is null if there is no message: the operation then concerns only the
+    /// client, and succeeds at once.
     pub(crate) body: Value,
-    /// The operation's name in the history; `None` if the checker has no use for it.
+    /// The operation's name in the history; `None` if the request is not recorded.
     pub(crate) function: Option<&'static str>,
+    /// The register of a lin-kv operation. Other workloads have their keys in `value`.
     pub(crate) key: Option<u64>,
+    /// The operation's argument in the history; null if it has none.
     pub(crate) value: Value,
-    /// Its success is an acknowledgement that a fault can be aimed at.
+    /// Whether it counts as a write. Its success is an acknowledgement, at which faults can aim.
     pub(crate) is_update: bool,
-    /// Its reply shows stored data.
+    /// Whether its reply shows stored data. A transaction can be both an update and a query.
     pub(crate) is_query: bool,
+    /// Whether it is a final read, which is sent after the load to see what data has survived.
     pub(crate) is_final: bool,
 }
 
 impl Request {
-    /// A request with these fields that is not part of the history.
+    /// A request that is not recorded in the history. `body` lacks only its `type`.
     pub(crate) fn new(kind: &'static str, mut body: Value) -> Request {
         body["type"] = kind.into();
         Request {
@@ -42,32 +50,41 @@ impl Request {
     }
 
     /// An operation that changes nothing.
-    pub(super) fn query(kind: &'static str, fields: Value) -> Request {
-        Request { function: Some(kind), is_query: true, ..Request::new(kind, fields) }
+    pub(super) fn query(kind: &'static str, body: Value) -> Request {
+        Request { function: Some(kind), is_query: true, ..Request::new(kind, body) }
     }
 
-    /// An operation that is invoked with `value` in the history.
-    pub(super) fn update(kind: &'static str, fields: Value, value: Value) -> Request {
-        Request { value, is_update: true, is_query: false, ..Request::query(kind, fields) }
+    /// The read of a workload that has only one object: a set, a counter or a bank.
+    pub(super) fn read_all() -> Request {
+        Request::query("read", json!({}))
+    }
+
+    /// An operation that counts as a write, with `value` as its argument in the history.
+    pub(super) fn update(kind: &'static str, body: Value, value: Value) -> Request {
+        Request { function: Some(kind), value, is_update: true, ..Request::new(kind, body) }
     }
 }
 
-/// A successful reply.
+/// A successful reply. Its times count from the start of the run.
 pub(crate) struct Reply<'a> {
     pub(crate) body: &'a Object<'a>,
-    /// The client's name in the history.
+    /// The client's name in the history, such as `c7@n2`.
     pub(crate) process: &'a str,
+    /// When the request was sent.
     pub(crate) sent: Duration,
     pub(crate) received: Duration,
 }
 
-/// What a malformed reply lacks, such as `an integer "offset"`.
+/// What a malformed reply lacks, such as `an integer "offset"`. It continues the sentence
+/// "n1 answered send without ".
 pub(super) type Missing = &'static str;
 
-/// The clients' side of a workload. Clients are numbered; the first ones, one for each node, make
-/// the final reads.
+/// The clients' side of a workload in one run.
+///
+/// Clients are numbered from 0, and each has at most one request in flight. The first clients, one
+/// for each node, make the final reads, so there a client's number is also that of its node.
 pub(crate) trait Workload {
-    /// The request that each node gets after `init`.
+    /// The request that each node gets after every `init`, if the workload needs one.
     fn setup(&self, _nodes: &[String]) -> Option<Request> {
         None
     }
@@ -77,10 +94,11 @@ pub(crate) trait Workload {
 
     /// The next request of a client that only reads; `None` if there is nothing to read.
     fn next_read(&mut self, _client: usize) -> Option<Request> {
-        Some(Request::query("read", json!({})))
+        Some(Request::read_all())
     }
 
-    /// The value with which the operation completes in the history.
+    /// Handles the successful reply to a request, and returns the operation's result for the
+    /// history. An error means that the node has violated the protocol.
     fn result(
         &mut self,
         client: usize,
@@ -88,15 +106,16 @@ pub(crate) trait Workload {
         reply: &Reply<'_>,
     ) -> Result<Value, Missing>;
 
-    /// A request that a client sends right after its last one.
+    /// A request that a client sends right after its last one, without waiting for its turn.
     fn follow_up(&mut self, _client: usize) -> Option<Request> {
         None
     }
 
-    /// A client continues under a new name, without its state.
+    /// Drops a client's state. It is called when the client continues as a new process of the
+    /// history, for example after a timeout.
     fn forget(&mut self, _client: usize) {}
 
-    /// A client's next final read; `None` when it is done.
+    /// A client's next final read; `None` when it is done. The caller repeats a read that fails.
     fn final_read(&mut self, _client: usize) -> Option<Request> {
         None
     }
@@ -104,20 +123,23 @@ pub(crate) trait Workload {
     /// Lets the final reads start again. Only workloads whose final reads may be stale need it.
     fn repeat_final_reads(&mut self) {}
 
-    /// Which of these nodes have the data that some final read lacks, if one lacks any.
+    /// Says which of these nodes have the data that some final read lacks; `None` if none lacks
+    /// any. That tells a write that was lost from one that was not replicated.
     fn locate_missing(&self, _nodes: &[String]) -> Option<String> {
         None
     }
 
-    /// What speaks against the run, besides its history.
+    /// An invalid or unknown verdict for a reason that the history does not show.
     fn objection(&self) -> Option<TrialVerdict> {
         None
     }
 
+    /// A measurement for the report that only this workload can make.
     fn figure(&self) -> Option<Figure> {
         None
     }
 
+    /// Advice for the report that does not change the verdict.
     fn warning(&self) -> Option<String> {
         None
     }

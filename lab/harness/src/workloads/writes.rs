@@ -1,9 +1,20 @@
-//! The ledger of sets, lists and registers, in which each write has a value of its own.
+//! The ledger of sets, lists and registers: it finds acknowledged writes that the final reads lack.
+//! `ledger` says why the checker cannot. The method is our own.
 //!
-//! A write is *lost* if no node's final read has it. Where reads may be stale, the newest writes
-//! may only be late, so they count as lost only if the final reads show a later write.
+//! Each write of a key has a value of its own, so a final read shows which writes it has. A write
+//! is *lost* if no node's final read has it, and *late* if only some have it. Two rules avoid false
+//! accusations:
+//!
+//! - A register keeps only one value. So its final read lacks a write only if it has no value, or
+//!   a value that was certainly written earlier.
+//! - Where reads may be stale, the newest writes may not be visible on any node yet. A write then
+//!   counts as lost only if the final reads have a write that began after its end. For example,
+//!   after the appends 1, 2, 3 and 4, final reads of `[1, 3]` show that 2 is lost, but 4 only late.
+//!
+//! An audit looks up each write once in each final read of its key.
 
 use std::collections::BTreeMap;
+use std::time::Duration;
 
 use serde_json::Value;
 
@@ -22,13 +33,16 @@ pub(super) enum Data {
 /// What the workload demands of a final read.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Freshness {
+    /// It has all acknowledged writes.
     Current,
+    /// It may show an earlier state.
     MayBeStale,
 }
 
 #[derive(Default)]
 struct Write {
-    /// `None` until its request has completed, and if that has failed.
+    /// `None` if only reads have mentioned the value: its write is in flight, has failed, or was
+    /// never sent.
     origin: Option<Origin>,
     is_acknowledged: bool,
     was_read: bool,
@@ -42,11 +56,32 @@ struct FinalRead {
 
 #[derive(Default)]
 struct KeyRecord {
+    /// The writes of the key, by their value.
     writes: BTreeMap<i64, Write>,
     /// The last final read of each node.
     final_reads: BTreeMap<usize, FinalRead>,
 }
 
+/// What the final reads of its key show of one write.
+enum Presence {
+    /// The key has no final read.
+    Unchecked,
+    Everywhere,
+    /// This node lacks it, but may still get it.
+    Late {
+        node: usize,
+    },
+    /// No node has it, and that cannot be a delay.
+    Gone,
+}
+
+struct LostWrite<'a> {
+    key: u64,
+    value: i64,
+    origin: &'a Origin,
+}
+
+/// The writes and the final reads of one run, by key.
 pub(super) struct Writes {
     data: Data,
     freshness: Freshness,
@@ -58,88 +93,142 @@ impl Writes {
         Writes { data, freshness, keys: BTreeMap::new() }
     }
 
-    /// Whether a final read has a write, or a value that may have replaced it.
+    /// Compares the write of `value` by `origin` with the final reads of its key.
+    /// `newest_survivor` is the result of [`Writes::start_of_newest_survivor`].
+    fn presence(
+        &self,
+        record: &KeyRecord,
+        value: i64,
+        origin: &Origin,
+        newest_survivor: Option<Duration>,
+    ) -> Presence {
+        if record.final_reads.is_empty() {
+            return Presence::Unchecked;
+        }
+        let reads = record.final_reads.values();
+        let lacking: Vec<&FinalRead> =
+            reads.filter(|read| !self.reflects(record, read, value, origin)).collect();
+        let Some(first_lacking) = lacking.first() else { return Presence::Everywhere };
+
+        let is_nowhere = lacking.len() == record.final_reads.len();
+        let has_later_survivor = newest_survivor.is_some_and(|start| start > origin.time.end);
+        let should_be_visible = self.freshness == Freshness::Current || has_later_survivor;
+        if is_nowhere && should_be_visible {
+            Presence::Gone
+        } else {
+            Presence::Late { node: first_lacking.origin.node }
+        }
+    }
+
+    /// Whether a final read has the write of `value` by `origin`, or a value that may have replaced
+    /// it.
     fn reflects(&self, record: &KeyRecord, read: &FinalRead, value: i64, origin: &Origin) -> bool {
         if self.data != Data::Registers {
             return read.values.binary_search(&value).is_ok();
         }
-        let Some(current) = read.values.first() else { return false };
+        let Some(final_value) = read.values.first() else { return false };
         // A write without an acknowledgement may take effect at any later time.
-        let Some(Write { origin: Some(other), is_acknowledged: true, .. }) =
-            record.writes.get(current)
+        let Some(Write { origin: Some(final_write), is_acknowledged: true, .. }) =
+            record.writes.get(final_value)
         else {
             return true;
         };
         // With logical clocks, an earlier write on another node may rightly win.
-        let is_ordered = self.freshness == Freshness::Current || other.node == origin.node;
-        !(is_ordered && other.time.end < origin.time.start)
+        let must_keep_order =
+            self.freshness == Freshness::Current || final_write.node == origin.node;
+        let final_value_is_older = final_write.time.end < origin.time.start;
+        !(must_keep_order && final_value_is_older)
     }
 
-    /// The requests of the writes that some final read has returned.
-    fn surviving_writes(&self) -> impl Iterator<Item = &Origin> {
-        self.keys.values().flat_map(|record| {
-            let values = record.final_reads.values().flat_map(|read| &read.values);
-            values.filter_map(|value| record.writes.get(value)?.origin.as_ref())
-        })
+    /// When the newest write was sent that any final read has returned, of any key. Even stale
+    /// final reads should have the writes that had ended by then.
+    fn start_of_newest_survivor(&self) -> Option<Duration> {
+        let mut newest = None;
+        for record in self.keys.values() {
+            for value in record.final_reads.values().flat_map(|read| &read.values) {
+                if let Some(Write { origin: Some(origin), .. }) = record.writes.get(value) {
+                    newest = newest.max(Some(origin.time.start));
+                }
+            }
+        }
+        newest
     }
 
-    /// Describes a lost write, and cites it with a final read that lacks it.
-    fn describe_loss(
-        &self,
-        audit: &mut Audit,
-        key: u64,
-        value: i64,
-        write: &Origin,
-        nodes: &[String],
-    ) {
-        let cite = |origin: &Origin, action: String, written| CitedOperation {
-            text: format!("process c{}@{} {action}", origin.client, nodes[origin.node]),
-            invoked: origin.time.start,
-            completed: origin.time.end,
-            written,
-        };
+    /// Describes a lost write in the audit, and cites it with a final read that lacks it.
+    fn describe_loss(&self, audit: &mut Audit, lost: &LostWrite<'_>, nodes: &[String]) {
+        let LostWrite { key, value, origin } = *lost;
         let action = match self.data {
             Data::Set => format!("added {value}"),
             Data::Lists => format!("appended {value} to key {key}"),
             Data::Registers => format!("wrote {value} to key {key}"),
         };
-        let cited = cite(write, action, vec![vec![key.to_string(), value.to_string()]]);
-        let seconds = write.time.end.as_secs_f64();
+        let mut write = cite(origin, &action, nodes);
+        write.written.push(vec![key.to_string(), value.to_string()]);
+        let seconds = origin.time.end.as_secs_f64();
         audit.loss =
-            Some(format!("{} at {seconds:.2} s, but every final read lacks it", cited.text));
-        audit.cited.push(cited);
+            Some(format!("{} at {seconds:.2} s, but every final read lacks it", write.text));
+        audit.cited.push(write);
         if let Some(read) = self.keys[&key].final_reads.values().next() {
-            audit.cited.push(cite(
-                &read.origin,
-                format!("made a final read without {value}"),
-                Vec::new(),
-            ));
+            let action = format!("made a final read without {value}");
+            audit.cited.push(cite(&read.origin, &action, nodes));
         }
     }
 }
 
-/// The steps of an operation, each as whether it writes, its key and its value.
-fn steps<'a>(request: &Request, value: &'a Value) -> Vec<(bool, u64, &'a Value)> {
+fn cite(origin: &Origin, action: &str, nodes: &[String]) -> CitedOperation {
+    CitedOperation {
+        text: format!("process c{}@{} {action}", origin.client, nodes[origin.node]),
+        invoked: origin.time.start,
+        completed: origin.time.end,
+        written: Vec::new(),
+    }
+}
+
+/// A read or a write of one key.
+struct Access<'a> {
+    is_write: bool,
+    key: u64,
+    /// An integer; for a read also null or a list.
+    value: &'a Value,
+}
+
+/// The accesses of an operation. `value` is its result in the history, or else its argument.
+fn accesses<'a>(request: &Request, value: &'a Value) -> Vec<Access<'a>> {
     let key = request.key.unwrap_or(0);
     match request.kind {
+        // The value is a list of `[function, key, value]`.
         "txn" => {
-            let steps = value.as_array().into_iter().flatten();
-            steps.filter_map(|step| Some((step[0] != "r", step[1].as_u64()?, &step[2]))).collect()
+            let mut accesses = Vec::new();
+            for step in value.as_array().into_iter().flatten() {
+                if let Some(key) = step[1].as_u64() {
+                    accesses.push(Access { is_write: step[0] != "r", key, value: &step[2] });
+                }
+            }
+            accesses
         }
-        "cas" => vec![(true, key, &value[1])],
-        _ => vec![(request.is_update, key, value)],
+        // The value is `[from, to]`.
+        "cas" => vec![Access { is_write: true, key, value: &value[1] }],
+        _ => vec![Access { is_write: request.is_update, key, value }],
+    }
+}
+
+/// The integers in a list or in a single value. Null has none.
+fn integers(value: &Value) -> Vec<i64> {
+    match value {
+        Value::Array(items) => items.iter().filter_map(Value::as_i64).collect(),
+        single => single.as_i64().into_iter().collect(),
     }
 }
 
 impl Ledger for Writes {
     fn record(&mut self, request: &Request, result: Option<&Value>, origin: &Origin) {
-        for (is_write, key, value) in steps(request, result.unwrap_or(&request.value)) {
-            let record = self.keys.entry(key).or_default();
-            let values = value.as_array().map_or(std::slice::from_ref(value), Vec::as_slice);
-            let mut values: Vec<i64> = values.iter().filter_map(Value::as_i64).collect();
+        for access in accesses(request, result.unwrap_or(&request.value)) {
+            let record = self.keys.entry(access.key).or_default();
+            let mut values = integers(access.value);
             for value in &values {
+                // A read may return a value before the request that wrote it has completed.
                 let write = record.writes.entry(*value).or_default();
-                if is_write {
+                if access.is_write {
                     write.origin = Some(origin.clone());
                     write.is_acknowledged = result.is_some();
                 } else {
@@ -148,47 +237,42 @@ impl Ledger for Writes {
             }
             if request.is_final && result.is_some() {
                 values.sort_unstable();
-                record
-                    .final_reads
-                    .insert(origin.node, FinalRead { origin: origin.clone(), values });
+                let read = FinalRead { origin: origin.clone(), values };
+                record.final_reads.insert(origin.node, read);
             }
         }
     }
 
     fn audit(&self, nodes: &[String]) -> Audit {
-        let newest_survivor = self.surviving_writes().map(|origin| origin.time.start).max();
+        let newest_survivor = self.start_of_newest_survivor();
         let mut audit = Audit::default();
         let mut lost = Vec::new();
         for (&key, record) in &self.keys {
             for (&value, write) in &record.writes {
                 let Some(origin) = &write.origin else { continue };
-                let reads = record.final_reads.values();
-                let lacking: Vec<_> =
-                    reads.filter(|read| !self.reflects(record, read, value, origin)).collect();
-                let is_nowhere = !lacking.is_empty() && lacking.len() == record.final_reads.len();
-                let may_be_late = self.freshness == Freshness::MayBeStale
-                    && newest_survivor.is_none_or(|sent| sent <= origin.time.end);
-                let is_gone = is_nowhere && !may_be_late;
+                let presence = self.presence(record, value, origin, newest_survivor);
+                // Without an acknowledgement, only a read shows that the write ever took effect.
                 if !write.is_acknowledged {
-                    audit.vanished += u64::from(write.was_read && is_gone);
+                    if write.was_read && matches!(presence, Presence::Gone) {
+                        audit.vanished += 1;
+                    }
                     continue;
                 }
                 audit.acknowledged += 1;
-                if is_gone {
-                    lost.push((key, value, origin));
-                } else if let Some(read) = lacking.first() {
-                    audit.late += 1;
-                    audit.lagging_node.get_or_insert(read.origin.node);
-                } else if !record.final_reads.is_empty() {
-                    audit.read_back += 1;
+                match presence {
+                    Presence::Unchecked => {}
+                    Presence::Everywhere => audit.read_back += 1,
+                    Presence::Late { node } => {
+                        audit.late += 1;
+                        audit.lagging_node.get_or_insert(node);
+                    }
+                    Presence::Gone => lost.push(LostWrite { key, value, origin }),
                 }
             }
         }
         audit.lost = lost.len() as u64;
-        if let Some((key, value, origin)) =
-            lost.into_iter().min_by_key(|(.., origin)| origin.time.end)
-        {
-            self.describe_loss(&mut audit, key, value, origin, nodes);
+        if let Some(first) = lost.iter().min_by_key(|write| write.origin.time.end) {
+            self.describe_loss(&mut audit, first, nodes);
         }
         audit
     }
