@@ -213,3 +213,28 @@ impl<'a, 'b> Judge<'a, 'b> {
         contradiction::describe(self.history, &in_whole)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::formats::{Options, read_all};
+
+    /// Read atomic tries the other writer of an ambiguous read, also if the reader saw the
+    /// conflicting transaction only in the middle of a list.
+    #[test]
+    fn a_reader_of_a_list_is_part_of_the_proof() {
+        // Process 5 saw process 2, so its x=2 cannot be that of process 1, but that of process 0.
+        let text = r#"
+{"process":0,"f":"txn","value":[["w","x",2]],"start":0,"end":1}
+{"process":1,"f":"txn","value":[["w","x",2],["w","y",1]],"start":2,"end":3}
+{"process":2,"f":"txn","value":[["r","y",1],["w","x",1],["append","l",1]],"start":4,"end":5}
+{"process":3,"f":"txn","value":[["append","l",2]],"start":6,"end":7}
+{"process":4,"f":"txn","value":[["r","l",[1,2]]],"start":8,"end":9}
+{"process":5,"f":"txn","value":[["r","l",[1,2]],["r","x",2]],"start":10,"end":11}
+"#;
+        let histories = read_all(text.as_bytes(), "mixed", &Options::default()).expect("a history");
+        let mut judge = Judge::new(&histories[0], &Budget::default());
+        assert_eq!(judge.level(Level::Serializable).decided(), Some(true));
+        assert_eq!(judge.level(Level::ReadAtomic).decided(), Some(true));
+    }
+}

@@ -85,6 +85,9 @@ fn proof(
         let Some(reader) = edges.reader_behind((earlier, later)) else { continue };
         let predecessors = topological::predecessors(nodes, &edges.all()[..causal_edges]);
         proof.extend(causes::causal_path(&predecessors, earlier, reader));
+        // Under read atomic no path leads from the middle of a list to its reader. Without that
+        // reader, `explore` would not try the other writers of its ambiguous reads.
+        proof.push(reader);
     }
     proof.retain(|&node| is_transaction(node));
     proof
