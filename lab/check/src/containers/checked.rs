@@ -1,31 +1,41 @@
-//! The result of an algorithm that needs no search.
+//! The result of an algorithm that decides linearizability without a search.
+//!
+//! Operations are named by their positions in the history.
 
 /// Operations that contradict one another.
 pub(crate) struct Impossible {
     pub(crate) operations: Vec<u32>,
+    /// The contradiction in one sentence. If it is empty, the caller writes the sentence.
     pub(crate) reason: String,
 }
 
 impl Impossible {
-    /// Operations whose sentence is left to [`describe`](crate::explain::sentence::describe).
+    /// A contradiction with its sentence. Operations may be given in any order, and repeatedly.
+    pub(crate) fn new(mut operations: Vec<u32>, reason: String) -> Impossible {
+        operations.sort_unstable();
+        operations.dedup();
+        Impossible { operations, reason }
+    }
+
+    /// A contradiction whose sentence is left to [`describe`](crate::explain::sentence::describe).
     pub(crate) fn among(operations: Vec<u32>) -> Impossible {
         Impossible { operations, reason: String::new() }
     }
 }
 
-/// The result of a check.
+/// What an algorithm found out about the operations of one object.
 pub(crate) enum Checked {
-    /// A linearization; empty if none is built.
+    /// There is a linearization. The order is empty if the algorithm does not build one.
     Order(Vec<u32>),
     /// There is no linearization.
     Impossible(Impossible),
-    /// The algorithm does not apply, for this reason.
+    /// The algorithm does not apply, so the search must decide. The report shows this reason.
     Declined(&'static str),
 }
 
-/// A contradiction among some operations.
-pub(super) fn impossible(mut operations: Vec<u32>, reason: String) -> Checked {
-    operations.sort_unstable();
-    operations.dedup();
-    Checked::Impossible(Impossible { operations, reason })
+impl Checked {
+    /// There is no linearization, because `operations` contradict one another.
+    pub(super) fn impossible(operations: Vec<u32>, reason: String) -> Checked {
+        Checked::Impossible(Impossible::new(operations, reason))
+    }
 }

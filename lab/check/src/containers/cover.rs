@@ -1,115 +1,131 @@
-//! Finds the moments that a set of open time intervals leaves free.
+//! Finds the moments that a set of open intervals leaves *free*, which means not covered.
+//!
+//! The intervals are the *stays* of elements: the times in which they were certainly in a
+//! container. A container can be empty only at a free moment. Intervals that only touch leave a
+//! moment free: (1, 4) and (4, 7) do not cover 4, when one element can leave before the other
+//! arrives.
+//!
+//! [`Cover`] is for a fixed set of intervals, and [`GrowingCover`] for a set that grows.
+//! [`covering_chain`] gives the evidence that no moment is free.
 
 use super::element::Element;
+use super::interval::Interval;
 use crate::history::Time;
 
-/// Open intervals, joined where they overlap. Two that only touch leave the moment between them
-/// free.
+/// The union of some open intervals. It is built in O(n log n), and a query takes O(log n).
 pub(crate) struct Cover {
-    /// Disjoint, ascending.
-    joined: Vec<(Time, Time)>,
+    /// Disjoint and ascending.
+    merged: Vec<Interval>,
 }
 
 impl Cover {
-    /// Of these intervals.
-    pub(crate) fn of(mut intervals: Vec<(Time, Time)>) -> Cover {
+    /// Merges the intervals that overlap. They may be given in any order.
+    pub(crate) fn of(mut intervals: Vec<Interval>) -> Cover {
         intervals.sort_unstable();
-        let mut joined: Vec<(Time, Time)> = Vec::new();
-        for (from, to) in intervals {
-            match joined.last_mut() {
-                Some(last) if from < last.1 => last.1 = last.1.max(to),
-                _ => joined.push((from, to)),
+        let mut merged: Vec<Interval> = Vec::new();
+        for interval in intervals {
+            match merged.last_mut() {
+                Some(last) if interval.start < last.end => last.end = last.end.max(interval.end),
+                _ => merged.push(interval),
             }
         }
-        Cover { joined }
+        Cover { merged }
     }
 
-    /// The first free moment from this one on.
-    pub(crate) fn free_from(&self, time: Time) -> Time {
-        let after = self.joined.partition_point(|(from, _)| *from < time);
-        match after.checked_sub(1).map(|at| self.joined[at]) {
-            Some((_, to)) if time < to => to,
+    /// The first free moment at or after `time`.
+    pub(crate) fn first_free_from(&self, time: Time) -> Time {
+        let started = self.merged.partition_point(|interval| interval.start < time);
+        match self.merged[..started].last() {
+            Some(interval) if time < interval.end => interval.end,
             _ => time,
         }
     }
 }
 
-/// As few of the intervals as cover every moment from `from` to `to`, both included, by their
-/// places in the list; `None` if they do not.
-fn chain(intervals: &[(Time, Time)], from: Time, to: Time) -> Option<Vec<usize>> {
-    let mut order: Vec<usize> = (0..intervals.len()).collect();
-    order.sort_unstable_by_key(|&i| intervals[i].0);
-    let (mut chain, mut reached, mut next) = (Vec::new(), from, 0);
-    loop {
-        // Of all that hold the moment reached, the one that goes on longest.
-        let mut best: Option<usize> = None;
-        while next < order.len() && intervals[order[next]].0 < reached {
-            let i = order[next];
-            if best.is_none_or(|best| intervals[i].1 > intervals[best].1) {
-                best = Some(i);
-            }
-            next += 1;
+/// The fewest elements whose stays together cover all of `window`, including its ends, in order of
+/// time. Returns `None` if a moment of the window is free.
+pub(super) fn covering_chain<'a>(
+    elements: &[&'a Element],
+    window: Interval,
+) -> Option<Vec<&'a Element>> {
+    let mut stays: Vec<(Interval, &Element)> = Vec::new();
+    for &element in elements {
+        if let Some(stay) = element.stay() {
+            stays.push((stay, element));
         }
-        let best = best.filter(|&best| intervals[best].1 > reached)?;
-        chain.push(best);
-        reached = intervals[best].1;
-        if reached > to {
+    }
+    let mut by_start: Vec<usize> = (0..stays.len()).collect();
+    by_start.sort_unstable_by_key(|&index| stays[index].0.start);
+    let mut by_start = by_start.into_iter().map(|index| stays[index]).peekable();
+
+    let mut chain = Vec::new();
+    let mut first_uncovered = window.start;
+    loop {
+        // Of the stays that cover this moment, the one that ends last leaves the least to cover.
+        let mut longest = None;
+        let mut longest_end = first_uncovered;
+        while let Some((stay, element)) = by_start.next_if(|(stay, _)| stay.start < first_uncovered)
+        {
+            if stay.end > longest_end {
+                longest = Some(element);
+                longest_end = stay.end;
+            }
+        }
+        chain.push(longest?);
+        first_uncovered = longest_end;
+        if first_uncovered > window.end {
             return Some(chain);
         }
     }
 }
 
-/// As few elements as were there, one or another, during all of a time.
-pub(super) fn chain_of<'a>(
-    elements: &[&'a Element],
-    window: (Time, Time),
-) -> Option<Vec<&'a Element>> {
-    let staying: Vec<&Element> =
-        elements.iter().copied().filter(|element| element.stay().is_some()).collect();
-    let stays: Vec<(Time, Time)> = staying.iter().filter_map(|element| element.stay()).collect();
-    let chain = chain(&stays, window.0, window.1)?;
-    Some(chain.into_iter().map(|at| staying[at]).collect())
-}
-
-/// Intervals that are added one by one, with the moments that matter known before.
-pub(super) struct Growing {
-    /// Ascending.
+/// The union of open intervals that are added one by one. It tracks only some moments, which are
+/// chosen in advance.
+///
+/// It is a union-find structure in which each covered moment points to a later moment. A moment is
+/// covered only once, so all additions together take O(n log n), however much they overlap.
+pub(super) struct GrowingCover {
+    /// Ascending and distinct.
     moments: Vec<Time>,
-    /// For each moment a later or the same one before which all are covered.
-    next: Vec<u32>,
+    /// For the index of a free moment, that index. For a covered moment, a later index up to which
+    /// all moments are covered. One extra entry at the end is always free, and stops every walk.
+    skip_to: Vec<u32>,
 }
 
-impl Growing {
-    /// Over these moments.
-    pub(super) fn over(mut moments: Vec<Time>) -> Growing {
+impl GrowingCover {
+    /// Tracks these moments, which are all free at first.
+    pub(super) fn over(mut moments: Vec<Time>) -> GrowingCover {
         moments.sort_unstable();
         moments.dedup();
-        let next = (0..=moments.len() as u32).collect();
-        Growing { moments, next }
+        let skip_to = (0..=moments.len() as u32).collect();
+        GrowingCover { moments, skip_to }
     }
 
-    fn find(&mut self, mut at: u32) -> u32 {
-        while self.next[at as usize] != at {
-            self.next[at as usize] = self.next[self.next[at as usize] as usize];
-            at = self.next[at as usize];
-        }
-        at
-    }
-
-    /// Covers what lies between two moments.
-    pub(super) fn add(&mut self, (from, to): (Time, Time)) {
-        let start = self.moments.partition_point(|moment| *moment <= from) as u32;
-        let mut at = self.find(start);
-        while (at as usize) < self.moments.len() && self.moments[at as usize] < to {
-            self.next[at as usize] = at + 1;
-            at = self.find(at);
+    /// Covers the moments strictly between the ends of `stay`.
+    pub(super) fn add(&mut self, stay: Interval) {
+        let first_inside = self.moments.partition_point(|&moment| moment <= stay.start);
+        let mut index = self.first_free_from(first_inside);
+        while index < self.moments.len() && self.moments[index] < stay.end {
+            self.skip_to[index] = index as u32 + 1;
+            index = self.first_free_from(index);
         }
     }
 
-    /// Whether some moment from one to another, both included, is free.
-    pub(super) fn has_free(&mut self, from: Time, to: Time) -> bool {
-        let start = self.moments.partition_point(|moment| *moment < from) as u32;
-        let at = self.find(start) as usize;
-        at < self.moments.len() && self.moments[at] <= to
+    /// Whether a tracked moment of `window`, including its ends, is free.
+    pub(super) fn has_free_moment(&mut self, window: Interval) -> bool {
+        let first_inside = self.moments.partition_point(|&moment| moment < window.start);
+        let index = self.first_free_from(first_inside);
+        index < self.moments.len() && self.moments[index] <= window.end
+    }
+
+    /// The index of the first free moment at or after `index`, or the number of moments.
+    fn first_free_from(&mut self, mut index: usize) -> usize {
+        while self.skip_to[index] as usize != index {
+            // Halve the path, so that the next walk is shorter.
+            let two_ahead = self.skip_to[self.skip_to[index] as usize];
+            self.skip_to[index] = two_ahead;
+            index = two_ahead as usize;
+        }
+        index
     }
 }

@@ -1,102 +1,122 @@
-//! Drains: calls that took one element after another until none was left.
+//! Drains: calls that took one element after another from a queue, until it was empty.
 //!
-//! They are several operations with the same times ([`are_one_call`]), in the order of the input.
+//! The history has one take for each element of a drain, and a last take that found nothing. All of
+//! them have the times of the whole call ([`are_one_call`]), so real time does not order them.
+//! Without the links that this file adds, a drain that returned `[2, 1]` would pass although 1 was
+//! enqueued before 2. `queue` has the rest of the algorithm.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::checked::{Checked, impossible};
-use super::element::{Elements, Item};
+use super::checked::Checked;
+use super::element::Container;
+use super::queue_order::{Item, NO_SUCCESSOR};
 use crate::builder::are_one_call;
 use crate::explain::words;
 use crate::history::{Call, History, Time};
 
-/// Nothing comes after it.
-pub(super) const NOTHING: u32 = u32::MAX;
-
-/// The takes of each drain.
+/// The order of the takes within each drain. Takes are named by their positions in the history.
 pub(super) struct Drains {
-    /// Each take with the one after it.
-    next: HashMap<u32, u32, foldhash::fast::FixedState>,
-    /// For the take that found nothing, when all before it can have been over.
-    over: HashMap<u32, Time, foldhash::fast::FixedState>,
+    /// For a take of a drain, the drain's next take.
+    next_take: HashMap<u32, u32, FixedState>,
+    /// For each take of a drain but the first, the earliest moment by which that take and the
+    /// drain's earlier takes can all have taken effect.
+    earliest: HashMap<u32, Time, FixedState>,
 }
 
 impl Drains {
-    /// Of a queue's operations.
-    pub(super) fn of(history: &History, all: &Elements) -> Drains {
-        let mut drains = Drains { next: HashMap::default(), over: HashMap::default() };
-        let of = |i: u32| &history.operations[i as usize];
-        let takes =
-            all.elements.iter().filter_map(|element| Some((element.taken?, element.comes.0)));
-        let mut takes: Vec<(u32, Time)> =
-            takes.chain(all.empties.iter().map(|&empty| (empty, of(empty).invoked))).collect();
-        takes.sort_unstable();
-        // The last take of each process, and when all of its call can have been over.
-        let mut last: Vec<Option<(u32, Time)>> = vec![None; history.processes.len()];
-        for (take, time) in takes {
-            let slot = &mut last[of(take).process.0 as usize];
-            let mut over = time;
-            if let Some((before, until)) = *slot
-                && are_one_call(of(before), of(take))
-            {
-                drains.next.insert(before, take);
-                over = over.max(until);
-                drains.over.insert(take, over);
+    /// Finds the drains among the answered takes of a queue.
+    pub(super) fn of(history: &History, queue: &Container) -> Drains {
+        // Each take, with the earliest moment at which it can take effect by itself.
+        let mut takes: Vec<(u32, Time)> = Vec::new();
+        for element in &queue.elements {
+            if let Some(take) = element.take {
+                takes.push((take, element.take_time.start));
             }
-            *slot = Some((take, over));
+        }
+        for &take in &queue.empty_takes {
+            takes.push((take, history.operations[take as usize].invoked));
+        }
+        // The positions of a drain's takes follow the order in which it returned the elements.
+        takes.sort_unstable();
+
+        let mut drains = Drains { next_take: HashMap::default(), earliest: HashMap::default() };
+        let mut last_by_process: Vec<Option<(u32, Time)>> = vec![None; history.processes.len()];
+        for (take, mut earliest) in takes {
+            let operation = &history.operations[take as usize];
+            let last = &mut last_by_process[operation.process.0 as usize];
+            if let Some((previous, previous_earliest)) = *last
+                && are_one_call(&history.operations[previous as usize], operation)
+            {
+                earliest = earliest.max(previous_earliest);
+                drains.next_take.insert(previous, take);
+                drains.earliest.insert(take, earliest);
+            }
+            *last = Some((take, earliest));
         }
         drains
     }
 
-    /// When the takes before one that found nothing can have been over, if it ended a drain.
-    pub(super) fn over(&self, empty: u32) -> Option<Time> {
-        self.over.get(&empty).copied()
+    /// The earliest moment for a take that follows others in its drain; `None` for any other take.
+    pub(super) fn earliest_moment(&self, take: u32) -> Option<Time> {
+        self.earliest.get(&take).copied()
     }
 
-    /// For each item the one that must follow it.
-    pub(super) fn chains(&self, items: &[Item]) -> Vec<u32> {
-        if self.next.is_empty() {
+    /// For each item, the index of the item that its drain took next, or [`NO_SUCCESSOR`]. The list
+    /// is empty if there are no drains.
+    pub(super) fn successors(&self, items: &[Item]) -> Vec<u32> {
+        if self.next_take.is_empty() {
             return Vec::new();
         }
-        let places: HashMap<u32, u32, foldhash::fast::FixedState> = items
-            .iter()
-            .enumerate()
-            .filter_map(|(place, item)| Some((item.taken?, place as u32)))
-            .collect();
-        let after = |item: &Item| places.get(self.next.get(&item.taken?)?).copied();
-        items.iter().map(|item| after(item).unwrap_or(NOTHING)).collect()
-    }
-
-    /// A drain that took elements in another order than they went in.
-    pub(super) fn against_order(&self, history: &History, items: &[Item]) -> Checked {
-        let chains = self.chains(items);
-        let swapped = items.iter().zip(&chains).find_map(|(item, &after)| {
-            let later = items.get(after as usize)?;
-            (later.goes.1 < item.goes.0).then_some((item, later))
-        });
-        let name = |item: &Item| match item.put.map(|put| &history.operations[put as usize].call) {
-            Some(Call::Enqueue(value)) => words::short(history.value(*value)),
-            _ => "nothing".to_string(),
-        };
-        match swapped {
-            Some((first, second)) => {
-                let operations = [first.put, first.taken, second.put, second.taken];
-                let reason = format!(
-                    "{} was drained before {}, which went in first",
-                    name(first),
-                    name(second)
-                );
-                impossible(operations.into_iter().flatten().collect(), reason)
-            }
-            None => {
-                let drained = items.iter().zip(&chains).filter(|(_, after)| **after != NOTHING);
-                let operations =
-                    drained.flat_map(|(item, _)| [item.put, item.taken]).flatten().collect();
-                impossible(
-                    operations,
-                    "elements were drained in another order than they went in".to_string(),
-                )
+        let mut item_of_take: HashMap<u32, u32, FixedState> = HashMap::default();
+        for (index, item) in items.iter().enumerate() {
+            if let Some(take) = item.take {
+                item_of_take.insert(take, index as u32);
             }
         }
+        let mut successors = vec![NO_SUCCESSOR; items.len()];
+        for (index, item) in items.iter().enumerate() {
+            if let Some(take) = item.take
+                && let Some(next_take) = self.next_take.get(&take)
+                && let Some(&successor) = item_of_take.get(next_take)
+            {
+                successors[index] = successor;
+            }
+        }
+        successors
     }
+
+    /// Explains why the items have no order, given that real time alone allows one.
+    pub(super) fn violation(&self, history: &History, items: &[Item]) -> Checked {
+        let mut drained = Vec::new();
+        for (item, successor) in items.iter().zip(self.successors(items)) {
+            if successor == NO_SUCCESSOR {
+                continue;
+            }
+            let successor = &items[successor as usize];
+            if successor.put_time.precedes(item.put_time) {
+                let reason = format!(
+                    "{} was drained before {}, which went in first",
+                    name(history, item),
+                    name(history, successor)
+                );
+                let operations = item.operations().chain(successor.operations()).collect();
+                return Checked::impossible(operations, reason);
+            }
+            drained.extend(item.operations());
+        }
+        // No two neighbours show the violation, so cite all drains.
+        let reason = "elements were drained in another order than they went in";
+        Checked::impossible(drained, reason.to_string())
+    }
+}
+
+/// The item's value in words.
+fn name(history: &History, item: &Item) -> String {
+    if let Some(put) = item.put
+        && let Call::Enqueue(value) = history.operations[put as usize].call
+    {
+        return words::short(history.value(value));
+    }
+    "nothing".to_string()
 }

@@ -1,119 +1,80 @@
-//! The elements of a container, each with the operations that put it in and took it out.
+//! The elements of a container, each with the operation that put it in and the one that took it.
+//!
+//! Operations are named by their positions in the history. `gather` builds these types.
 
-use crate::explain::words;
-use crate::history::{History, Time, Value};
+use super::interval::Interval;
+use crate::history::{Time, Value};
 
-/// An element, with the times at which it was put in and taken.
+/// The `take_time` of a leftover: it leaves after all takes, those of unknown outcome included.
+pub(super) const NEVER_TAKEN: Interval = Interval::at(Time::MAX);
+
+/// When a take of unknown outcome counts as complete: after all answered takes, and before
+/// [`NEVER_TAKEN`].
+const UNKNOWN_TAKE_END: Time = Time::MAX - 1;
+
+/// A value that was in the container.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Element {
     pub(super) value: Value,
-    /// The operation that put it in.
     pub(super) put: u32,
-    /// The operation that took it.
-    pub(super) taken: Option<u32>,
-    /// From when to when it can have gone in.
-    pub(super) goes: (Time, Time),
-    /// From when to when it can have come out; [`NEVER_OUT`] if it did not.
-    pub(super) comes: (Time, Time),
+    /// `None` for a *leftover*: an element that no take returned.
+    pub(super) take: Option<u32>,
+    /// When the put can have taken effect.
+    pub(super) put_time: Interval,
+    /// When the take can have taken effect; [`NEVER_TAKEN`] for a leftover.
+    pub(super) take_time: Interval,
 }
-
-/// After all takes, those of unknown outcome included.
-pub(super) const NEVER_OUT: (Time, Time) = (Time::MAX, Time::MAX);
 
 impl Element {
-    /// While it was surely inside: an open interval, if it has any length.
-    pub(super) fn stay(&self) -> Option<(Time, Time)> {
-        (self.goes.1 < self.comes.0).then_some((self.goes.1, self.comes.0))
+    /// The open interval in which the element was certainly in the container. There is none if its
+    /// put and its take overlap.
+    pub(super) fn stay(&self) -> Option<Interval> {
+        if !self.put_time.precedes(self.take_time) {
+            return None;
+        }
+        Some(Interval { start: self.put_time.end, end: self.take_time.start })
     }
 
+    pub(super) fn is_taken(&self) -> bool {
+        self.take.is_some()
+    }
+
+    /// The put, and the take if there is one.
     pub(super) fn operations(&self) -> impl Iterator<Item = u32> {
-        [Some(self.put), self.taken].into_iter().flatten()
+        std::iter::once(self.put).chain(self.take)
+    }
+
+    /// Assumes that this leftover was removed by `take`, whose outcome is unknown.
+    pub(super) fn assign_unknown_take(&mut self, take: u32, invoked: Time) {
+        self.take = Some(take);
+        let start = invoked.max(self.put_time.start);
+        self.take_time = Interval { start, end: UNKNOWN_TAKE_END };
     }
 }
 
-/// The elements of one container.
+/// The puts and takes of all these elements.
+pub(super) fn operations_of(elements: &[&Element]) -> Vec<u32> {
+    elements.iter().flat_map(|element| element.operations()).collect()
+}
+
+/// Everything that happened to one container.
 #[derive(Default)]
-pub(super) struct Elements {
+pub(super) struct Container {
     pub(super) elements: Vec<Element>,
-    /// Takes that found nothing.
-    pub(super) empties: Vec<u32>,
-    /// Takes of unknown outcome, by when they were called.
-    pub(super) loose: Vec<u32>,
+    /// The takes that found the container empty, in order of invocation.
+    pub(super) empty_takes: Vec<u32>,
+    /// The takes of unknown outcome, in order of invocation.
+    pub(super) unknown_takes: Vec<u32>,
 }
 
-/// An element, or a take that found nothing, in the order of the queue.
-pub(super) struct Item {
-    pub(super) goes: (Time, Time),
-    pub(super) comes: (Time, Time),
-    pub(super) put: Option<u32>,
-    pub(super) taken: Option<u32>,
-}
-
-impl Item {
-    pub(super) fn of(element: &Element) -> Item {
-        Item {
-            goes: element.goes,
-            comes: element.comes,
-            put: Some(element.put),
-            taken: element.taken,
-        }
+impl Container {
+    /// The elements that a take returned.
+    pub(super) fn taken_elements(&self) -> Vec<&Element> {
+        self.elements.iter().filter(|element| element.is_taken()).collect()
     }
 
-    pub(super) fn empty(moment: Time, empty: u32) -> Item {
-        Item { goes: (moment, moment), comes: (moment, moment), put: None, taken: Some(empty) }
+    /// The indexes in `elements` of the leftovers, ascending.
+    pub(super) fn leftovers(&self) -> Vec<usize> {
+        (0..self.elements.len()).filter(|&index| !self.elements[index].is_taken()).collect()
     }
-}
-
-/// Why a take cannot have found nothing: at every moment one of these elements was inside.
-pub(super) fn not_empty(history: &History, empty: u32, chain: &[&Element]) -> String {
-    let did = |i: u32| words::clause(history, i);
-    match chain {
-        [Element { put, taken: Some(taken), .. }] => {
-            format!("{} after {} and before {}", did(empty), did(*put), did(*taken))
-        }
-        [element] => {
-            format!(
-                "{} after {}, and {}",
-                did(empty),
-                did(element.put),
-                not_taken(history, element)
-            )
-        }
-        _ => format!(
-            "{} although an element was always there: {}",
-            did(empty),
-            in_turn(history, chain)
-        ),
-    }
-}
-
-/// Why `taken` cannot have come out: `skipped` had to come out first. `puts` are the two in the
-/// order they went in.
-pub(super) fn out_of_turn(
-    history: &History,
-    taken: u32,
-    skipped: &Element,
-    puts: [&Element; 2],
-) -> String {
-    let did = |i: u32| words::clause(history, i);
-    let went_in = format!("{} before {}", did(puts[0].put), did(puts[1].put));
-    match skipped.taken.filter(|&later| history.operations[later as usize].is_ok()) {
-        Some(later) => format!("{} before {}, although {went_in}", did(taken), did(later)),
-        None => format!("{}, although {went_in}, and {}", did(taken), not_taken(history, skipped)),
-    }
-}
-
-fn not_taken(history: &History, element: &Element) -> String {
-    format!(
-        "nothing had {} {}",
-        words::container_verbs(history).1,
-        words::value(history, element.value)
-    )
-}
-
-/// The values of some elements: "3, then 4".
-pub(super) fn in_turn(history: &History, elements: &[&Element]) -> String {
-    let values: Vec<String> =
-        elements.iter().map(|element| words::value(history, element.value)).collect();
-    words::in_turn(&values)
 }

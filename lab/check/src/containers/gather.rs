@@ -1,37 +1,47 @@
-//! Combines the operations of a container into its elements.
+//! Pairs the puts and takes of a container into elements: the first step of
+//! [`containers`](super).
+//!
+//! A take is matched with its put by the value, so every value must be put only once. This step
+//! also finds the violations that involve a single element: it was taken twice, taken without a
+//! put, or taken before its put.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::checked::{Checked, impossible};
-use super::element::{Element, Elements, NEVER_OUT};
+use super::checked::Checked;
+use super::element::{Container, Element, NEVER_TAKEN};
+use super::interval::Interval;
 use crate::explain::words;
 use crate::history::{Call, History, NEVER, Outcome, Reply, Value};
 
-/// The operations that put an element in and took it out.
-#[derive(Clone, Copy, Default)]
-struct Known {
-    put: Option<u32>,
-    taken: Option<u32>,
+/// The put of a value, and the take that returned the value.
+#[derive(Clone, Copy)]
+struct Pair {
+    put: u32,
+    take: Option<u32>,
 }
 
-/// Returns the elements, a contradiction within a single element, or the reason why the algorithm
-/// does not apply.
-pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Checked> {
-    let of = |i: u32| &history.operations[i as usize];
-    let mut known: HashMap<Value, Known, foldhash::fast::FixedState> =
-        HashMap::with_capacity_and_hasher(part.len() / 2 + 1, Default::default());
-    let mut found = Elements::default();
+type Pairs = HashMap<Value, Pair, FixedState>;
+
+/// Gathers the operations `part`. The error is the result of the whole check: a violation, or the
+/// reason why the algorithms for containers do not apply.
+pub(super) fn container(history: &History, part: &[u32]) -> Result<Container, Checked> {
+    let mut pairs = Pairs::with_capacity_and_hasher(part.len() / 2 + 1, FixedState::default());
+    let mut container = Container::default();
     for &i in part {
-        match (&of(i).call, &of(i).outcome) {
+        let operation = &history.operations[i as usize];
+        match (&operation.call, &operation.outcome) {
             (_, Outcome::Failed) => {}
+            // A take that returns nil could have found this element, or nothing.
             (Call::Enqueue(Value::NIL), _) => return Err(Checked::Declined("nil was put in")),
             (Call::Enqueue(value), _) => {
-                if known.entry(*value).or_default().put.replace(i).is_some() {
+                let earlier = pairs.insert(*value, Pair { put: i, take: None });
+                if earlier.is_some() {
                     return Err(Checked::Declined("an element was put in twice"));
                 }
             }
-            (Call::Dequeue, Outcome::Unknown) => found.loose.push(i),
-            (Call::Dequeue, Outcome::Ok(Reply::Value(Value::NIL))) => found.empties.push(i),
+            (Call::Dequeue, Outcome::Unknown) => container.unknown_takes.push(i),
+            (Call::Dequeue, Outcome::Ok(Reply::Value(Value::NIL))) => container.empty_takes.push(i),
             (Call::Dequeue, Outcome::Ok(Reply::Value(_))) => {}
             (Call::Dequeue, _) => {
                 return Err(Checked::Declined("several elements were taken at once"));
@@ -39,65 +49,86 @@ pub(super) fn elements(history: &History, part: &[u32]) -> Result<Elements, Chec
             _ => return Err(Checked::Declined("not only elements that are put in and taken")),
         }
     }
-    // Takes come second, so that an element that was put in twice is no contradiction.
-    for &i in part {
-        let (Call::Dequeue, Outcome::Ok(Reply::Value(value))) = (&of(i).call, &of(i).outcome)
-        else {
-            continue;
-        };
-        if *value == Value::NIL {
-            continue;
-        }
-        let slot = known.entry(*value).or_default();
-        match (slot.put, slot.taken) {
-            (_, Some(first)) => {
-                let mut operations = vec![first, i];
-                operations.extend(slot.put);
-                let (both, (put, _)) =
-                    (words::listed(history, &[first, i]), words::container_verbs(history));
-                return Err(impossible(operations, format!("{both}, but it was {put} only once")));
-            }
-            (None, _) => return Err(from_nowhere(history, part, *value, i)),
-            (Some(put), None) if of(i).completed < of(put).invoked => {
-                let reason =
-                    format!("{} before {}", words::clause(history, i), words::clause(history, put));
-                return Err(impossible(vec![put, i], reason));
-            }
-            (Some(_), None) => slot.taken = Some(i),
-        }
-    }
-    for &i in part {
-        let Call::Enqueue(value) = of(i).call else { continue };
-        let Some(Known { put: Some(put), taken }) = known.get(&value) else { continue };
-        if *put != i || of(i).outcome == Outcome::Failed || (of(i).is_unknown() && taken.is_none())
-        {
-            continue;
-        }
-        let (mut goes, mut comes) = ((of(i).invoked, of(i).completed), NEVER_OUT);
-        if let Some(taken) = taken {
-            // It went in before it came out, which narrows both.
-            comes = (of(*taken).invoked.max(goes.0), of(*taken).completed);
-            goes.1 = goes.1.min(comes.1);
-        }
-        debug_assert!(goes.1 < NEVER, "an element that did not surely go in came out");
-        found.elements.push(Element { value, put: i, taken: *taken, goes, comes });
-    }
-    Ok(found)
+    // Two takes of one value are a violation only if there is no second put, so all puts come
+    // first.
+    match_takes(history, part, &mut pairs)?;
+    container.elements = elements(history, part, &pairs);
+    Ok(container)
 }
 
-/// An element came out that no operation put in.
-fn from_nowhere(history: &History, part: &[u32], value: Value, taken: u32) -> Checked {
-    let of = |i: u32| &history.operations[i as usize];
-    let failed = part.iter().copied().find(|&i| of(i).call == Call::Enqueue(value));
-    let (did, (put, _)) = (words::clause(history, taken), words::container_verbs(history));
-    match failed {
-        Some(failed) => {
-            let who = words::who(history, of(failed));
-            impossible(
-                vec![failed, taken],
-                format!("{did}, which only a failed operation of {who} {put}"),
-            )
+/// Adds each take that returned a value to the pair of that value.
+fn match_takes(history: &History, part: &[u32], pairs: &mut Pairs) -> Result<(), Checked> {
+    for &take in part {
+        let operation = &history.operations[take as usize];
+        let value = match (&operation.call, &operation.outcome) {
+            (Call::Dequeue, Outcome::Ok(Reply::Value(value))) if *value != Value::NIL => *value,
+            _ => continue,
+        };
+        let Some(pair) = pairs.get_mut(&value) else {
+            return Err(never_put(history, part, value, take));
+        };
+        if let Some(first_take) = pair.take {
+            return Err(taken_twice(history, pair.put, [first_take, take]));
         }
-        None => impossible(vec![taken], format!("{did}, which was never {put}")),
+        if operation.precedes(&history.operations[pair.put as usize]) {
+            return Err(taken_before_put(history, pair.put, take));
+        }
+        pair.take = Some(take);
     }
+    Ok(())
+}
+
+/// The elements that were certainly in the container, in the order in which their puts were
+/// invoked.
+fn elements(history: &History, part: &[u32], pairs: &Pairs) -> Vec<Element> {
+    let mut elements = Vec::new();
+    for &i in part {
+        let put = &history.operations[i as usize];
+        let Call::Enqueue(value) = put.call else { continue };
+        if put.outcome == Outcome::Failed {
+            continue;
+        }
+        let take = pairs[&value].take;
+        // This put may never have taken effect, and its element could only block others.
+        if put.is_unknown() && take.is_none() {
+            continue;
+        }
+        let mut put_time = Interval::of(put);
+        let mut take_time = NEVER_TAKEN;
+        if let Some(take) = take {
+            // The put takes effect before the take, which narrows both intervals.
+            take_time = Interval::of(&history.operations[take as usize]);
+            take_time.start = take_time.start.max(put_time.start);
+            put_time.end = put_time.end.min(take_time.end);
+        }
+        debug_assert!(put_time.end < NEVER, "an element that did not surely go in came out");
+        elements.push(Element { value, put: i, take, put_time, take_time });
+    }
+    elements
+}
+
+fn taken_twice(history: &History, put: u32, takes: [u32; 2]) -> Checked {
+    let both = words::listed(history, &takes);
+    let (put_verb, _) = words::container_verbs(history);
+    let reason = format!("{both}, but it was {put_verb} only once");
+    Checked::impossible(vec![put, takes[0], takes[1]], reason)
+}
+
+fn taken_before_put(history: &History, put: u32, take: u32) -> Checked {
+    let reason = format!("{} before {}", words::clause(history, take), words::clause(history, put));
+    Checked::impossible(vec![put, take], reason)
+}
+
+/// `take` returned a value that has no put, or only a put that failed.
+fn never_put(history: &History, part: &[u32], value: Value, take: u32) -> Checked {
+    let took = words::clause(history, take);
+    let (put_verb, _) = words::container_verbs(history);
+    let failed_put =
+        part.iter().find(|&&i| history.operations[i as usize].call == Call::Enqueue(value));
+    let Some(&failed_put) = failed_put else {
+        return Checked::impossible(vec![take], format!("{took}, which was never {put_verb}"));
+    };
+    let process = words::who(history, &history.operations[failed_put as usize]);
+    let reason = format!("{took}, which only a failed operation of {process} {put_verb}");
+    Checked::impossible(vec![failed_put, take], reason)
 }

@@ -1,56 +1,71 @@
 //! Linearizability of queues, stacks and priority queues with unique elements, in near n log n.
 //!
-//! If every element goes in once, each element has two known operations, and so two intervals of
-//! time: when it was put in and when it was taken. Removing an element with both its operations
-//! keeps a history linearizable; so it is enough to find elements that can be removed without
-//! changing the answer, one after another ("decrease and conquer": Lee and Mathur, arXiv
-//! 2410.04581; another way to the same: Abdulla et al., PLDI 2025, arXiv 2509.17795).
+//! A *put* is an enqueue or a push, and a *take* is a dequeue or a pop. If every value is put only
+//! once, each *element* has one known put and at most one known take. From the completion of its
+//! put to the invocation of its take, the element is certainly in the container: that is its
+//! *stay*. A moment that no stay covers is *free*. The container can be empty only at a free
+//! moment: elements that can wait are put after it, and the others are taken before it.
 //!
-//! Common to all three: while an element is certainly inside (its `Element::stay`), the container
-//! cannot be empty. A moment that no stay covers splits the history in two: elements that can wait
-//! go in after it, the others are taken before.
+//! For example, a put of 1 runs from time 0 to 2, and its take from 8 to 9. The stay is (2, 8). An
+//! *empty take*, one that found nothing, is impossible from 4 to 6, but possible from 4 to 8.
 //!
-//! Operations of unknown outcome: an element that was put in so and came out was put in; one that
-//! did not come out can be left out. A take of unknown outcome may have taken an element that never
-//! came out (`Elements::loose`).
+//! Removing an element with both its operations keeps a history linearizable. So it is enough to
+//! find, one after another, elements whose removal does not change the verdict ("decrease and
+//! conquer": Lee and Mathur, arXiv 2410.04581; another way to the same result: Abdulla et al., PLDI
+//! 2025, arXiv 2509.17795). `gather` finds the elements, and `queue`, `stack` and `priority` have
+//! the rule of each container.
+//!
+//! A put of unknown outcome took effect if its element was taken, and can be left out otherwise. A
+//! take of unknown outcome, an *unknown take*, may have removed a *leftover*: an element that no
+//! take returned.
 
 mod checked;
 mod cover;
+mod cover_counts;
 mod drains;
 mod element;
 mod gather;
-mod loose;
+mod interval;
+mod max_tree;
 mod priority;
 mod queue;
+mod queue_order;
+mod sentences;
 mod stack;
-mod tops;
+mod stack_order;
+mod unknown_takes;
 
 pub(crate) use checked::{Checked, Impossible};
 pub(crate) use cover::Cover;
+pub(crate) use interval::Interval;
 
 use crate::history::{History, ModelKind};
-use element::Elements;
+use element::Container;
 
-/// Checks the operations of one container.
+/// Checks one container. `part` has the positions of its operations in the history.
 pub(crate) fn judge(history: &History, part: &[u32]) -> Checked {
-    let elements = match gather::elements(history, part) {
-        Ok(elements) => elements,
-        Err(found) => return found,
+    let container = match gather::container(history, part) {
+        Ok(container) => container,
+        Err(checked) => return checked,
     };
     if matches!(history.model, ModelKind::Queue | ModelKind::Bag) {
-        return queue::judge(history, elements);
+        return queue::judge(history, container);
     }
-    let judge = |elements: &Elements| match history.model {
-        ModelKind::Stack => stack::judge(history, elements),
-        _ => priority::judge(history, elements),
-    };
-    match judge(&elements) {
-        Checked::Declined(why) => {
-            match loose::deal(history, &elements).map(|dealt| judge(&dealt)) {
-                Some(Checked::Order(order)) => Checked::Order(order),
-                _ => Checked::Declined(why),
-            }
-        }
-        found => found,
+    let checked = judge_stack_or_priority_queue(history, &container);
+    // These two decline if the verdict depends on what the unknown takes removed. A guess that
+    // works proves the history linearizable. A guess that fails proves nothing.
+    if matches!(checked, Checked::Declined(_))
+        && let Some(guess) = unknown_takes::assign(history, &container)
+        && let Checked::Order(order) = judge_stack_or_priority_queue(history, &guess)
+    {
+        return Checked::Order(order);
+    }
+    checked
+}
+
+fn judge_stack_or_priority_queue(history: &History, container: &Container) -> Checked {
+    match history.model {
+        ModelKind::Stack => stack::judge(history, container),
+        _ => priority::judge(history, container),
     }
 }

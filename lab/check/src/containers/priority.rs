@@ -1,77 +1,104 @@
-//! Priority queues: the greatest element blocks no other, so it is checked first and removed.
+//! Linearizability of a priority queue with unique elements, from which the least is taken first.
 //!
-//! An element may be taken at a moment when nothing less is inside. For the greatest that is a
-//! moment that no other stay covers; there the rest splits in two, so that it can be taken without
-//! an effect on the others. After its removal, the next greatest is checked the same way, which a
-//! sweep from the least on does in reverse: each is checked for a free moment before its own stay
-//! is added.
+//! An element's *stay* is the time in which it was certainly inside. An element can be taken only
+//! at a moment that no stay of a lesser element covers. For example, if 1 stays from time 1 to 8, a
+//! take from 4 to 5 cannot return 2.
+//!
+//! That condition is also sufficient, by the "decrease and conquer" of [`containers`](super). The
+//! greatest element blocks no other. If its take has a moment that no other stay covers, the queue
+//! can be empty of all others then, so the history is linearizable exactly if it is without that
+//! element. The same holds for the next greatest, and so on.
+//!
+//! The code goes the other way, from the least element up, because stays are easier to add than to
+//! remove. It takes O(n log n), and builds no linearization.
 
-use super::checked::{Checked, impossible};
-use super::cover::{Growing, chain_of};
-use super::element::{Element, Elements, in_turn, not_empty};
+use super::checked::Checked;
+use super::cover::{GrowingCover, covering_chain};
+use super::element::{Container, Element, operations_of};
+use super::interval::Interval;
+use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, values_in_turn};
 use crate::explain::words;
 use crate::history::{History, Time};
 
-/// Checks a priority queue.
-pub(super) fn judge(history: &History, all: &Elements) -> Checked {
-    let of = |i: u32| &history.operations[i as usize];
-    let mut order: Vec<&Element> = all.elements.iter().collect();
-    order.sort_by(|one, other| history.value(one.value).cmp(history.value(other.value)));
-    let mut moments: Vec<Time> = Vec::with_capacity(4 * order.len());
-    for element in &order {
-        moments.extend([element.goes.1, element.comes.0]);
-    }
-    moments.extend(all.empties.iter().map(|&empty| of(empty).invoked));
-    let mut cover = Growing::over(moments);
-    for (place, element) in order.iter().enumerate() {
-        if let Some(taken) = element.taken
-            && !cover.has_free(element.comes.0, element.comes.1)
+/// Checks a priority queue. It declines if the verdict depends on takes of unknown outcome.
+pub(super) fn judge(history: &History, queue: &Container) -> Checked {
+    let mut by_value: Vec<&Element> = queue.elements.iter().collect();
+    by_value.sort_by_key(|element| history.value(element.value));
+    let mut cover = GrowingCover::over(moments_to_track(history, queue));
+
+    for (rank, element) in by_value.iter().enumerate() {
+        // The cover has the stays of exactly the lesser elements.
+        if let Some(take) = element.take
+            && !cover.has_free_moment(element.take_time)
         {
-            return in_the_way(history, all, &order[..place], element.comes, taken, Some(element));
+            let Some(chain) = blockers(queue, &by_value[..rank], element.take_time) else {
+                return Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES);
+            };
+            return not_least(history, element, take, &chain);
         }
         if let Some(stay) = element.stay() {
             cover.add(stay);
         }
     }
-    for &empty in &all.empties {
-        if !cover.has_free(of(empty).invoked, of(empty).completed) {
-            let window = (of(empty).invoked, of(empty).completed);
-            return in_the_way(history, all, &order, window, empty, None);
+
+    // A take that found nothing is blocked by every element.
+    for &take in &queue.empty_takes {
+        let window = Interval::of(&history.operations[take as usize]);
+        if cover.has_free_moment(window) {
+            continue;
         }
+        let Some(chain) = blockers(queue, &by_value, window) else {
+            return Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES);
+        };
+        let mut operations = operations_of(&chain);
+        operations.push(take);
+        return Checked::impossible(operations, not_empty(history, take, &chain));
     }
     Checked::Order(Vec::new())
 }
 
-/// Something that should have come out instead was inside all the time.
-fn in_the_way(
-    history: &History,
-    all: &Elements,
-    less: &[&Element],
-    window: (Time, Time),
-    taken: u32,
-    element: Option<&Element>,
-) -> Checked {
-    // Those that surely came out later refute alone, without regard to the takes of unknown
-    // outcome.
-    let out: Vec<&Element> =
-        less.iter().copied().filter(|element| element.taken.is_some()).collect();
-    let chain = match chain_of(&out, window) {
-        Some(chain) => chain,
-        None if all.loose.is_empty() => chain_of(less, window).unwrap_or_default(),
-        None => {
-            return Checked::Declined(
-                "a take of unknown outcome may have taken what never came out",
-            );
-        }
+/// The ends of all stays, and the starts of all takes. The first free moment of a take is among
+/// them.
+fn moments_to_track(history: &History, queue: &Container) -> Vec<Time> {
+    let mut moments = Vec::with_capacity(2 * queue.elements.len() + queue.empty_takes.len());
+    for element in &queue.elements {
+        moments.extend([element.put_time.end, element.take_time.start]);
+    }
+    for &take in &queue.empty_takes {
+        moments.push(history.operations[take as usize].invoked);
+    }
+    moments
+}
+
+/// A few of the `candidates`, of which one was inside at every moment of `window`.
+///
+/// Returns `None` if that needs an element that no take returned, and a take of unknown outcome may
+/// have removed it: a violation could then be a false alarm.
+fn blockers<'a>(
+    queue: &Container,
+    candidates: &[&'a Element],
+    window: Interval,
+) -> Option<Vec<&'a Element>> {
+    let taken: Vec<&Element> =
+        candidates.iter().copied().filter(|element| element.is_taken()).collect();
+    if let Some(chain) = covering_chain(&taken, window) {
+        return Some(chain);
+    }
+    if !queue.unknown_takes.is_empty() {
+        return None;
+    }
+    Some(covering_chain(candidates, window).unwrap_or_default())
+}
+
+/// `take` returned `element`, although one of the lesser elements in `chain` was always inside.
+fn not_least(history: &History, element: &Element, take: u32, chain: &[&Element]) -> Checked {
+    let took = words::clause(history, take);
+    let values = values_in_turn(history, chain);
+    let reason = match chain {
+        [_] => format!("{took} although {values}, which is less, was there"),
+        _ => format!("{took} although something less was always there: {values}"),
     };
-    let (did, values) = (words::clause(history, taken), in_turn(history, &chain));
-    let reason = match (element, &chain[..]) {
-        (Some(_), [_]) => format!("{did} although {values}, which is less, was there"),
-        (Some(_), _) => format!("{did} although something less was always there: {values}"),
-        (None, _) => not_empty(history, taken, &chain),
-    };
-    let mut operations: Vec<u32> = chain.iter().flat_map(|element| element.operations()).collect();
-    operations.push(taken);
-    operations.extend(element.map(|element| element.put));
-    impossible(operations, reason)
+    let mut operations = operations_of(chain);
+    operations.extend([element.put, take]);
+    Checked::impossible(operations, reason)
 }

@@ -1,254 +1,252 @@
-//! First-in-first-out queues; for unordered ones only the rules about empty queues apply.
+//! Linearizability of a first-in-first-out queue with unique elements, in O(n log n).
 //!
-//! Elements go in and come out in the same order. One must come before another if it had certainly
-//! gone in, or come out, before the other's call began. These two orders in time have a cycle only
-//! if they have one of two elements (each is an interval order), so an order of all is found by
-//! repeatedly taking an element that no remaining one must precede. A take that found nothing needs
-//! a moment that no element's stay covers; in the order it is an element that goes in and comes out
-//! at that moment.
+//! Elements are put and taken in the same order. So if the put of 1 completed before the put of 2
+//! was invoked, the take of 2 cannot complete before the take of 1 is invoked. The check has three
+//! steps; [`containers`](super) names its sources.
 //!
-//! Elements that never came out go last. If one cannot, a take of unknown outcome must have taken
-//! it before the first later element was out. These deadlines increase in the order of the
-//! elements, so the takes are assigned in order of time.
+//! 1. A *leftover*, an element that no take returned, must be behind all taken elements. If it is
+//!    not, an *unknown take*, one of unknown outcome, must have removed it before the first element
+//!    behind it was taken. These deadlines grow along the queue, so the k-th leftover gets the k-th
+//!    unknown take.
+//! 2. An *empty take*, one that found nothing, needs a moment outside the *stays*: the times in
+//!    which elements were certainly inside. It gets the earliest such moment, which needs the
+//!    fewest leftovers to be removed.
+//! 3. `queue_order` looks for an order of all elements and empty takes.
+//!
+//! An unordered queue needs only step 2.
 
-use std::collections::VecDeque;
-
-use super::checked::{Checked, impossible};
-use super::cover::{Cover, chain_of};
-use super::drains::{Drains, NOTHING};
-use super::element::{Element, Elements, Item, in_turn, not_empty, out_of_turn};
+use super::checked::Checked;
+use super::cover::{Cover, covering_chain};
+use super::drains::Drains;
+use super::element::{Container, Element, operations_of};
+use super::interval::Interval;
+use super::queue_order::{self, Item};
+use super::sentences::{not_empty, out_of_turn, values_in_turn};
 use crate::explain::words;
 use crate::history::{History, ModelKind, Time};
 use crate::sort;
 
-/// When the takes of unknown outcome are over: after all others, and before what never came out.
-const LOOSE_END: Time = Time::MAX - 1;
+/// Checks a queue, ordered or not.
+pub(super) fn judge(history: &History, mut container: Container) -> Checked {
+    sort::by_key(&mut container.elements, |element| element.put_time.end);
+    let mut queue = Queue { history, leftovers: container.leftovers(), container };
+    let is_ordered = history.model == ModelKind::Queue;
 
-/// Checks a queue.
-pub(super) fn judge(history: &History, mut all: Elements) -> Checked {
-    let of = |i: u32| &history.operations[i as usize];
-    sort::by_key(&mut all.elements, |element| element.goes.1);
-    let mut kept: Vec<usize> =
-        (0..all.elements.len()).filter(|&i| all.elements[i].taken.is_none()).collect();
-    let mut gone = 0;
-    let ordered = history.model == ModelKind::Queue;
-    if ordered && !all.loose.is_empty() {
-        match deadlines(history, &all, &kept) {
-            Ok(count) => gone = count,
-            Err(found) => return found,
+    // How many leftovers, from the front, unknown takes must have removed.
+    let mut removed = 0;
+    if is_ordered && !queue.container.unknown_takes.is_empty() {
+        match queue.count_overtaken_leftovers() {
+            Ok(count) => removed = count,
+            Err(violation) => return violation,
         }
     }
-    // Without a take that may have got them, the elements that never came out are simply there.
-    let there = |element: &&Element| element.taken.is_some() || all.loose.is_empty();
-    let cover = Cover::of(all.elements.iter().filter(there).filter_map(Element::stay).collect());
-    let mut moments: Vec<(Time, u32)> = Vec::with_capacity(all.empties.len());
-    let drains = Drains::of(history, &all);
-    for &empty in &all.empties {
-        let mut moment = cover.free_from(drains.over(empty).unwrap_or(of(empty).invoked));
-        while !all.loose.is_empty() && moment <= of(empty).completed {
-            let inside = kept.partition_point(|&i| all.elements[i].goes.1 < moment);
-            let takes = all.loose.partition_point(|&take| of(take).invoked <= moment);
-            if inside <= takes {
-                gone = gone.max(inside);
-                break;
-            }
-            moment = all
-                .loose
-                .get(inside - 1)
-                .map_or(Time::MAX, |&take| cover.free_from(of(take).invoked));
+
+    let cover = queue.certain_stays();
+    let drains = Drains::of(history, &queue.container);
+    let mut empty_items = Vec::with_capacity(queue.container.empty_takes.len());
+    for &take in &queue.container.empty_takes {
+        let mut window = Interval::of(&history.operations[take as usize]);
+        if let Some(after_drained_elements) = drains.earliest_moment(take) {
+            window.start = after_drained_elements;
         }
-        if moment > of(empty).completed {
-            return never_empty(history, &all, &kept, empty);
-        }
-        moments.push((moment, empty));
+        let Some(empty) = queue.first_empty_moment(&cover, window) else {
+            return queue.never_empty(take);
+        };
+        removed = removed.max(empty.removed_leftovers);
+        empty_items.push(Item::empty_take(take, empty.moment));
     }
-    if !ordered {
+    if !is_ordered {
         return Checked::Order(Vec::new());
     }
-    for (&element, &take) in kept.iter().zip(&all.loose).take(gone) {
-        let element = &mut all.elements[element];
-        element.taken = Some(take);
-        element.comes = (of(take).invoked.max(element.goes.0), LOOSE_END);
-    }
-    kept.clear();
-    let mut items: Vec<Item> = all.elements.iter().map(Item::of).collect();
-    items.extend(moments.into_iter().map(|(moment, empty)| Item::empty(moment, empty)));
-    match order(&items, &drains.chains(&items)) {
-        Some(order) => Checked::Order(spelt(&items, &order)),
-        None => overtaken(history, &all).unwrap_or_else(|| drains.against_order(history, &items)),
+
+    queue.remove_leftovers(removed);
+    let mut items: Vec<Item> = queue.container.elements.iter().map(Item::of).collect();
+    items.append(&mut empty_items);
+    match queue_order::linearize(&items, &drains.successors(&items)) {
+        Some(order) => Checked::Order(order),
+        None => queue.find_overtaking().unwrap_or_else(|| drains.violation(history, &items)),
     }
 }
 
-/// How many of the elements that never came out must have been taken by someone; if there were
-/// enough who may have.
-fn deadlines(history: &History, all: &Elements, kept: &[usize]) -> Result<usize, Checked> {
-    let of = |i: u32| &history.operations[i as usize];
-    let mut out: Vec<&Element> =
-        all.elements.iter().filter(|element| element.taken.is_some()).collect();
-    sort::by_key(&mut out, |element| element.goes.0);
-    // For each the one that was out first of it and all that went in later.
-    let mut first: Vec<usize> = (0..out.len()).collect();
-    for i in (0..out.len().saturating_sub(1)).rev() {
-        if out[first[i + 1]].comes.1 < out[i].comes.1 {
-            first[i] = first[i + 1];
+/// A queue that is being checked.
+struct Queue<'a> {
+    history: &'a History,
+    /// Its elements are sorted by the end of their put.
+    container: Container,
+    /// The indexes of the leftovers among those elements, ascending.
+    leftovers: Vec<usize>,
+}
+
+/// A moment at which the queue can be empty.
+struct EmptyMoment {
+    moment: Time,
+    /// How many leftovers unknown takes must have removed by then.
+    removed_leftovers: usize,
+}
+
+impl Queue<'_> {
+    fn invoked(&self, operation: u32) -> Time {
+        self.history.operations[operation as usize].invoked
+    }
+
+    /// How many leftovers were certainly put before `time`.
+    fn leftovers_before(&self, time: Time) -> usize {
+        self.leftovers.partition_point(|&index| self.container.elements[index].put_time.end < time)
+    }
+
+    /// The `count` leftovers that are nearest to the front.
+    fn first_leftovers(&self, count: usize) -> Vec<&Element> {
+        self.leftovers[..count].iter().map(|&index| &self.container.elements[index]).collect()
+    }
+
+    /// How many unknown takes can have taken effect by `time`.
+    fn unknown_takes_until(&self, time: Time) -> usize {
+        self.container.unknown_takes.partition_point(|&take| self.invoked(take) <= time)
+    }
+
+    /// Step 1: counts the leftovers that have a taken element behind them. It is a violation if one
+    /// of them has no unknown take that was invoked by its deadline.
+    fn count_overtaken_leftovers(&self) -> Result<usize, Checked> {
+        let mut taken = self.container.taken_elements();
+        sort::by_key(&mut taken, |element| element.put_time.start);
+        // `first_out[i]` is the element of `taken[i..]` whose take completes first.
+        let mut first_out = taken.clone();
+        for i in (1..first_out.len()).rev() {
+            if first_out[i].take_time.end < first_out[i - 1].take_time.end {
+                first_out[i - 1] = first_out[i];
+            }
+        }
+        for (rank, &index) in self.leftovers.iter().enumerate() {
+            let put_time = self.container.elements[index].put_time;
+            let first_behind = taken.partition_point(|other| !put_time.precedes(other.put_time));
+            // If nothing behind this leftover was taken, nothing behind a later leftover was.
+            let Some(overtaker) = first_out.get(first_behind) else { return Ok(rank) };
+            let deadline = overtaker.take_time.end;
+            let take = self.container.unknown_takes.get(rank);
+            let is_removed_in_time = take.is_some_and(|&take| self.invoked(take) <= deadline);
+            if !is_removed_in_time {
+                return Err(self.too_many_ahead(overtaker, rank + 1));
+            }
+        }
+        Ok(self.leftovers.len())
+    }
+
+    /// The stays that hold whatever the unknown takes did. Any of those may end a leftover's stay.
+    fn certain_stays(&self) -> Cover {
+        let leftovers_stay = self.container.unknown_takes.is_empty();
+        let elements = self.container.elements.iter();
+        let certain = elements.filter(|element| element.is_taken() || leftovers_stay);
+        Cover::of(certain.filter_map(Element::stay).collect())
+    }
+
+    /// Step 2: the first moment of `window` at which the queue can be empty. `cover` has the
+    /// certain stays.
+    fn first_empty_moment(&self, cover: &Cover, window: Interval) -> Option<EmptyMoment> {
+        let unknown_takes = &self.container.unknown_takes;
+        let mut moment = cover.first_free_from(window.start);
+        while moment <= window.end {
+            if unknown_takes.is_empty() {
+                // The cover includes the leftovers.
+                return Some(EmptyMoment { moment, removed_leftovers: 0 });
+            }
+            let inside = self.leftovers_before(moment);
+            if inside <= self.unknown_takes_until(moment) {
+                return Some(EmptyMoment { moment, removed_leftovers: inside });
+            }
+            // Wait for enough unknown takes. More leftovers may arrive meanwhile.
+            let last_needed = *unknown_takes.get(inside - 1)?;
+            moment = cover.first_free_from(self.invoked(last_needed));
+        }
+        None
+    }
+
+    /// Gives the first `count` unknown takes to the first `count` leftovers.
+    fn remove_leftovers(&mut self, count: usize) {
+        let pairs = self.leftovers.iter().zip(&self.container.unknown_takes);
+        for (&index, &take) in pairs.take(count) {
+            let invoked = self.invoked(take);
+            self.container.elements[index].assign_unknown_take(take, invoked);
         }
     }
-    for (place, &i) in kept.iter().enumerate() {
-        let behind = out.partition_point(|element| element.goes.0 <= all.elements[i].goes.1);
-        let Some(&behind) = first.get(behind) else { return Ok(place) };
-        let behind = out[behind];
-        if all.loose.get(place).is_some_and(|&take| of(take).invoked <= behind.comes.1) {
-            continue;
-        }
-        let mut operations: Vec<u32> = kept[..=place]
-            .iter()
-            .map(|&i| all.elements[i].put)
-            .chain(behind.operations())
-            .collect();
-        operations.extend(&all.loose[..place.min(all.loose.len())]);
-        let skipped: Vec<&Element> = kept[..=place].iter().map(|&i| &all.elements[i]).collect();
-        let taken = behind.taken.unwrap_or(behind.put);
+
+    /// The violation of step 1: `overtaker` was taken although `ahead` leftovers were ahead of it,
+    /// and fewer unknown takes had been invoked.
+    fn too_many_ahead(&self, overtaker: &Element, ahead: usize) -> Checked {
+        let skipped = self.first_leftovers(ahead);
+        let mut operations = operations_of(&skipped);
+        operations.extend(overtaker.operations());
+        operations.extend(self.container.unknown_takes.iter().take(ahead - 1));
+        let take = overtaker.take.unwrap_or(overtaker.put);
         let reason = match skipped[..] {
-            [one] => out_of_turn(history, taken, one, [one, behind]),
+            [only] => out_of_turn(self.history, take, only, [only, overtaker]),
             _ => format!(
-                "{}, but more elements were ahead of it than dequeues of unknown outcome can have removed: {}",
-                words::clause(history, taken),
-                in_turn(history, &skipped)
+                "{}, but more elements were ahead of it than dequeues of unknown outcome can have \
+                 removed: {}",
+                words::clause(self.history, take),
+                values_in_turn(self.history, &skipped)
             ),
         };
-        return Err(impossible(operations, reason));
+        Checked::impossible(operations, reason)
     }
-    Ok(kept.len())
-}
 
-/// A take that found nothing though something was there at every moment of it.
-fn never_empty(history: &History, all: &Elements, kept: &[usize], empty: u32) -> Checked {
-    let window =
-        (history.operations[empty as usize].invoked, history.operations[empty as usize].completed);
-    let out: Vec<&Element> =
-        all.elements.iter().filter(|element| element.taken.is_some()).collect();
-    let every: Vec<&Element> = all.elements.iter().collect();
-    let takes =
-        all.loose.partition_point(|&take| history.operations[take as usize].invoked <= window.1);
-    let chain =
-        chain_of(&out, window).or_else(|| if takes == 0 { chain_of(&every, window) } else { None });
-    if let Some(chain) = chain {
-        let mut operations: Vec<u32> =
-            chain.iter().flat_map(|element| element.operations()).collect();
-        operations.push(empty);
-        return impossible(operations, not_empty(history, empty, &chain));
-    }
-    // More elements than takes that may have taken them.
-    let inside =
-        kept.iter().map(|&i| &all.elements[i]).take_while(|element| element.goes.1 < window.1);
-    let inside: Vec<&Element> = inside.collect();
-    let mut operations: Vec<u32> = inside.iter().map(|element| element.put).collect();
-    operations.extend(&all.loose[..takes]);
-    let near = |element: &&&Element| {
-        element.stay().is_some_and(|(from, to)| from < window.1 && window.0 < to)
-    };
-    operations.extend(out.iter().filter(near).flat_map(|element| element.operations()));
-    operations.push(empty);
-    let reason = format!(
-        "{}, but more elements were there than dequeues of unknown outcome can have removed: {}",
-        words::clause(history, empty),
-        in_turn(history, &inside)
-    );
-    impossible(operations, reason)
-}
-
-/// Two elements that came out in another order than they went in.
-fn overtaken(history: &History, all: &Elements) -> Option<Checked> {
-    let mut by_call: Vec<&Element> = all.elements.iter().collect();
-    sort::by_key(&mut by_call, |element| element.goes.0);
-    // The elements are sorted by when they were in: of those in before another was called to go in,
-    // who came out last?
-    let (mut next, mut last): (usize, Option<&Element>) = (0, None);
-    for late in by_call {
-        while let Some(early) = all.elements.get(next).filter(|early| early.goes.1 < late.goes.0) {
-            if last.is_none_or(|last| early.comes.0 > last.comes.0) {
-                last = Some(early);
-            }
-            next += 1;
+    /// The violation of step 2: `take` found nothing, although the queue was never empty during it.
+    fn never_empty(&self, take: u32) -> Checked {
+        let window = Interval::of(&self.history.operations[take as usize]);
+        let taken = self.container.taken_elements();
+        let unknown_takes = self.unknown_takes_until(window.end);
+        let mut chain = covering_chain(&taken, window);
+        // The stay of a leftover is evidence only if no unknown take can have ended it.
+        if chain.is_none() && unknown_takes == 0 {
+            let all: Vec<&Element> = self.container.elements.iter().collect();
+            chain = covering_chain(&all, window);
         }
-        let Some(early) = last.filter(|early| late.comes.1 < early.comes.0) else { continue };
-        let reason = out_of_turn(history, late.taken?, early, [early, late]);
-        return Some(impossible(early.operations().chain(late.operations()).collect(), reason));
-    }
-    None
-}
+        if let Some(chain) = chain {
+            let mut operations = operations_of(&chain);
+            operations.push(take);
+            return Checked::impossible(operations, not_empty(self.history, take, &chain));
+        }
 
-/// An order in which no item must come before an earlier one. `next` has for each the one that its
-/// drain took after it.
-fn order(items: &[Item], next: &[u32]) -> Option<Vec<u32>> {
-    let sorted = |key: fn(&Item) -> Time| {
-        let mut order: Vec<u32> = (0..items.len() as u32).collect();
-        order.sort_unstable_by_key(|&i| key(&items[i as usize]));
-        order
-    };
-    let starts = [sorted(|item| item.goes.0), sorted(|item| item.comes.0)];
-    let ends = [sorted(|item| item.goes.1), sorted(|item| item.comes.1)];
-    let mut placed = vec![false; items.len()];
-    // No other must go in, or come out, before it, and its drain has come to it.
-    let mut free = vec![1u8; items.len()];
-    next.iter().filter(|&&after| after != NOTHING).for_each(|&after| free[after as usize] = 0);
-    let (mut next_start, mut next_end) = ([0, 0], [0, 0]);
-    let mut ready: VecDeque<u32> = VecDeque::new();
-    let mut order: Vec<u32> = Vec::with_capacity(items.len());
-    while order.len() < items.len() {
-        for side in [0, 1] {
-            let ends = &ends[side];
-            while placed[ends[next_end[side]] as usize] {
-                next_end[side] += 1;
+        // At each moment that no taken element covers, the leftovers outnumber the unknown takes.
+        let inside = self.first_leftovers(self.leftovers_before(window.end));
+        let mut operations = operations_of(&inside);
+        operations.extend(&self.container.unknown_takes[..unknown_takes]);
+        for element in taken {
+            let Some(stay) = element.stay() else { continue };
+            if stay.start < window.end && window.start < stay.end {
+                operations.extend(element.operations());
             }
-            let first = &items[ends[next_end[side]] as usize];
-            let end = if side == 0 { first.goes.1 } else { first.comes.1 };
-            while let Some(&i) = starts[side].get(next_start[side]) {
-                let item = &items[i as usize];
-                if (if side == 0 { item.goes.0 } else { item.comes.0 }) > end {
-                    break;
+        }
+        operations.push(take);
+        let reason = format!(
+            "{}, but more elements were there than dequeues of unknown outcome can have \
+             removed: {}",
+            words::clause(self.history, take),
+            values_in_turn(self.history, &inside)
+        );
+        Checked::impossible(operations, reason)
+    }
+
+    /// The violation of step 3: two elements that were taken in the opposite order of their puts.
+    /// Returns `None` if there are no such two.
+    fn find_overtaking(&self) -> Option<Checked> {
+        let mut by_put_start: Vec<&Element> = self.container.elements.iter().collect();
+        sort::by_key(&mut by_put_start, |element| element.put_time.start);
+        let mut by_put_end = self.container.elements.iter().peekable();
+        // Of the elements that are certainly ahead of `behind`, the one whose take starts last.
+        let mut slowest_ahead: Option<&Element> = None;
+        for behind in by_put_start {
+            while let Some(ahead) = by_put_end.next_if(|e| e.put_time.precedes(behind.put_time)) {
+                if slowest_ahead.is_none_or(|known| ahead.take_time.start > known.take_time.start) {
+                    slowest_ahead = Some(ahead);
                 }
-                free[i as usize] += 1;
-                if free[i as usize] == 3 {
-                    ready.push_back(i);
-                }
-                next_start[side] += 1;
+            }
+            if let Some(ahead) = slowest_ahead
+                && behind.take_time.precedes(ahead.take_time)
+            {
+                let reason = out_of_turn(self.history, behind.take?, ahead, [ahead, behind]);
+                return Some(Checked::impossible(operations_of(&[ahead, behind]), reason));
             }
         }
-        let at = ready.pop_front()?;
-        placed[at as usize] = true;
-        order.push(at);
-        if let Some(&after) = next.get(at as usize).filter(|&&after| after != NOTHING) {
-            free[after as usize] += 1;
-            if free[after as usize] == 3 {
-                ready.push_back(after);
-            }
-        }
+        None
     }
-    Some(order)
-}
-
-/// The operations in an order that explains the history: each as early as its call and those before
-/// it allow.
-fn spelt(items: &[Item], order: &[u32]) -> Vec<u32> {
-    let mut out = Vec::with_capacity(2 * items.len());
-    let (mut moment_in, mut moment_out) = (Time::MIN, Time::MIN);
-    let mut waiting: VecDeque<(Time, u32)> = VecDeque::new();
-    for &i in order {
-        let item = &items[i as usize];
-        moment_in = moment_in.max(item.goes.0);
-        moment_out = moment_out.max(moment_in).max(item.comes.0);
-        let Some(put) = item.put else {
-            // Nothing is inside when nothing is found.
-            out.extend(waiting.drain(..).map(|(_, taken)| taken).chain(item.taken));
-            continue;
-        };
-        while let Some((_, taken)) = waiting.pop_front_if(|(moment, _)| *moment < moment_in) {
-            out.push(taken);
-        }
-        out.push(put);
-        waiting.extend(item.taken.map(|taken| (moment_out, taken)));
-    }
-    out.extend(waiting.into_iter().map(|(_, taken)| taken));
-    out
 }

@@ -1,332 +1,194 @@
-//! Last-in-first-out stacks.
+//! Linearizability of a stack with unique elements, in O(n log n).
 //!
-//! An element whose push and pop overlap can go in and out at one moment, and blocks no other. The
-//! stays of the others join into periods during which the stack is never empty. In each period
-//! there is a lowest element: pushed before all others of the period, popped after them. If some
-//! element can be the lowest, the period is possible exactly if it is possible without that
-//! element, which can enclose any order of the rest. So such elements are removed, one after
-//! another, and where the remaining stays leave a moment free, the period splits in two. Trees over
-//! the elements and over time find the next element and the next free moment in log n.
+//! An element's *stay* is the time in which it was certainly on the stack. An element without a
+//! stay has a push and a pop that overlap: both can take effect at one moment, so it blocks
+//! nothing. Two conditions remain ([`containers`](super) names the sources):
+//!
+//! 1. A pop that found nothing needs a moment that no stay covers.
+//! 2. The stays must nest. Stays that overlap join into a *period*, in which the stack is never
+//!    empty. So one element must lie at the bottom for the whole period, and the same holds for
+//!    the elements above it. `stack_order` looks for these elements.
+//!
+//! For example, four calls follow one another: push 1, push 2, a pop of 1, and a pop of 2. The
+//! stays overlap, but 2 is pushed too late to be the bottom, and 1 is popped too early.
+//!
+//! This file checks the first condition, builds the linearization, and explains violations.
 
-use super::checked::{Checked, impossible};
-use super::cover::{Cover, chain_of};
-use super::element::{Element, Elements, not_empty};
-use super::tops::{MaxTree, NONE};
+use super::checked::Checked;
+use super::cover::{Cover, covering_chain};
+use super::element::{Container, Element, operations_of};
+use super::interval::Interval;
+use super::max_tree::MaxTree;
+use super::sentences::{DEPENDS_ON_UNKNOWN_TAKES, not_empty, out_of_turn};
+use super::stack_order::{self, Step};
 use crate::explain::words;
 use crate::history::{History, Time};
 use crate::sort;
 
-/// Checks a stack.
-pub(super) fn judge(history: &History, all: &Elements) -> Checked {
-    let of = |i: u32| &history.operations[i as usize];
+/// Checks a stack. It declines if the verdict depends on pops of unknown outcome.
+pub(super) fn judge(history: &History, stack: &Container) -> Checked {
     let mut staying: Vec<&Element> =
-        all.elements.iter().filter(|element| element.stay().is_some()).collect();
-    sort::by_key(&mut staying, |element| element.goes.1);
-    let maybe = !all.loose.is_empty() && staying.iter().any(|element| element.taken.is_none());
+        stack.elements.iter().filter(|element| element.stay().is_some()).collect();
+    sort::by_key(&mut staying, |element| element.put_time.end);
+    // An element that no pop returned is assumed to stay for ever. If a pop of unknown outcome may
+    // have removed it, a violation that rests on its stay could be a false alarm.
+    let has_doubtful_stays =
+        !stack.unknown_takes.is_empty() && staying.iter().any(|element| !element.is_taken());
+
     let cover = Cover::of(staying.iter().filter_map(|element| element.stay()).collect());
-    let mut empties: Vec<(Time, u32)> = Vec::with_capacity(all.empties.len());
-    for &empty in &all.empties {
-        let moment = cover.free_from(of(empty).invoked);
-        if moment > of(empty).completed {
-            let window = (of(empty).invoked, of(empty).completed);
-            let out: Vec<&Element> =
-                staying.iter().copied().filter(|element| element.taken.is_some()).collect();
-            let chain = match chain_of(&out, window) {
-                Some(chain) => chain,
-                None if maybe => return declined(),
-                None => chain_of(&staying, window).unwrap_or_default(),
-            };
-            let operations = chain.iter().flat_map(|element| element.operations()).chain([empty]);
-            return impossible(operations.collect(), not_empty(history, empty, &chain));
+    let mut empty_pops: Vec<(Time, u32)> = Vec::with_capacity(stack.empty_takes.len());
+    for &pop in &stack.empty_takes {
+        let window = Interval::of(&history.operations[pop as usize]);
+        let moment = cover.first_free_from(window.start);
+        if moment <= window.end {
+            empty_pops.push((moment, pop));
+            continue;
         }
-        empties.push((moment, empty));
+        let popped: Vec<&Element> =
+            staying.iter().copied().filter(|element| element.is_taken()).collect();
+        let chain = match covering_chain(&popped, window) {
+            Some(chain) => chain,
+            None if has_doubtful_stays => return Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES),
+            None => covering_chain(&staying, window).unwrap_or_default(),
+        };
+        let mut operations = operations_of(&chain);
+        operations.push(pop);
+        return Checked::impossible(operations, not_empty(history, pop, &chain));
     }
-    empties.sort_unstable();
-    match Stretches::new(&staying).order() {
-        Ok(order) => Checked::Order(spelt(history, all, &staying, &order, &empties)),
-        Err(_) if maybe => declined(),
-        Err(stretch) => wrong_order(history, &stretch),
+    empty_pops.sort_unstable();
+
+    match stack_order::nest(&staying) {
+        Ok(steps) => Checked::Order(linearize(stack, &staying, &steps, &empty_pops)),
+        Err(_) if has_doubtful_stays => Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES),
+        Err(period) => no_bottom(history, &period),
     }
 }
 
-fn declined() -> Checked {
-    Checked::Declined("a take of unknown outcome may have taken what never came out")
+/// Operations with the moments at which they take effect.
+struct Timeline {
+    operations: Vec<(Time, u32)>,
+    /// The moment of the operation that was appended last.
+    now: Time,
 }
 
-/// A push or a pop of an element, by its place.
-#[derive(Clone, Copy, Debug)]
-enum Step {
-    Push(u32),
-    Pop(u32),
-}
-
-/// The remaining elements, in the order in which they went in.
-struct Stretches<'a> {
-    elements: &'a [&'a Element],
-    /// When the next push had begun (negative), of those that were not yet early enough to be the
-    /// first.
-    pushes: MaxTree,
-    /// When the pop was over, of those that were not yet late enough to be the last.
-    pops: MaxTree,
-    /// When the pop was called.
-    calls: MaxTree,
-    /// 0 where an element can stand below all others of its stretch.
-    below: MaxTree,
-    early: Vec<bool>,
-    late: Vec<bool>,
-    time: Covered,
-}
-
-impl<'a> Stretches<'a> {
-    fn new(elements: &'a [&'a Element]) -> Stretches<'a> {
-        let time = Covered::by(elements);
-        let count = elements.len();
-        Stretches {
-            elements,
-            pushes: MaxTree::of(elements.iter().map(|element| -element.goes.0)),
-            pops: MaxTree::of(elements.iter().map(|element| element.comes.1)),
-            calls: MaxTree::of(elements.iter().map(|element| element.comes.0)),
-            below: MaxTree::of(std::iter::repeat_n(NONE, count)),
-            early: vec![false; count],
-            late: vec![false; count],
-            time,
-        }
-    }
-
-    /// The pushes and pops in order; or what is left of a stretch that stands on no element.
-    fn order(mut self) -> Result<Vec<Step>, Vec<&'a Element>> {
-        enum Work {
-            Range(usize, usize),
-            Pop(u32),
-        }
-        let mut steps = Vec::with_capacity(2 * self.elements.len());
-        let mut work = vec![Work::Range(0, self.elements.len())];
-        while let Some(next) = work.pop() {
-            let (from, to) = match next {
-                Work::Pop(element) => {
-                    steps.push(Step::Pop(element));
-                    continue;
-                }
-                Work::Range(from, to) => (from, to),
-            };
-            // The first that is left was in first; everything before it has been left out.
-            let Some(from) = self.calls.first(from, to, NONE + 1) else { continue };
-            let (begin, end) = (self.elements[from].goes.1, self.calls.greatest(from, to));
-            if let Some(moment) = self.time.free_between(begin, end) {
-                let middle = self.elements.partition_point(|element| element.goes.1 < moment);
-                work.push(Work::Range(middle.max(from), to));
-                work.push(Work::Range(from, middle.max(from)));
-                continue;
-            }
-            while let Some(at) = self.pushes.first(from, to, -begin) {
-                self.pushes.set(at, NONE);
-                self.early[at] = true;
-                if self.late[at] {
-                    self.below.set(at, 0);
-                }
-            }
-            while let Some(at) = self.pops.first(from, to, end) {
-                self.pops.set(at, NONE);
-                self.late[at] = true;
-                if self.early[at] {
-                    self.below.set(at, 0);
-                }
-            }
-            let Some(at) = self.below.first(from, to, 0) else {
-                let left = |at: &usize| self.calls.greatest(*at, at + 1) != NONE;
-                return Err((from..to).filter(left).map(|at| self.elements[at]).collect());
-            };
-            steps.push(Step::Push(at as u32));
-            work.push(Work::Pop(at as u32));
-            work.push(Work::Range(from, to));
-            for tree in [&mut self.pushes, &mut self.pops, &mut self.calls, &mut self.below] {
-                tree.set(at, NONE);
-            }
-            self.time.uncover(self.elements[at]);
-        }
-        Ok(steps)
+impl Timeline {
+    /// Lets an operation take effect after all that were appended before, and not before
+    /// `earliest`.
+    fn append(&mut self, operation: u32, earliest: Time) {
+        self.now = self.now.max(earliest);
+        self.operations.push((self.now, operation));
     }
 }
 
-/// The number of stays that cover each relevant moment.
-struct Covered {
-    moments: Vec<Time>,
-    size: usize,
-    /// The least below each node, without what was added to the nodes above.
-    least: Vec<i32>,
-    added: Vec<i32>,
-}
-
-impl Covered {
-    fn by(elements: &[&Element]) -> Covered {
-        let mut moments: Vec<Time> =
-            elements.iter().flat_map(|element| [element.goes.1, element.comes.0]).collect();
-        moments.sort_unstable();
-        moments.dedup();
-        let size = moments.len().next_power_of_two();
-        let mut covered =
-            Covered { moments, size, least: vec![0; 2 * size], added: vec![0; 2 * size] };
-        elements.iter().for_each(|element| covered.add(element, 1));
-        covered
-    }
-
-    fn uncover(&mut self, element: &Element) {
-        self.add(element, -1);
-    }
-
-    fn add(&mut self, element: &Element, by: i32) {
-        let from = self.moments.partition_point(|moment| *moment <= element.goes.1);
-        let to = self.moments.partition_point(|moment| *moment < element.comes.0);
-        let (mut low, mut high) = (self.size + from, self.size + to);
-        let (first, last) = (low, high.max(low + 1) - 1);
-        while low < high {
-            if low % 2 == 1 {
-                self.least[low] += by;
-                self.added[low] += by;
-                low += 1;
-            }
-            if high % 2 == 1 {
-                high -= 1;
-                self.least[high] += by;
-                self.added[high] += by;
-            }
-            low /= 2;
-            high /= 2;
-        }
-        for mut node in [first, last] {
-            while node > 1 {
-                node /= 2;
-                self.least[node] =
-                    self.least[2 * node].min(self.least[2 * node + 1]) + self.added[node];
-            }
-        }
-    }
-
-    /// A moment between two, neither included, that nothing covers.
-    fn free_between(&self, from: Time, to: Time) -> Option<Time> {
-        let from = self.moments.partition_point(|moment| *moment <= from);
-        let to = self.moments.partition_point(|moment| *moment < to);
-        self.free(1, 0, self.size, from, to, 0).map(|at| self.moments[at])
-    }
-
-    fn free(
-        &self,
-        node: usize,
-        low: usize,
-        high: usize,
-        from: usize,
-        to: usize,
-        above: i32,
-    ) -> Option<usize> {
-        if high <= from || to <= low || self.least[node] + above > 0 {
-            return None;
-        }
-        if node >= self.size {
-            return Some(low);
-        }
-        let (middle, above) = (low.midpoint(high), above + self.added[node]);
-        self.free(2 * node, low, middle, from, to, above)
-            .or_else(|| self.free(2 * node + 1, middle, high, from, to, above))
-    }
-}
-
-/// All operations in an order that explains the history.
-fn spelt(
-    history: &History,
-    all: &Elements,
+/// The linearization: the `steps` of the `staying` elements, with all other operations in between.
+/// `empty_pops` has the pops that found nothing, sorted by their free moments.
+fn linearize(
+    stack: &Container,
     staying: &[&Element],
     steps: &[Step],
-    empties: &[(Time, u32)],
+    empty_pops: &[(Time, u32)],
 ) -> Vec<u32> {
-    let mut timed: Vec<(Time, [Option<u32>; 2])> = Vec::with_capacity(2 * steps.len());
-    let (mut now, mut height) = (Time::MIN, 0);
-    let mut empties = empties.iter().copied().peekable();
-    for step in steps {
-        let (operation, called) = match step {
-            Step::Push(at) => {
-                let element = staying[*at as usize];
-                // The stack is empty between two stretches.
+    let capacity = 2 * stack.elements.len() + empty_pops.len();
+    let mut timeline = Timeline { operations: Vec::with_capacity(capacity), now: Time::MIN };
+    let mut empty_pops = empty_pops.iter().copied().peekable();
+    let mut height = 0;
+    for &step in steps {
+        match step {
+            Step::Push(index) => {
+                let element = staying[index as usize];
+                // A pop can find nothing only between two periods.
                 while height == 0
-                    && let Some((moment, empty)) =
-                        empties.next_if(|(moment, _)| *moment <= element.goes.1)
+                    && let Some((moment, pop)) =
+                        empty_pops.next_if(|&(moment, _)| moment <= element.put_time.end)
                 {
-                    now = now.max(moment);
-                    timed.push((now, [Some(empty), None]));
+                    timeline.append(pop, moment);
                 }
                 height += 1;
-                (Some(element.put), element.goes.0)
+                timeline.append(element.put, element.put_time.start);
             }
-            Step::Pop(at) => {
+            Step::Pop(index) => {
+                let element = staying[index as usize];
                 height -= 1;
-                (staying[*at as usize].taken, staying[*at as usize].comes.0)
+                if let Some(pop) = element.take {
+                    timeline.append(pop, element.take_time.start);
+                }
             }
-        };
-        if operation.is_some() {
-            now = now.max(called);
-            timed.push((now, [operation, None]));
         }
     }
-    for (moment, empty) in empties {
-        now = now.max(moment);
-        timed.push((now, [Some(empty), None]));
+    for (moment, pop) in empty_pops {
+        timeline.append(pop, moment);
     }
-    for element in all.elements.iter().filter(|element| element.stay().is_none()) {
-        timed.push((element.goes.0.max(element.comes.0), [Some(element.put), element.taken]));
+
+    // An element without a stay is pushed and popped at one moment. The sort is stable, so nothing
+    // comes between the two.
+    let mut timed = timeline.operations;
+    for element in stack.elements.iter().filter(|element| element.stay().is_none()) {
+        let moment = element.put_time.start.max(element.take_time.start);
+        timed.extend(element.operations().map(|operation| (moment, operation)));
     }
-    timed.sort_by_key(|(moment, _)| *moment);
-    let order =
-        timed.into_iter().flat_map(|(_, operations)| operations.into_iter().flatten()).collect();
-    debug_assert!(history.operations.len() >= all.elements.len());
-    order
+    sort::by_moment(&mut timed);
+    timed.into_iter().map(|(_, operation)| operation).collect()
 }
 
-/// Two elements that came out in the order in which they went in, the later one on the earlier.
-fn out_of_turn<'a>(within: &[&'a Element]) -> Option<(&'a Element, &'a Element)> {
-    let mut by_end: Vec<usize> = (0..within.len()).collect();
-    sort::by_key(&mut by_end, |&at| within[at].comes.1);
-    let mut place = vec![0; within.len()];
-    by_end.iter().enumerate().for_each(|(rank, &at)| place[at] = rank);
-    let mut by_call: Vec<&Element> = within.to_vec();
-    sort::by_key(&mut by_call, |element| element.goes.0);
-    // When the pops were called, of those that were in before, by when they were out.
-    let mut calls = MaxTree::of(std::iter::repeat_n(NONE, within.len()));
-    let mut next = 0;
-    by_call.into_iter().find_map(|above| {
-        while let Some(below) = within.get(next).filter(|below| below.goes.1 < above.goes.0) {
-            calls.set(place[next], below.comes.0);
-            next += 1;
-        }
-        let out = by_end.partition_point(|&at| within[at].comes.1 < above.comes.0);
-        calls.first(0, out, above.goes.1 + 1).map(|rank| (within[by_end[rank]], above))
-    })
-}
-
-/// A stretch that stands on no element: two that came out of turn, or who was in first, who came
-/// out last, and what was there between.
-fn wrong_order(history: &History, within: &[&Element]) -> Checked {
-    let name = |element: &Element| words::short(history.value(element.value));
-    if let Some((below, above)) = out_of_turn(within)
-        && let Some(taken) = below.taken
+/// Explains why no element of `period` can be its bottom. The elements are sorted by the end of
+/// their push.
+fn no_bottom(history: &History, period: &[&Element]) -> Checked {
+    // Two elements are the easiest evidence to read, but not every violation has such a pair.
+    if let Some((below, above)) = find_pop_from_below(period)
+        && let Some(pop) = below.take
     {
-        let reason = super::element::out_of_turn(history, taken, above, [below, above]);
-        return impossible(below.operations().chain(above.operations()).collect(), reason);
+        let reason = out_of_turn(history, pop, above, [below, above]);
+        return Checked::impossible(operations_of(&[below, above]), reason);
     }
-    let first = within.iter().copied().min_by_key(|element| element.goes.1);
-    let last = within.iter().copied().max_by_key(|element| element.comes.0);
-    let (Some(first), Some(last)) = (first, last) else {
+    let first_in = period.iter().copied().min_by_key(|element| element.put_time.end);
+    let last_out = period.iter().copied().max_by_key(|element| element.take_time.start);
+    let (Some(first_in), Some(last_out)) = (first_in, last_out) else {
         return Checked::Declined("a stretch without elements");
     };
-    let mut shown: Vec<&Element> = vec![first, last];
-    // From the one's end to the other's beginning something else was there.
-    if first.comes.0 <= last.goes.1 {
-        shown.extend(
-            chain_of(within, (first.comes.0, last.goes.1)).unwrap_or_else(|| within.to_vec()),
-        );
+    let mut cited = vec![first_in, last_out];
+    // If these two stays do not overlap, cite the elements that kept the stack from being empty.
+    let between = Interval { start: first_in.take_time.start, end: last_out.put_time.end };
+    if between.start <= between.end {
+        cited.extend(covering_chain(period, between).unwrap_or_else(|| period.to_vec()));
     }
     let reason = format!(
-        "the stack was never empty from {} to {}, yet nothing can have lain at the bottom all that time",
-        name(first),
-        name(last)
+        "the stack was never empty from {} to {}, yet nothing can have lain at the bottom all that \
+         time",
+        words::short(history.value(first_in.value)),
+        words::short(history.value(last_out.value))
     );
-    impossible(shown.iter().flat_map(|element| element.operations()).collect(), reason)
+    Checked::impossible(operations_of(&cited), reason)
+}
+
+/// Finds `(below, above)` such that these four follow one another in real time: the push of
+/// `below`, the push of `above`, the pop of `below`, and the pop of `above`. The elements of
+/// `period` are sorted by the end of their push.
+fn find_pop_from_below<'a>(period: &[&'a Element]) -> Option<(&'a Element, &'a Element)> {
+    let mut by_pop_end: Vec<usize> = (0..period.len()).collect();
+    sort::by_key(&mut by_pop_end, |&index| period[index].take_time.end);
+    let mut pop_rank = vec![0; period.len()];
+    for (rank, &index) in by_pop_end.iter().enumerate() {
+        pop_rank[index] = rank;
+    }
+    let mut by_push_start = period.to_vec();
+    sort::by_key(&mut by_push_start, |element| element.put_time.start);
+
+    // For each element that was certainly pushed before `above`: the start of its pop, at its rank.
+    let mut pop_starts = MaxTree::absent(period.len());
+    let mut pushed_before = 0;
+    for above in by_push_start {
+        while let Some(below) = period.get(pushed_before)
+            && below.put_time.precedes(above.put_time)
+        {
+            pop_starts.set(pop_rank[pushed_before], below.take_time.start);
+            pushed_before += 1;
+        }
+        let popped_before =
+            by_pop_end.partition_point(|&index| period[index].take_time.precedes(above.take_time));
+        let after_push = above.put_time.end + 1;
+        if let Some(rank) = pop_starts.first_at_least(0..popped_before, after_push) {
+            return Some((period[by_pop_end[rank]], above));
+        }
+    }
+    None
 }

@@ -1,4 +1,7 @@
-//! Runs the [`search`](super::search) for the model that a history names.
+//! Runs the [`search`](super::search) on a history, with the model that the history names.
+//!
+//! The search is generic over the model, and knows only its own list of entries. This file builds
+//! that list, and translates the result into a verdict that names positions in the history.
 
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
@@ -11,8 +14,8 @@ use crate::model::{
 };
 use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
 
-/// The verdict of the search alone, even if a faster algorithm applies; for comparison with the
-/// others.
+/// Checks some operations by the search alone, even if a faster algorithm applies. `part` has their
+/// positions in the history, ascending. Tests compare the faster algorithms with this verdict.
 pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verdict {
     match history.model {
         ModelKind::Register => run(history, part, &Register { initial: history.initial }, budget),
@@ -45,67 +48,67 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
     }
 }
 
-/// Searches the operations of `part` under `model`. Failed operations had no effect, and are left
-/// out.
+/// Searches the operations of `part` under `model`.
 fn run<M>(history: &History, part: &[u32], model: &M, budget: &Budget<'_>) -> Verdict
 where
     M: Model<Call = Call, Reply = Reply>,
 {
-    let kept: Vec<u32> = part
-        .iter()
-        .copied()
-        .filter(|&i| history.operations[i as usize].outcome != Outcome::Failed)
-        .collect();
-    let entries: Vec<Entry<'_, M>> = kept
-        .iter()
-        .map(|&i| {
-            let operation = &history.operations[i as usize];
-            Entry {
-                call: &operation.call,
-                reply: operation.reply(),
-                invoked: operation.invoked,
-                completed: operation.completed,
-            }
-        })
-        .collect();
-    verdict_of(search(model, &entries, budget), history, part, &kept)
+    let mut entries: Vec<Entry<'_, M>> = Vec::with_capacity(part.len());
+    let mut positions = Vec::with_capacity(part.len());
+    for &position in part {
+        let operation = &history.operations[position as usize];
+        // A failed operation had no effect. As an entry without a reply, it could have one.
+        if operation.outcome == Outcome::Failed {
+            continue;
+        }
+        entries.push(Entry {
+            call: &operation.call,
+            reply: operation.reply(),
+            invoked: operation.invoked,
+            completed: operation.completed,
+        });
+        positions.push(position);
+    }
+    verdict_of(search(model, &entries, budget), history, part, &positions)
 }
 
-/// Turns the result of a search into a verdict. `kept` has each entry's position in the history.
-fn verdict_of(result: Search, history: &History, part: &[u32], kept: &[u32]) -> Verdict {
-    let positions =
-        |order: Vec<u32>| order.into_iter().map(|i| kept[i as usize]).collect::<Vec<u32>>();
+/// Turns the result of a search into a verdict. `positions` has each entry's position in the
+/// history.
+fn verdict_of(result: Search, history: &History, part: &[u32], positions: &[u32]) -> Verdict {
+    let to_positions = |entries: Vec<u32>| -> Vec<u32> {
+        entries.into_iter().map(|entry| positions[entry as usize]).collect()
+    };
     match result {
-        Search::Linearization(order) => Verdict::Holds(Witness { order: positions(order) }),
-        Search::None { stuck, open, longest: _ } => {
-            let stuck = kept[stuck as usize];
-            // With look-ahead, the search can stop at a correct operation because of a later read.
-            let reason = if matches!(history.model, ModelKind::Register | ModelKind::KeyValue) {
-                let stuck = words::the(history, &history.operations[stuck as usize]);
-                format!(
-                    "no order of the operations explains all replies; the search stopped at {stuck}"
-                )
-            } else {
-                sentence::first_impossible(history, stuck)
-            };
-            Verdict::Violated(Evidence {
-                operations: positions(open),
-                reason,
-                key: key_of(history, part),
-                ..Evidence::default()
-            })
-        }
+        Search::Linearization(order) => Verdict::Holds(Witness { order: to_positions(order) }),
+        Search::None { stuck, open, longest: _ } => Verdict::Violated(Evidence {
+            operations: to_positions(open),
+            reason: why_stuck(history, positions[stuck as usize]),
+            key: key_of(history, part),
+            ..Evidence::default()
+        }),
         Search::Exhausted { limit, passed, all } => {
-            let place = key_of(history, part)
-                .and_then(|key| words::named(history, key))
-                .map_or(String::new(), |key| format!(" of key {key}"));
-            let progress = format!("passed {passed} of {all} completions{place}");
+            let progress = match key_of(history, part).and_then(|key| words::named(history, key)) {
+                Some(key) => format!("passed {passed} of {all} completions of key {key}"),
+                None => format!("passed {passed} of {all} completions"),
+            };
             Verdict::Unknown(Exhausted { limit, progress })
         }
     }
 }
 
-/// The key of these operations, where each key is judged alone.
+/// The sentence for a search in which no order got past the completion of the operation `stuck`.
+fn why_stuck(history: &History, stuck: u32) -> String {
+    // With look-ahead, the search can stop at a correct operation because of a later read. The
+    // sentence must then not blame that operation.
+    let looks_ahead = matches!(history.model, ModelKind::Register | ModelKind::KeyValue);
+    if !looks_ahead {
+        return sentence::first_impossible(history, stuck);
+    }
+    let stuck = words::the(history, &history.operations[stuck as usize]);
+    format!("no order of the operations explains all replies; the search stopped at {stuck}")
+}
+
+/// The key of these operations; `None` if the model's operations span keys, or there are none.
 pub(super) fn key_of(history: &History, part: &[u32]) -> Option<Key> {
     if !is_local(history.model) {
         return None;

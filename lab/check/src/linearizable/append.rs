@@ -1,338 +1,286 @@
-//! Linearizability of a key with appended texts: a get contains the whole order of earlier appends.
+//! Groups the puts, appends and gets of one key into [`blocks`](super::blocks).
 //!
-//! If no text that was put or appended is a prefix of another, every answer can be cut into the
-//! texts that made it in one way only. Then a put with the following appends and gets is one block
-//! in the sense of [`super::blocks`], with every position known. An append that no get contains can
-//! go to the end of any block: it is a block of its own. Several appends of the same text are
-//! distinguished by time: only one that was called before the first get with the text, and had not
-//! completed before the preceding text, matches. Left to the search: appends that time does not
-//! distinguish, texts that are prefixes of one another, deletions, compare-and-sets.
+//! A get shows the order of all writes since the last put. A *piece* is the text of one put or
+//! append. If "x" was put and "a" and "b" were appended, the replies "xb" and "xba" give this
+//! order: put "x", append "b", get "xb", append "a", get "xba". No other put can come in between,
+//! so these operations are one *block*. An append that no get shows can go to the end of any block,
+//! so it is a block of its own.
+//!
+//! Each piece in a block's text is an *occurrence*. If several appends have the same text, real
+//! time must say which of them wrote an occurrence. The writer was invoked before any get that
+//! shows the occurrence completed, and it completed after the writers of the earlier occurrences
+//! were invoked. If that leaves a choice, the search decides.
+//!
+//! This grouping is our own. Cutting the replies takes a binary search for each occurrence, and
+//! finding an occurrence's writer takes a scan of its block up to there. `append_texts` collects
+//! the pieces, and `blocks` checks the result against real time.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::blocks::{Member, Placement};
-use crate::containers::Impossible;
-use crate::history::{Call, Datum, History, NEVER, Outcome, Reply, Time};
-use crate::sort;
+use super::append_texts::{self, Get, Piece, Texts, first_piece};
+use super::blocks::{Member, Placement, Unplaced};
+use crate::history::{Call, History, NEVER, Outcome, Time};
 
-/// A text, with the operations that put and appended it.
-struct Text<'a> {
-    text: &'a str,
-    puts: Vec<u32>,
-    appends: Vec<u32>,
-    /// Where it is shown behind the head of a block: block and place in it.
-    shown: Vec<(u32, u32)>,
-}
-
-/// A block, as its gets show it.
+/// A put, or the initial empty text, with the appends that gets show after it.
 struct Block<'a> {
-    /// The put that begins it; `None` for the initial empty text.
+    /// `None` for the block of the initial text.
     put: Option<u32>,
-    /// The longest text known of it.
-    text: &'a str,
-    /// The get with that text.
-    shown_by: u32,
-    /// The operation that wrote each text of it, if known, and the earliest completion of a get
-    /// with it.
-    places: Vec<(Option<u32>, Time)>,
+    /// The get with the block's longest text so far.
+    longest: Get<'a>,
+    /// The pieces of that text, in order.
+    occurrences: Vec<Occurrence>,
 }
 
-/// Why placing did not come to an end.
-enum Stop {
-    Impossible(Impossible),
-    Declined(&'static str),
-}
-
-fn impossible<T>(mut operations: Vec<u32>, reason: impl Into<String>) -> Result<T, Stop> {
-    operations.sort_unstable();
-    operations.dedup();
-    Err(Stop::Impossible(Impossible { operations, reason: reason.into() }))
-}
-
-/// Places the operations of one key in blocks.
-pub(super) fn place(history: &History, part: &[u32]) -> Placement {
-    match (Blocks { history, texts: Vec::new(), blocks: Vec::new(), members: Vec::new() }).run(part)
-    {
-        Ok((members, blocks)) => Placement::Blocks { members, blocks },
-        Err(Stop::Impossible(impossible)) => Placement::Impossible(impossible),
-        Err(Stop::Declined(why)) => Placement::Declined(why),
+impl<'a> Block<'a> {
+    /// A block of which no text is known yet. The first get to show it replaces `longest`.
+    fn new(put: Option<u32>) -> Block<'a> {
+        Block { put, longest: Get { text: "", operation: 0 }, occurrences: Vec::new() }
     }
 }
 
-fn text_of(datum: &Datum) -> Option<&str> {
-    match datum {
-        Datum::Nil => Some(""),
-        Datum::Text(text) => Some(text),
-        _ => None,
-    }
+/// One piece in the text of a block.
+struct Occurrence {
+    /// The put or append that wrote it, once that is known.
+    writer: Option<u32>,
+    /// The earliest completion of a get that shows it. Until `find_writers` runs, only the gets
+    /// whose text ends with this occurrence count.
+    seen: Time,
 }
 
-struct Blocks<'a> {
+/// Names the occurrence `blocks[block].occurrences[index]`.
+#[derive(Clone, Copy)]
+struct OccurrenceId {
+    block: u32,
+    index: u32,
+}
+
+/// The blocks of one key. Operations are named by their positions in the history.
+struct Grouping<'a> {
     history: &'a History,
-    /// Ascending.
-    texts: Vec<Text<'a>>,
-    /// The empty text's first.
+    /// An append leaves its piece's list when it is found to be the writer of an occurrence.
+    pieces: Vec<Piece<'a>>,
+    /// For each piece, its occurrences whose writer is not known yet.
+    unassigned: Vec<Vec<OccurrenceId>>,
+    /// Block 0 is that of the initial text.
     blocks: Vec<Block<'a>>,
+    block_of_put: HashMap<u32, u32, FixedState>,
+    /// In a block, the write of the k-th occurrence has position 2k, counting from k = 1. The gets
+    /// that show k occurrences have position 2k + 1.
     members: Vec<Member>,
 }
 
-impl<'a> Blocks<'a> {
-    fn run(mut self, part: &[u32]) -> Result<(Vec<Member>, usize), Stop> {
-        let gets = self.collect(part)?;
-        self.blocks.push(Block { put: None, text: "", shown_by: 0, places: Vec::new() });
-        let mut begun: HashMap<u32, u32, foldhash::fast::FixedState> = HashMap::default();
-        for (text, get) in gets {
-            let block = match self.head(text, get)? {
-                None => 0,
-                Some(put) => *begun.entry(put).or_insert_with(|| {
-                    self.blocks.push(Block {
-                        put: Some(put),
-                        text: "",
-                        shown_by: get,
-                        places: Vec::new(),
-                    });
-                    self.blocks.len() as u32 - 1
-                }),
-            };
-            self.show(block, text, get)?;
+/// Places the operations `part` of one key in blocks.
+pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
+    let Texts { pieces, gets } = append_texts::collect(history, part)?;
+    let mut grouping = Grouping {
+        history,
+        unassigned: vec![Vec::new(); pieces.len()],
+        pieces,
+        blocks: vec![Block::new(None)],
+        block_of_put: HashMap::default(),
+        members: Vec::new(),
+    };
+    // The shortest get comes first, so each get must extend what is known of its block.
+    for get in gets {
+        let block = grouping.block_of(get)?;
+        grouping.place_get(block, get)?;
+    }
+    grouping.find_writers()?;
+    Ok(grouping.place_writes(part))
+}
+
+/// The contradiction if the text of a get cannot be cut into pieces.
+fn never_written(get: Get<'_>) -> Unplaced {
+    let reason = format!("{:?} was read, which no puts and appends of this key make", get.text);
+    Unplaced::impossible(vec![get.operation], reason)
+}
+
+impl<'a> Grouping<'a> {
+    /// The number of the block that a get belongs to. The first get of a block creates it.
+    fn block_of(&mut self, get: Get<'_>) -> Result<u32, Unplaced> {
+        let Some(put) = self.leading_put(get)? else { return Ok(0) };
+        let new_block = self.blocks.len() as u32;
+        let block = *self.block_of_put.entry(put).or_insert(new_block);
+        if block == new_block {
+            self.blocks.push(Block::new(Some(put)));
         }
-        self.tell_apart()?;
-        self.put_down(part)
+        Ok(block)
     }
 
-    /// Sorts operations into texts and gets, the shortest get first: then what a block reads so far
-    /// is always the longest text known of it.
-    fn collect(&mut self, part: &[u32]) -> Result<Vec<(&'a str, u32)>, Stop> {
-        let history = self.history;
-        if !text_of(history.value(history.initial)).is_some_and(str::is_empty) {
-            return Err(Stop::Declined("the initial text is not empty"));
-        }
-        let mut made: Vec<(&'a str, u32, bool)> = Vec::new();
-        let mut gets: Vec<(&'a str, u32)> = Vec::new();
-        for &i in part {
-            let operation = &history.operations[i as usize];
-            match (&operation.call, &operation.outcome) {
-                (_, Outcome::Failed) => {}
-                (Call::Read, Outcome::Ok(Reply::Value(value))) => {
-                    match text_of(history.value(*value)) {
-                        Some(text) => gets.push((text, i)),
-                        None => return Err(Stop::Declined("not all values are texts")),
-                    }
-                }
-                (Call::Read, _) => {}
-                (Call::Write(value) | Call::Append(value), _) => {
-                    match text_of(history.value(*value)) {
-                        Some(text) if !text.is_empty() => {
-                            made.push((text, i, matches!(operation.call, Call::Write(_))))
-                        }
-                        _ => {
-                            return Err(Stop::Declined(
-                                "not all values are texts, or one is empty",
-                            ));
-                        }
-                    }
-                }
-                _ => return Err(Stop::Declined("not only gets, puts and appends")),
-            }
-        }
-        made.sort_unstable();
-        for (text, operation, put) in made {
-            if self.texts.last().is_none_or(|last| last.text != text) {
-                if self.texts.last().is_some_and(|last| text.starts_with(last.text)) {
-                    return Err(Stop::Declined("one text is a prefix of another"));
-                }
-                self.texts.push(Text {
-                    text,
-                    puts: Vec::new(),
-                    appends: Vec::new(),
-                    shown: Vec::new(),
-                });
-            }
-            if let Some(last) = self.texts.last_mut() {
-                if put { last.puts.push(operation) } else { last.appends.push(operation) }
-            }
-        }
-        sort::by_key(&mut gets, |(text, _)| text.len() as i64);
-        Ok(gets)
-    }
-
-    /// The only text that `rest` can begin with: none is a prefix of another, so it is the last one
-    /// not above `rest`.
-    fn first_text(&self, rest: &str) -> Option<usize> {
-        let at = self.texts.partition_point(|known| known.text <= rest).checked_sub(1)?;
-        rest.starts_with(self.texts[at].text).then_some(at)
-    }
-
-    /// The put that a get's text began with; `None` for the empty text's block.
-    fn head(&self, text: &str, get: u32) -> Result<Option<u32>, Stop> {
-        if text.is_empty() {
+    /// The put with which the text of a get begins; `None` if the text grew from the initial one.
+    fn leading_put(&self, get: Get<'_>) -> Result<Option<u32>, Unplaced> {
+        if get.text.is_empty() {
             return Ok(None);
         }
-        let Some(head) = self.first_text(text).map(|head| &self.texts[head]) else {
-            return impossible(
-                vec![get],
-                format!("{text:?} was read, which no puts and appends of this key make"),
-            );
+        let Some(first) = first_piece(&self.pieces, get.text) else {
+            return Err(never_written(get));
         };
-        match (&head.puts[..], head.appends.is_empty()) {
-            ([], _) => Ok(None),
-            ([put], true) => Ok(Some(*put)),
-            ([put], false) if !self.may_come_first(&head.appends) => Ok(Some(*put)),
-            ([_], false) => {
-                Err(Stop::Declined("a text was put and appended at about the same time"))
+        let first = &self.pieces[first];
+        match first.puts[..] {
+            [] => Ok(None),
+            // The piece may also have been appended to the initial text, which is another block.
+            [_] if self.can_precede_all_puts(&first.appends) => {
+                Err(Unplaced::Declined("a text was put and appended at about the same time"))
             }
-            _ => Err(Stop::Declined("a text was put twice")),
+            [put] => Ok(Some(put)),
+            _ => Err(Unplaced::Declined("a text was put twice")),
         }
     }
 
-    /// Whether one of these appends can have come before every put.
-    fn may_come_first(&self, appends: &[u32]) -> bool {
+    /// Whether one of these appends can have taken effect before every put.
+    fn can_precede_all_puts(&self, appends: &[u32]) -> bool {
+        // This is the usual case, and saves the scan of all puts.
+        if appends.is_empty() {
+            return false;
+        }
         let operations = &self.history.operations;
-        let puts = self.texts.iter().flat_map(|text| &text.puts);
+        let puts = self.pieces.iter().flat_map(|piece| &piece.puts);
         let first_put = puts.map(|&put| operations[put as usize].completed).min().unwrap_or(NEVER);
         appends.iter().any(|&append| operations[append as usize].invoked <= first_put)
     }
 
-    /// A get shows more of a block, or the same.
-    fn show(&mut self, block: u32, text: &'a str, get: u32) -> Result<(), Stop> {
-        let completed = self.history.operations[get as usize].completed;
-        let known = &self.blocks[block as usize];
-        let (head, shown_by) = (known.put, known.shown_by);
-        let Some(mut rest) = text.strip_prefix(known.text) else {
-            return impossible(
-                vec![shown_by, get],
-                "two gets show the appends to one key in different orders",
-            );
+    /// Places a get in its block, and adds the occurrences that no shorter get has shown.
+    fn place_get(&mut self, number: u32, get: Get<'a>) -> Result<(), Unplaced> {
+        let block = &mut self.blocks[number as usize];
+        // Within a block the text only grows.
+        let Some(mut rest) = get.text.strip_prefix(block.longest.text) else {
+            let reason = "two gets show the appends to one key in different orders";
+            return Err(Unplaced::impossible(vec![block.longest.operation, get.operation], reason));
         };
-        let mut new: Vec<(Option<u32>, Time)> = Vec::new();
-        let before = known.places.len();
         while !rest.is_empty() {
-            let Some(at) = self.first_text(rest) else {
-                return impossible(
-                    vec![get],
-                    format!("{text:?} was read, which no puts and appends of this key make"),
-                );
+            let Some(piece_index) = first_piece(&self.pieces, rest) else {
+                return Err(never_written(get));
             };
-            rest = &rest[self.texts[at].text.len()..];
-            let place = before + new.len();
-            if place == 0 && head.is_some() {
-                new.push((head, NEVER));
+            let piece = &self.pieces[piece_index];
+            rest = &rest[piece.text.len()..];
+            let is_the_put = block.occurrences.is_empty() && block.put.is_some();
+            if is_the_put {
+                block.occurrences.push(Occurrence { writer: block.put, seen: NEVER });
                 continue;
             }
-            if self.texts[at].appends.is_empty() {
-                let put = self.texts[at].puts.first().copied().unwrap_or(get);
-                return impossible(
-                    vec![put, get],
-                    "a put is shown after other texts, which it should have replaced",
-                );
+            if piece.appends.is_empty() {
+                let put = piece.puts.first().copied().unwrap_or(get.operation);
+                let reason = "a put is shown after other texts, which it should have replaced";
+                return Err(Unplaced::impossible(vec![put, get.operation], reason));
             }
-            self.texts[at].shown.push((block, place as u32));
-            new.push((None, NEVER));
+            let id = OccurrenceId { block: number, index: block.occurrences.len() as u32 };
+            self.unassigned[piece_index].push(id);
+            block.occurrences.push(Occurrence { writer: None, seen: NEVER });
         }
-        let known = &mut self.blocks[block as usize];
-        known.places.append(&mut new);
-        (known.text, known.shown_by) = (text, get);
-        let count = known.places.len();
-        // What earlier gets show is shown by this one, too; `tell_apart` takes the earliest over
-        // all that come after.
-        if let Some((_, earliest)) = known.places.last_mut() {
-            *earliest = completed.min(*earliest);
+        block.longest = get;
+        if let Some(last) = block.occurrences.last_mut() {
+            last.seen = last.seen.min(self.history.operations[get.operation as usize].completed);
         }
-        self.members.push(Member { operation: get, block, position: 2 * count as u32 + 1 });
+        let position = 2 * block.occurrences.len() as u32 + 1;
+        self.members.push(Member { operation: get.operation, block: number, position });
         Ok(())
     }
 
-    /// Finds out who made each text that is shown.
-    fn tell_apart(&mut self) -> Result<(), Stop> {
+    /// Finds the append that wrote each occurrence.
+    fn find_writers(&mut self) -> Result<(), Unplaced> {
+        // A get that shows an occurrence also shows all earlier ones of its block.
         for block in &mut self.blocks {
-            let mut earliest = NEVER;
-            for (_, completed) in block.places.iter_mut().rev() {
-                earliest = earliest.min(*completed);
-                *completed = earliest;
+            let mut seen = NEVER;
+            for occurrence in block.occurrences.iter_mut().rev() {
+                seen = seen.min(occurrence.seen);
+                occurrence.seen = seen;
             }
         }
-        let mut open: Vec<usize> =
-            (0..self.texts.len()).filter(|&at| !self.texts[at].shown.is_empty()).collect();
-        while !open.is_empty() {
-            let before: usize = open.iter().map(|&at| self.texts[at].shown.len()).sum();
-            for &at in &open {
-                self.tell_one(at)?;
+        // Each writer that is found narrows the choice for other occurrences, so repeat.
+        let mut pending: Vec<usize> = (0..self.pieces.len()).collect();
+        loop {
+            pending.retain(|&piece| !self.unassigned[piece].is_empty());
+            if pending.is_empty() {
+                return Ok(());
             }
-            open.retain(|&at| !self.texts[at].shown.is_empty());
-            if open.iter().map(|&at| self.texts[at].shown.len()).sum::<usize>() == before {
-                return Err(Stop::Declined("one text was appended twice at about the same time"));
+            let mut assigned = 0;
+            for &piece in &pending {
+                assigned += self.assign_certain_writers(piece)?;
+            }
+            if assigned == 0 {
+                let why = "one text was appended twice at about the same time";
+                return Err(Unplaced::Declined(why));
             }
         }
-        Ok(())
     }
 
-    /// Assigns the showings of one text that only one append can account for.
-    fn tell_one(&mut self, at: usize) -> Result<(), Stop> {
-        let operations = &self.history.operations;
-        let mut i = 0;
-        while i < self.texts[at].shown.len() {
-            let (block, place) = self.texts[at].shown[i];
-            let block = &self.blocks[block as usize];
-            let (before, from) = block.places.split_at(place as usize);
-            let began = before
-                .iter()
-                .filter_map(|(who, _)| *who)
-                .map(|who| operations[who as usize].invoked)
-                .max();
-            let seen = from.first().map_or(NEVER, |(_, completed)| *completed);
-            let fits = |&&append: &&u32| {
-                let append = &operations[append as usize];
-                append.invoked <= seen && began.is_none_or(|began| append.completed >= began)
+    /// Assigns a writer to each occurrence of a piece that only one append can have written.
+    /// Returns the number of these occurrences.
+    fn assign_certain_writers(&mut self, piece: usize) -> Result<usize, Unplaced> {
+        let mut assigned = 0;
+        let mut next = 0;
+        while let Some(&id) = self.unassigned[piece].get(next) {
+            let Some(append) = self.only_writer(piece, id)? else {
+                next += 1;
+                continue;
             };
-            let mut fitting = self.texts[at].appends.iter().filter(fits);
-            let (first, second) = (fitting.next().copied(), fitting.next());
-            match (first, second) {
-                (None, _) => {
-                    let reason = "an append is shown in two places, or where it cannot have been";
-                    let known = self.texts[at].appends.iter().copied().take(2);
-                    return impossible(known.chain([block.shown_by]).collect(), reason);
-                }
-                (Some(append), None) => {
-                    self.blocks[self.texts[at].shown[i].0 as usize].places[place as usize].0 =
-                        Some(append);
-                    let text = &mut self.texts[at];
-                    text.appends.retain(|other| *other != append);
-                    text.shown.swap_remove(i);
-                }
-                (Some(_), Some(_)) => i += 1,
-            }
+            self.blocks[id.block as usize].occurrences[id.index as usize].writer = Some(append);
+            self.pieces[piece].appends.retain(|&other| other != append);
+            self.unassigned[piece].swap_remove(next);
+            assigned += 1;
         }
-        Ok(())
+        Ok(assigned)
     }
 
-    fn put_down(mut self, part: &[u32]) -> Result<(Vec<Member>, usize), Stop> {
-        let mut shown: HashMap<u32, (u32, u32), foldhash::fast::FixedState> = HashMap::default();
-        for (at, block) in self.blocks.iter().enumerate() {
-            for (place, (who, _)) in block.places.iter().enumerate() {
-                if let Some(who) = who {
-                    shown.insert(*who, (at as u32, 2 * (place as u32 + 1)));
+    /// The one unused append that real time allows as the writer of an occurrence of `piece`.
+    /// Returns `None` if it allows several, and a contradiction if it allows none.
+    fn only_writer(&self, piece: usize, id: OccurrenceId) -> Result<Option<u32>, Unplaced> {
+        let operations = &self.history.operations;
+        let block = &self.blocks[id.block as usize];
+        let earlier = &block.occurrences[..id.index as usize];
+        let earlier_writers = earlier.iter().filter_map(|occurrence| occurrence.writer);
+        let invocations = earlier_writers.map(|writer| operations[writer as usize].invoked);
+        let not_before = invocations.max().unwrap_or(Time::MIN);
+        let not_after = block.occurrences[id.index as usize].seen;
+
+        let appends = &self.pieces[piece].appends;
+        let mut possible = appends.iter().copied().filter(|&append| {
+            let append = &operations[append as usize];
+            append.invoked <= not_after && append.completed >= not_before
+        });
+        let Some(first) = possible.next() else {
+            // Two of the appends are enough as examples.
+            let mut cited: Vec<u32> = appends.iter().copied().take(2).collect();
+            cited.push(block.longest.operation);
+            let reason = "an append is shown in two places, or where it cannot have been";
+            return Err(Unplaced::impossible(cited, reason));
+        };
+        let is_ambiguous = possible.next().is_some();
+        Ok(if is_ambiguous { None } else { Some(first) })
+    }
+
+    /// Adds the puts and appends among `part` to the gets that are placed already.
+    fn place_writes(mut self, part: &[u32]) -> Placement {
+        let mut shown: HashMap<u32, OccurrenceId, FixedState> = HashMap::default();
+        for (number, block) in self.blocks.iter().enumerate() {
+            for (index, occurrence) in block.occurrences.iter().enumerate() {
+                if let Some(writer) = occurrence.writer {
+                    shown
+                        .insert(writer, OccurrenceId { block: number as u32, index: index as u32 });
                 }
             }
         }
         let mut blocks = self.blocks.len() as u32;
         for &i in part {
             let operation = &self.history.operations[i as usize];
-            if !matches!(operation.call, Call::Write(_) | Call::Append(_))
-                || operation.outcome == Outcome::Failed
-            {
+            let is_write = matches!(operation.call, Call::Write(_) | Call::Append(_));
+            if !is_write || operation.outcome == Outcome::Failed {
                 continue;
             }
             match shown.get(&i) {
-                Some(&(block, position)) => {
-                    self.members.push(Member { operation: i, block, position })
+                Some(&OccurrenceId { block, index }) => {
+                    self.members.push(Member { operation: i, block, position: 2 * (index + 1) });
                 }
+                // No get shows this write, and it may never have taken effect.
                 None if operation.is_unknown() => {}
+                // It took effect, but no get saw it: that is a block of its own.
                 None => {
                     self.members.push(Member { operation: i, block: blocks, position: 0 });
                     blocks += 1;
                 }
             }
         }
-        Ok((self.members, blocks as usize))
+        Placement { members: self.members, blocks: blocks as usize }
     }
 }

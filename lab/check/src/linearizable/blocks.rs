@@ -1,149 +1,209 @@
-//! Linearizability in near n log n if every reply determines its place in the order of writes.
+//! Linearizability in O(n log n), if every reply determines its place in the order of writes.
 //!
-//! "A read-write register with unique values is linearizable exactly when no two of its value
-//! clusters must each come before the other" (Gibbons and Korach, SIAM J. Comput. 1997; the
-//! log-linear form for registers is arXiv 2410.04581). Here a *block* is what must be contiguous in
-//! every linearization: a write with its reads; a chain of compare-and-sets; a put with the appends
-//! and gets that grew from it. Inside a block the order is forced by *positions* (equal positions
-//! are free among themselves). Between blocks, block A must come before B when some operation of A
-//! had completed before some operation of B was invoked, that is when the earliest completion of A,
-//! `f(A)`, lies before the latest invocation of B, `s(B)`. If these constraints have a cycle at all
-//! they have one of length two: take the block of the cycle with the least `f`; it precedes the one
-//! before its predecessor, and so its predecessor, too. So it is enough to find two blocks with
-//! `f(A) < s(B)` and `f(B) < s(A)`, which a sweep over sorted blocks does.
+//! A *block* is a group of operations that must be contiguous in every linearization: a write with
+//! its reads, a chain of compare-and-sets, or a put with the appends and gets that grew from it.
+//! Each model's shortcut finds the blocks, and gives each operation a *position* in its block.
+//! Equal positions may have any order. This module checks the result against real time.
+//!
+//! A block's *zone* is given by its earliest completion and its latest invocation. Block A must
+//! come before block B if A's earliest completion precedes B's latest invocation. For example, a
+//! write of 1, a write of 2 and a read of 1 follow one another. The block of 1 must come before the
+//! block of 2 because of its write, and after it because of its read. So there is no linearization.
+//!
+//! If these constraints have a cycle, they have one of only two blocks. Take the block A of the
+//! cycle with the earliest completion, and its predecessors in the cycle, Q → P → A. A completes no
+//! later than Q, so A → P holds as well. A sweep over the sorted zones finds such a pair.
+//!
+//! For registers with unique values this is the result of Gibbons and Korach (SIAM J. Comput.
+//! 1997). The log-linear form for registers is in arXiv 2410.04581.
 
 use crate::containers::Impossible;
 use crate::history::{NEVER, Operation, Time};
 
-/// An operation in its block.
+/// An operation's place in a block.
 #[derive(Clone, Copy, Debug)]
 pub struct Member {
-    /// Position in the list of operations given.
+    /// The operation's index in the list that is given to [`order`].
     pub operation: u32,
-    /// Its block, densely from 0. Block 0 is the initial value's and comes first.
+    /// The number of its block, counted from 0 without gaps. Block 0 belongs to the initial value,
+    /// and comes before all others.
     pub block: u32,
-    /// Its place in the block: lower ones must come before.
+    /// Its place in the block. Members with a lower position must come before it.
     pub position: u32,
 }
 
-/// The placement of one key's operations in the order of writes.
-pub(super) enum Placement {
-    /// Every operation's block and position.
-    Blocks { members: Vec<Member>, blocks: usize },
-    /// Replies that contradict one another at any times.
+/// The operations of one key, grouped into blocks.
+pub(super) struct Placement {
+    /// The operations that took effect, in any order.
+    pub(super) members: Vec<Member>,
+    /// The number of blocks.
+    pub(super) blocks: usize,
+}
+
+/// Why a shortcut has no [`Placement`].
+pub(super) enum Unplaced {
+    /// Some replies contradict one another, so there is no linearization.
     Impossible(Impossible),
-    /// This algorithm does not fit, and why.
+    /// The shortcut does not apply, so the search must decide. The report shows this reason.
     Declined(&'static str),
 }
 
-/// Why there is no linearization.
+impl Unplaced {
+    /// These operations contradict one another, for this reason.
+    pub(super) fn impossible(operations: Vec<u32>, reason: impl Into<String>) -> Unplaced {
+        Unplaced::Impossible(Impossible::new(operations, reason.into()))
+    }
+
+    /// These operations contradict one another. The sentence is written with the evidence.
+    pub(super) fn among(operations: Vec<u32>) -> Unplaced {
+        Unplaced::Impossible(Impossible::among(operations))
+    }
+}
+
+/// Why blocks have no linearization. The numbers are those of [`Member::operation`].
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Conflict {
-    /// In one block: `earlier` belongs before `later`, but `later` had completed before `earlier`
-    /// was invoked.
+    /// The positions in one block contradict real time.
     Within {
-        /// Belongs first.
+        /// The operation with the lower position.
         earlier: u32,
-        /// Belongs after, but was over before.
+        /// The operation with the higher position, which completed before `earlier` was invoked.
         later: u32,
     },
-    /// Two blocks that each must come before the other.
+    /// Each of two blocks must come before the other.
     Between {
-        /// In the one block: the first to complete, and the last to be invoked. `None` where it is
-        /// the initial value itself.
+        /// The first operation of one block to complete, and its last to be invoked. The first is
+        /// `None` for block 0, whose initial value is there before any operation.
         one: (Option<u32>, u32),
-        /// In the other block, the same.
+        /// The first operation of the other block to complete, and its last to be invoked.
         other: (u32, u32),
     },
 }
 
+/// What real time says about one block.
 #[derive(Clone, Copy)]
 struct Zone {
-    /// Earliest completion, and whose.
-    f: Time,
-    first: u32,
-    /// Latest invocation, and whose.
-    s: Time,
-    last: u32,
+    /// The earliest completion in the block; `Time::MIN` for block 0.
+    first_completion: Time,
+    /// The operation that completes first.
+    first_completed: u32,
+    /// The latest invocation in the block.
+    last_invocation: Time,
+    /// The operation that is invoked last.
+    last_invoked: u32,
+    /// The block is `members[start..end]` of the sorted members.
     start: u32,
     end: u32,
 }
 
-/// Orders the members, or says which contradict one another.
+impl Zone {
+    /// The zone of a block, whose sorted members begin at index `start` of all members. It also
+    /// checks their order against real time.
+    fn of(operations: &[Operation], block: &[Member], start: usize) -> Result<Zone, Conflict> {
+        let mut zone = Zone {
+            first_completion: NEVER,
+            first_completed: block[0].operation,
+            last_invocation: Time::MIN,
+            last_invoked: block[0].operation,
+            start: start as u32,
+            end: (start + block.len()) as u32,
+        };
+        for member in block {
+            let operation = &operations[member.operation as usize];
+            // If this operation precedes any member before it, it precedes the one invoked last.
+            if operation.completed < zone.last_invocation {
+                let earlier = zone.last_invoked;
+                return Err(Conflict::Within { earlier, later: member.operation });
+            }
+            if operation.completed < zone.first_completion {
+                zone.first_completion = operation.completed;
+                zone.first_completed = member.operation;
+            }
+            if operation.invoked > zone.last_invocation {
+                zone.last_invocation = operation.invoked;
+                zone.last_invoked = member.operation;
+            }
+        }
+        if block[0].block == 0 {
+            zone.first_completion = Time::MIN;
+        }
+        Ok(zone)
+    }
+
+    /// A *forward* block occupies the object from its first completion to its last invocation. In
+    /// any other block all operations overlap, so it needs only one moment between these two times.
+    fn is_forward(&self) -> bool {
+        self.first_completion < self.last_invocation
+    }
+
+    /// The earlier of the zone's two times.
+    fn begins(&self) -> Time {
+        self.first_completion.min(self.last_invocation)
+    }
+
+    fn must_precede(&self, other: &Zone) -> bool {
+        self.first_completion < other.last_invocation
+    }
+
+    fn conflict_with(&self, other: &Zone) -> Conflict {
+        let is_initial = self.first_completion == Time::MIN;
+        let first = if is_initial { None } else { Some(self.first_completed) };
+        Conflict::Between {
+            one: (first, self.last_invoked),
+            other: (other.first_completed, other.last_invoked),
+        }
+    }
+}
+
+/// Returns a linearization of the members, or the operations that rule one out.
 ///
-/// `blocks` counts blocks; block 0 begins before everything. Members may come in any order.
+/// `members` may be in any order, and `blocks` is the number of their blocks.
 pub fn order(
     operations: &[Operation],
     mut members: Vec<Member>,
     blocks: usize,
 ) -> Result<Vec<u32>, Conflict> {
-    let at = |member: &Member| &operations[member.operation as usize];
-    // By invocation inside equal positions: that agrees with real time among them.
+    // Within one position, the order of invocation never contradicts real time.
     members.sort_unstable_by_key(|member| {
-        (member.block, member.position, at(member).invoked, member.operation)
+        let invoked = operations[member.operation as usize].invoked;
+        (member.block, member.position, invoked, member.operation)
     });
-    let mut zones: Vec<Zone> = Vec::with_capacity(blocks);
-    let mut i = 0;
-    while i < members.len() {
-        let start = i;
-        let block = members[i].block;
-        let first = members[i].operation;
-        let mut zone =
-            Zone { f: NEVER, first, s: Time::MIN, last: first, start: start as u32, end: 0 };
-        while i < members.len() && members[i].block == block {
-            let operation = at(&members[i]);
-            // `zone.last` was invoked last of all that belong before: it must not come after our
-            // completion.
-            if operation.completed < zone.s && zone.s != Time::MIN {
-                return Err(Conflict::Within { earlier: zone.last, later: members[i].operation });
-            }
-            if operation.completed < zone.f {
-                (zone.f, zone.first) = (operation.completed, members[i].operation);
-            }
-            if operation.invoked > zone.s {
-                (zone.s, zone.last) = (operation.invoked, members[i].operation);
-            }
-            i += 1;
-        }
-        zone.end = i as u32;
-        if block == 0 {
-            zone.f = Time::MIN;
-        }
-        zones.push(zone);
+    let mut zones = Vec::with_capacity(blocks);
+    let mut start = 0;
+    for block in members.chunk_by(|one, next| one.block == next.block) {
+        zones.push(Zone::of(operations, block, start)?);
+        start += block.len();
     }
-    sweep(&mut zones)?;
-    Ok(zones
-        .iter()
-        .flat_map(|zone| &members[zone.start as usize..zone.end as usize])
-        .map(|m| m.operation)
-        .collect())
+    sort_zones(&mut zones)?;
+    let mut order = Vec::with_capacity(members.len());
+    for zone in &zones {
+        let block = &members[zone.start as usize..zone.end as usize];
+        order.extend(block.iter().map(|member| member.operation));
+    }
+    Ok(order)
 }
 
-/// Sorts the zones into an order that real time allows.
+/// Sorts the zones into an order that real time allows, or finds two that conflict.
 ///
-/// A zone with `f < s` is forward: it surely holds the object from f to s. One with `s <= f` is
-/// backward: it needs a single moment between s and f. Two forward ones may not overlap, no
-/// backward one may lie inside a forward one.
-fn sweep(zones: &mut [Zone]) -> Result<(), Conflict> {
-    let forward = |zone: &Zone| zone.f < zone.s;
-    // At equal keys the backward one goes first: its f is at least the key, so it would else have
-    // to follow strictly.
-    zones.sort_unstable_by_key(|zone| (zone.f.min(zone.s), forward(zone)));
-    let mut current: Option<Zone> = None;
+/// Two forward zones conflict if they overlap. Any other zone conflicts with a forward zone that it
+/// lies inside. Two zones that are not forward never conflict.
+fn sort_zones(zones: &mut [Zone]) -> Result<(), Conflict> {
+    // If two zones begin together, the forward one goes second: the other one can take its single
+    // moment right at the beginning, and may have no time left afterwards.
+    zones.sort_unstable_by_key(|zone| (zone.begins(), zone.is_forward()));
+    // If a zone conflicts with an earlier one, it conflicts with the forward zone that ends last.
+    let mut furthest: Option<&Zone> = None;
     for zone in zones.iter() {
-        if let Some(one) = current
-            && one.f < zone.s
-            && zone.f < one.s
+        if let Some(earlier) = furthest
+            && earlier.must_precede(zone)
+            && zone.must_precede(earlier)
         {
-            let first = (one.f != Time::MIN).then_some(one.first);
-            return Err(Conflict::Between {
-                one: (first, one.last),
-                other: (zone.first, zone.last),
-            });
+            return Err(earlier.conflict_with(zone));
         }
-        // The forward zone that reaches furthest is the one that others could lie inside.
-        if forward(zone) && current.is_none_or(|one| zone.s > one.s) {
-            current = Some(*zone);
+        if zone.is_forward()
+            && furthest.is_none_or(|earlier| zone.last_invocation > earlier.last_invocation)
+        {
+            furthest = Some(zone);
         }
     }
     Ok(())

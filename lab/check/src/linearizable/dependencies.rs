@@ -1,31 +1,22 @@
-//! Strict serializability of transactions over many keys, by their dependencies: the values read
-//! determine the order.
+//! Linearizability of transactions over many keys, which is also called strict serializability.
 //!
-//! [`transactions`](crate::transactions) makes the decision; here its verdict is converted to the
-//! form of this level's other algorithms. If it cannot decide within its share of the budget, the
-//! search does.
+//! The values that transactions read give dependencies between them, and mostly determine their
+//! order. [`transactions`](crate::transactions) has that algorithm. This file runs it as a
+//! shortcut, with a budget of its own, so that the [`search`](super::search) still gets a turn if
+//! it fails.
 
-use super::blocks::Placement;
 use crate::budget::Budget;
 use crate::history::History;
 use crate::transactions::Judge;
-use crate::verdict::{Evidence, Level, Verdict};
+use crate::verdict::{Level, Verdict};
 
-/// How many steps are taken before the other search has its turn.
+/// How many steps are taken before the other search has its turn. A higher limit decides more
+/// histories here, and delays the search for the rest.
 const STEPS_MAX: u64 = 50_000_000;
 
-/// The result of the dependency analysis.
-pub(super) enum Ordered {
-    /// An order of the transactions that explains every read.
-    Order(Vec<u32>),
-    /// Transactions that contradict each other.
-    Cycle(Evidence),
-    /// Not decided here.
-    Other(Placement),
-}
-
-/// Judges transactions over lists and registers; `part` are all of them.
-pub(super) fn order(history: &History, part: &[u32]) -> Ordered {
+/// Judges transactions over lists and registers; `part` must be all of them. Returns `None` if
+/// their dependencies do not decide.
+pub(super) fn judge(history: &History, part: &[u32]) -> Option<Verdict> {
     debug_assert_eq!(
         part.len(),
         history.operations.len(),
@@ -33,10 +24,7 @@ pub(super) fn order(history: &History, part: &[u32]) -> Ordered {
     );
     let budget = Budget { steps_max: STEPS_MAX, ..Budget::default() };
     match Judge::new(history, &budget).level(Level::Linearizable) {
-        Verdict::Holds(witness) => Ordered::Order(witness.order),
-        Verdict::Violated(evidence) => Ordered::Cycle(evidence),
-        Verdict::Unknown(_) => Ordered::Other(Placement::Declined(
-            "the reads do not determine the order of some writes",
-        )),
+        Verdict::Unknown(_) => None,
+        decided => Some(decided),
     }
 }

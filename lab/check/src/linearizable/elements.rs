@@ -1,82 +1,81 @@
-//! Sets with adds and removes, but without reads of all members: each element is an object of its
-//! own.
+//! Linearizability of a set whose members are never read: each element is checked by itself.
 //!
-//! "A history is linearizable exactly if it is for each object alone" (Herlihy and Wing, theorem
-//! 1). An add or remove affects one element, and its reply only depends on that element. So each is
-//! checked alone, by the search, with its few operations.
+//! An add or a remove affects one element, and its reply depends only on that element. For example,
+//! "add 1 was new" says nothing about 2. So each element is an object of its own, and the history
+//! is linearizable exactly if it is for each object (Herlihy and Wing, theorem 1).
+//!
+//! Each element goes to the [`search`](super::search). That is exponential only in the number of
+//! concurrent operations on one element, not on the whole set.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
 use super::any_model::search_part;
+use super::merge::Merger;
 use crate::budget::Budget;
 use crate::explain::words;
 use crate::history::{Call, History, Outcome, Reply, Value};
-use crate::sort;
-use crate::verdict::{Evidence, Verdict, Witness};
+use crate::verdict::{Evidence, Verdict};
 
-/// Two adds reported the same element as new, although it was never removed in between.
-fn new_twice(history: &History, part: &[u32]) -> Option<Evidence> {
-    let of = |i: u32| &history.operations[i as usize];
-    if part.iter().any(|&i| matches!(of(i).call, Call::Remove(_))) {
-        return None;
-    }
-    let mut new = part.iter().copied().filter(|&i| of(i).outcome == Outcome::Ok(Reply::Flag(true)));
-    let (one, other) = (new.next()?, new.next()?);
-    let Call::Add(value) = of(one).call else { return None };
-    let reason = format!(
-        "{} was new twice, to {} and to {}",
-        words::short(history.value(value)),
-        words::who(history, of(one)),
-        words::who(history, of(other))
-    );
-    let key = Some(of(one).key);
-    Some(Evidence {
-        operations: vec![one, other],
-        reason,
-        key,
-        sufficient: true,
-        cycle: Vec::new(),
-    })
-}
-
-/// The verdict, where no read shows members.
+/// Judges the operations `part` of one set. Returns `None` if one of them concerns more than one
+/// element, such as a read that shows the members.
 pub(super) fn judge(history: &History, part: &[u32], budget: &Budget<'_>) -> Option<Verdict> {
-    let mut elements: HashMap<Value, Vec<u32>, foldhash::fast::FixedState> = HashMap::default();
-    let mut looks: Vec<u32> = Vec::new();
+    let mut by_element: HashMap<Value, Vec<u32>, FixedState> = HashMap::default();
+    let mut merger = Merger::with_capacity(0);
     for &i in part {
         let operation = &history.operations[i as usize];
         match (&operation.call, &operation.outcome) {
-            (_, Outcome::Failed) => {}
+            (_, Outcome::Failed) | (Call::Read, Outcome::Unknown) => {}
             (Call::Add(value) | Call::Remove(value), _) => {
-                elements.entry(*value).or_default().push(i)
+                by_element.entry(*value).or_default().push(i);
             }
-            (Call::Read, Outcome::Ok(Reply::Done)) => looks.push(i),
-            (Call::Read, Outcome::Unknown) => {}
+            // A read whose result was not recorded fits anywhere, but the order must include it.
+            (Call::Read, Outcome::Ok(Reply::Done)) => merger.add(history, &[i]),
             _ => return None,
         }
     }
-    let mut moments: Vec<(i64, u32)> =
-        looks.iter().map(|&i| (history.operations[i as usize].invoked, i)).collect();
-    let mut unknown = None;
-    let mut parts: Vec<Vec<u32>> = elements.into_values().collect();
-    parts.sort_unstable_by_key(|part| part[0]);
-    for part in parts {
-        if let Some(evidence) = new_twice(history, &part) {
+    let mut elements: Vec<Vec<u32>> = by_element.into_values().collect();
+    // Which violation is reported must not depend on the hash table.
+    elements.sort_unstable_by_key(|operations| operations[0]);
+
+    let mut undecided = None;
+    for operations in elements {
+        if let Some(evidence) = new_twice(history, &operations) {
             return Some(Verdict::Violated(evidence));
         }
-        match search_part(history, &part, budget) {
-            Verdict::Holds(witness) => {
-                let mut moment = i64::MIN;
-                for i in witness.order {
-                    moment = moment.max(history.operations[i as usize].invoked);
-                    moments.push((moment, i));
-                }
-            }
+        match search_part(history, &operations, budget) {
+            Verdict::Holds(witness) => merger.add(history, &witness.order),
             violated @ Verdict::Violated(_) => return Some(violated),
-            limit @ Verdict::Unknown(_) => unknown = Some(limit),
+            // Continue, because a later element may still show a violation.
+            unknown @ Verdict::Unknown(_) => undecided = Some(unknown),
         }
     }
-    sort::by_moment(&mut moments);
-    let order = moments.into_iter().map(|(_, i)| i).collect();
-    Some(unknown.unwrap_or(Verdict::Holds(Witness { order })))
+    Some(undecided.unwrap_or_else(|| Verdict::Holds(merger.finish())))
+}
+
+/// Finds two adds that both reported their element as new, although nothing removes it.
+/// `operations` are those of one element. The search would find this too, but explain it less well.
+fn new_twice(history: &History, operations: &[u32]) -> Option<Evidence> {
+    let operation = |i: u32| &history.operations[i as usize];
+    if operations.iter().any(|&i| matches!(operation(i).call, Call::Remove(_))) {
+        return None;
+    }
+    let was_new = Outcome::Ok(Reply::Flag(true));
+    let mut new_adds = operations.iter().copied().filter(|&i| operation(i).outcome == was_new);
+    let first = new_adds.next()?;
+    let second = new_adds.next()?;
+    let Call::Add(value) = operation(first).call else { return None };
+    let reason = format!(
+        "{} was new twice, to {} and to {}",
+        words::short(history.value(value)),
+        words::who(history, operation(first)),
+        words::who(history, operation(second))
+    );
+    Some(Evidence {
+        operations: vec![first, second],
+        reason,
+        key: Some(operation(first).key),
+        sufficient: true,
+        cycle: Vec::new(),
+    })
 }

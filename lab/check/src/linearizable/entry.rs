@@ -1,44 +1,47 @@
-//! What a [`search`](super::search) is given, and what it finds.
+//! The input and the result of a [`search`](super::search).
+//!
+//! The input is a list of *entries*, one for each operation that may have taken effect. The result
+//! names entries by their indexes in that list.
 
 use crate::history::Time;
 use crate::model::Model;
 use crate::verdict::Limit;
 
-/// An operation, as the search needs it.
+/// An operation that took effect, or may have. Leave out operations that are known to have failed.
 pub struct Entry<'a, M: Model> {
-    /// What was asked.
+    /// The client's request.
     pub call: &'a M::Call,
-    /// What was answered; `None` for an unknown outcome.
+    /// The reply that the model must be able to give; `None` for an unknown outcome.
     pub reply: Option<&'a M::Reply>,
-    /// When it was called.
+    /// The time of the request. The operation cannot take effect earlier.
     pub invoked: Time,
-    /// When it was answered; [`NEVER`](crate::history::NEVER) for an unknown outcome, which need
-    /// not take effect at all.
+    /// The time of the reply. It is [`NEVER`](crate::history::NEVER) for an unknown outcome: such
+    /// an operation may take effect at any later time, or not at all.
     pub completed: Time,
 }
 
-/// What the search found.
+/// The result of a search for a linearization.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Search {
-    /// An order of entries (indexes) that explains the history.
+    /// An order that respects real time and explains every reply. It has all entries that
+    /// completed, and some of those of unknown outcome.
     Linearization(Vec<u32>),
-    /// There is none. `stuck`: the completion that no order gets past; `open`: the entries open
-    /// then, `stuck` included.
+    /// There is no linearization.
     None {
-        /// The entry whose completion could not be passed.
+        /// The first entry whose completion no order gets past.
         stuck: u32,
-        /// The entries open at that moment.
+        /// The answered entries that are in progress at that completion, including `stuck`.
         open: Vec<u32>,
-        /// The longest order found before it.
+        /// An order that gets past all earlier completions.
         longest: Vec<u32>,
     },
-    /// The budget ran out, with at best this many completions passed.
+    /// The search reached a limit before it could decide.
     Exhausted {
-        /// Which.
+        /// The limit that was reached.
         limit: Limit,
-        /// Completions passed at best.
+        /// The greatest number of completions that any order got past.
         passed: usize,
-        /// All completions.
+        /// The number of entries that complete.
         all: usize,
     },
 }

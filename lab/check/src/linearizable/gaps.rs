@@ -1,68 +1,157 @@
-//! Collects what is known about unclaimed changes, to fill gaps in the revisions.
+//! Narrows down what can have created a revision of etcd's store that no reply claims.
 //!
-//! A revision that no reply claims belongs to an operation of unknown outcome, or to an expired
-//! lease. Later replies and watch events may show what it changed, which narrows down the
-//! candidates, as does the order within a process.
+//! Such a revision is a *gap*. Its *candidates* are the operations of unknown outcome, and the
+//! leases that may have expired. The replay of [`revisions`](super::revisions) backtracks over
+//! them, so each candidate that is ruled out here saves a whole branch.
+//!
+//! Later replies and watch events may show what changed in a gap. For example, a read returns key
+//! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use crate::etcd::*;
-use crate::history::{Call, History, Key, Operation, Reply as AnyReply, Value};
+use super::ranking::{Binds, Ranking};
+use crate::etcd::{Change, DeleteRange, KeyValue, Put, RangeEnd, ReplyBody, Request};
+use crate::etcd::{Txn, TxnOp, TxnReply};
+use crate::history::{Call, History, Key, Operation, Reply, Time, Value};
+use crate::model::store::{Entry, Names, Slot, Store};
 
-/// By revision, what was seen of its changes.
-pub(super) type Sightings = HashMap<i64, Vec<SeenChange>, foldhash::fast::FixedState>;
-
-/// What is known of the change at a revision.
-#[derive(Clone, Copy)]
-pub(super) struct SeenChange {
-    pub(super) key: Key,
-    /// `None`: it was deleted.
-    pub(super) value: Option<Value>,
+/// What may have created a revision that no reply claims.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Candidate {
+    /// The operation of unknown outcome at this position in the history.
+    Operation(u32),
+    /// The expiry of the lease with this ID.
+    Expiry(i64),
 }
 
-/// For each operation of unknown outcome the last revision that its process was answered with
-/// before it; `answered` has operations with their revisions.
-pub(super) fn floors(
-    history: &History,
-    answered: impl Iterator<Item = (u32, i64)>,
-    unknown: &[u32],
-) -> Vec<i64> {
-    if unknown.is_empty() {
+/// A change of one key that a reply or a watch event shows.
+#[derive(Clone, Copy)]
+struct SeenChange {
+    key: Key,
+    /// `None` if the key was deleted.
+    value: Option<Value>,
+}
+
+/// The seen changes, by the revision at which they happened.
+type SeenChanges = HashMap<i64, Vec<SeenChange>, FixedState>;
+
+/// What a history reveals about its gaps.
+pub(super) struct Clues<'a> {
+    history: &'a History,
+    binds: Binds,
+    /// The operations of unknown outcome, in order of invocation.
+    unknown: &'a [u32],
+    /// For each of those, the highest revision that its process had seen before invoking it.
+    session_revisions: Vec<i64>,
+    seen: SeenChanges,
+}
+
+impl<'a> Clues<'a> {
+    pub(super) fn new(history: &'a History, ranking: &'a Ranking, binds: Binds) -> Clues<'a> {
+        // Without unknown operations only expiries are candidates, and only watches show deletions.
+        let needs_changes = !ranking.unknown.is_empty() || !history.watches.is_empty();
+        Clues {
+            history,
+            binds,
+            unknown: &ranking.unknown,
+            session_revisions: session_revisions(history, ranking),
+            seen: if needs_changes { seen_changes(history) } else { SeenChanges::default() },
+        }
+    }
+
+    /// The candidates for the next revision of `store`, the most promising first.
+    ///
+    /// `deadline` is the earliest completion of an operation that comes after the gap. `used` has
+    /// the operations that fill other gaps.
+    pub(super) fn candidates(
+        &self,
+        names: &Names,
+        store: &Store,
+        deadline: Time,
+        used: &[u32],
+    ) -> Vec<Candidate> {
+        let revision = store.revision + 1;
+        let seen = self.seen.get(&revision).map_or(&[][..], Vec::as_slice);
+        let mut candidates = Vec::new();
+        for (&i, &session_revision) in self.unknown.iter().zip(&self.session_revisions) {
+            let operation = &self.history.operations[i as usize];
+            let is_early_enough = match self.binds {
+                Binds::RealTime => operation.invoked <= deadline,
+                Binds::Session => session_revision < revision,
+            };
+            if is_early_enough && !used.contains(&i) && can_cause_all(operation, seen) {
+                candidates.push(Candidate::Operation(i));
+            }
+        }
+        // An expiry only deletes keys.
+        if seen.iter().all(|change| change.value.is_none()) {
+            candidates.extend(store.expirable().into_iter().map(Candidate::Expiry));
+        }
+        // Start with the candidates that explain a seen deletion. Otherwise the replay might try
+        // all orders of the leases that expire together.
+        if let Some(deletion) = seen.iter().find(|change| change.value.is_none())
+            && let Slot::Present(Entry { lease, .. }) = store.slot(names, deletion.key)
+        {
+            candidates.sort_by_key(|&candidate| !self.may_delete(candidate, deletion.key, lease));
+        }
+        candidates
+    }
+
+    /// Whether a candidate may delete `key`, which is attached to `lease`.
+    fn may_delete(&self, candidate: Candidate, key: Key, lease: i64) -> bool {
+        let operation = match candidate {
+            Candidate::Operation(i) => &self.history.operations[i as usize],
+            Candidate::Expiry(expired) => return expired == lease,
+        };
+        let Call::Etcd(request) = &operation.call else { return true };
+        // This only orders the candidates, so any range of several keys may count as a match.
+        let may_cover = |range: &DeleteRange| range.key == key || range.end != RangeEnd::Single;
+        match &**request {
+            Request::Delete(range) => may_cover(range),
+            Request::LeaseRevoke { id } => *id == lease,
+            Request::Txn(txn) => both_branches(txn)
+                .any(|step| matches!(step, TxnOp::Delete(range) if may_cover(range))),
+            _ => false,
+        }
+    }
+}
+
+/// For each operation of unknown outcome, the highest revision in an earlier reply to its process,
+/// or
+/// 0. In the order of the session, the operation can only create a later revision.
+fn session_revisions(history: &History, ranking: &Ranking) -> Vec<i64> {
+    if ranking.unknown.is_empty() {
         return Vec::new();
     }
-    let mut by_position: Vec<(u32, i64)> = answered.collect();
-    by_position.sort_unstable();
-    let mut highest = vec![0i64; history.processes.len()];
-    let mut answered = by_position.into_iter().peekable();
-    let floor = |&operation: &u32| {
-        while let Some((before, revision)) = answered.next_if(|(position, _)| *position < operation)
-        {
-            let slot = &mut highest[history.operations[before as usize].process.0 as usize];
-            *slot = (*slot).max(revision);
+    let process_of = |i: u32| history.operations[i as usize].process.0 as usize;
+    let mut answered: Vec<(u32, i64)> =
+        ranking.ranked.iter().map(|ranked| (ranked.operation, ranked.revision)).collect();
+    answered.sort_unstable();
+    let mut answered = answered.into_iter().peekable();
+    let mut highest_by_process = vec![0; history.processes.len()];
+    let mut revisions = Vec::with_capacity(ranking.unknown.len());
+    for &unknown in &ranking.unknown {
+        while let Some((earlier, revision)) = answered.next_if(|&(i, _)| i < unknown) {
+            let highest = &mut highest_by_process[process_of(earlier)];
+            *highest = revision.max(*highest);
         }
-        highest[history.operations[operation as usize].process.0 as usize]
-    };
-    unknown.iter().map(floor).collect()
+        revisions.push(highest_by_process[process_of(unknown)]);
+    }
+    revisions
 }
 
-/// What answers and watch events say about the changes at each revision.
-pub(super) fn sightings(history: &History) -> Sightings {
-    let mut seen = Sightings::default();
-    let mut note = |pairs: &[KeyValue]| {
-        for pair in pairs.iter().filter(|pair| pair.modified > 0) {
-            seen.entry(pair.modified)
-                .or_default()
-                .push(SeenChange { key: pair.key, value: Some(pair.value) });
-        }
-    };
+/// Collects the changes that replies and watch events show.
+fn seen_changes(history: &History) -> SeenChanges {
+    let mut seen = SeenChanges::default();
     for operation in &history.operations {
-        let Some(AnyReply::Etcd(reply)) = operation.reply() else { continue };
+        let Some(Reply::Etcd(reply)) = operation.reply() else { continue };
         match &reply.body {
-            ReplyBody::Range(range) => note(&range.pairs),
+            ReplyBody::Range(range) => add_last_writes(&mut seen, &range.pairs),
             ReplyBody::Txn { replies, .. } => {
                 for reply in replies {
                     if let TxnReply::Range(range) = reply {
-                        note(&range.pairs);
+                        add_last_writes(&mut seen, &range.pairs);
                     }
                 }
             }
@@ -81,49 +170,38 @@ pub(super) fn sightings(history: &History) -> Sightings {
     seen
 }
 
-/// Whether an operation of unknown outcome can have made the changes seen.
-pub(super) fn could_have(operation: &Operation, seen: Option<&Vec<SeenChange>>) -> bool {
-    let (Call::Etcd(request), Some(seen)) = (&operation.call, seen) else { return true };
-    let puts = |put: &Put, seen: &SeenChange| put.key == seen.key && Some(put.value) == seen.value;
-    seen.iter().all(|seen| match &**request {
-        Request::Put(put) => puts(put, seen),
-        Request::Delete(_) | Request::LeaseRevoke { .. } => seen.value.is_none(),
-        Request::Txn(txn) => txn.then.iter().chain(&txn.otherwise).any(|op| match op {
-            TxnOp::Put(put) => puts(put, seen),
-            TxnOp::Delete(_) => seen.value.is_none(),
+/// Each pair that a read returned shows the put that last modified it, if that revision was
+/// recorded.
+fn add_last_writes(seen: &mut SeenChanges, pairs: &[KeyValue]) {
+    for pair in pairs.iter().filter(|pair| pair.modified > 0) {
+        let change = SeenChange { key: pair.key, value: Some(pair.value) };
+        seen.entry(pair.modified).or_default().push(change);
+    }
+}
+
+/// Whether an operation of unknown outcome can have caused all these changes. A wrong "yes" only
+/// costs time, because the replay checks the candidate.
+fn can_cause_all(operation: &Operation, changes: &[SeenChange]) -> bool {
+    let Call::Etcd(request) = &operation.call else { return true };
+    changes.iter().all(|change| can_cause(request, change))
+}
+
+fn can_cause(request: &Request, change: &SeenChange) -> bool {
+    let is_deletion = change.value.is_none();
+    let is_written_by = |put: &Put| put.key == change.key && Some(put.value) == change.value;
+    match request {
+        Request::Put(put) => is_written_by(put),
+        Request::Delete(_) | Request::LeaseRevoke { .. } => is_deletion,
+        Request::Txn(txn) => both_branches(txn).any(|step| match step {
+            TxnOp::Put(put) => is_written_by(put),
+            TxnOp::Delete(_) => is_deletion,
             TxnOp::Range(_) => false,
         }),
         _ => false,
-    })
-}
-
-/// What may have made a revision that no reply claims.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Candidate {
-    /// An operation of unknown outcome.
-    Operation(u32),
-    /// A lease that ran out.
-    Expiry(i64),
-}
-
-impl Candidate {
-    /// Whether it may delete this key, which has this lease.
-    pub(super) fn may_delete(self, history: &History, key: Key, lease: i64) -> bool {
-        let operation = match self {
-            Candidate::Operation(operation) => &history.operations[operation as usize],
-            Candidate::Expiry(expired) => return expired == lease,
-        };
-        let Call::Etcd(request) = &operation.call else { return true };
-        let covers = |range: &DeleteRange| range.key == key || range.end != RangeEnd::Single;
-        match &**request {
-            Request::Delete(range) => covers(range),
-            Request::LeaseRevoke { id } => *id == lease,
-            Request::Txn(txn) => txn
-                .then
-                .iter()
-                .chain(&txn.otherwise)
-                .any(|op| matches!(op, TxnOp::Delete(range) if covers(range))),
-            _ => false,
-        }
     }
+}
+
+/// The steps that a transaction of unknown outcome may have executed.
+fn both_branches(txn: &Txn) -> impl Iterator<Item = &TxnOp> {
+    txn.then.iter().chain(&txn.otherwise)
 }

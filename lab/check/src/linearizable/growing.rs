@@ -1,76 +1,128 @@
-//! Grow-only sets: reads of all members are ordered by inclusion, and an element belongs before the
-//! first read with it.
+//! Orders the operations of a set from which nothing is removed, in O(n log n) plus the size of the
+//! replies.
 //!
-//! One block in the sense of [`super::blocks`]: adds and reads in turns. Left to the search:
-//! removals, an element added twice, and adds that reply whether the element was new.
+//! Such a set only grows, so each read must contain all members of every smaller read. That orders
+//! the reads, and each add belongs just before the first read that shows its element. For example,
+//! the reads {1} and {1, 2} give the order: add 1, read {1}, add 2, read {1, 2}. The reads {1} and
+//! {2} contradict each other.
+//!
+//! The result is a single block. [`blocks`](super::blocks) has the rest of the algorithm, which
+//! checks this order against real time.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::blocks::{Member, Placement};
-use crate::containers::Impossible;
+use super::blocks::{Member, Placement, Unplaced};
 use crate::history::{Call, History, Outcome, Reply, Value};
 use crate::sort;
 
-/// Places the operations of one set.
-pub(super) fn place(history: &History, part: &[u32]) -> Placement {
-    // Who added each element, the rank of the first read that shows it, and the last such read.
-    let mut added: HashMap<Value, (u32, Option<u32>, Option<u32>), foldhash::fast::FixedState> =
-        HashMap::default();
-    let mut reads: Vec<(&[Value], u32)> = Vec::new();
+/// An element that was added, or may have been.
+///
+/// The distinct contents that reads show are *generations*, numbered from 1 by size. Generation 0
+/// is the empty set.
+struct Element {
+    add: u32,
+    /// The first generation that contains the element; `None` if no read shows it.
+    generation: Option<u32>,
+    /// The last read that was found to show the element.
+    last_read: Option<u32>,
+}
+
+type Elements = HashMap<Value, Element, FixedState>;
+
+/// An answered read of all members.
+struct Read<'a> {
+    operation: u32,
+    members: &'a [Value],
+}
+
+/// Places the operations `part` of one set in one block.
+pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
+    let (mut elements, mut reads) = collect(history, part)?;
+    sort::by_key(&mut reads, |read| read.members.len() as i64);
+
+    // Each generation has two positions: one for the adds that create it, and the next for its
+    // reads.
+    let mut members = Vec::with_capacity(part.len());
+    let mut generation = 0;
+    let mut shown_so_far = 0;
+    let mut previous_read = None;
+    for read in &reads {
+        let new_elements = mark_shown(&mut elements, read, generation + 1)?;
+        if new_elements > 0 {
+            generation += 1;
+        }
+        shown_so_far += new_elements;
+        let lacks_an_earlier_member = read.members.len() != shown_so_far;
+        if lacks_an_earlier_member {
+            let operations = previous_read.into_iter().chain([read.operation]).collect();
+            return Err(Unplaced::among(operations));
+        }
+        previous_read = Some(read.operation);
+        members.push(Member { operation: read.operation, block: 0, position: 2 * generation + 1 });
+    }
+    for element in elements.values() {
+        let created = match element.generation {
+            Some(created) => created,
+            // This add may never have taken effect.
+            None if history.operations[element.add as usize].is_unknown() => continue,
+            // No read shows the element, so it was added after all of them.
+            None => generation + 1,
+        };
+        members.push(Member { operation: element.add, block: 0, position: 2 * created });
+    }
+    Ok(Placement { members, blocks: 1 })
+}
+
+/// Finds the added elements and the reads, or the reason why this algorithm does not apply.
+fn collect<'a>(history: &'a History, part: &[u32]) -> Result<(Elements, Vec<Read<'a>>), Unplaced> {
+    let mut elements = Elements::default();
+    let mut reads = Vec::new();
     for &i in part {
         let operation = &history.operations[i as usize];
         match (&operation.call, &operation.outcome) {
             (_, Outcome::Failed) => {}
-            (Call::Read, Outcome::Ok(Reply::Values(members))) => reads.push((members, i)),
+            (Call::Read, Outcome::Ok(Reply::Values(members))) => {
+                reads.push(Read { operation: i, members });
+            }
             (Call::Read, _) => {}
+            // Such a reply is a read too, which this algorithm would not check.
             (Call::Add(_), Outcome::Ok(Reply::Flag(_))) => {
-                return Placement::Declined("adds say whether the element was new");
+                return Err(Unplaced::Declined("adds say whether the element was new"));
             }
             (Call::Add(value), _) => {
-                if added.insert(*value, (i, None, None)).is_some() {
-                    return Placement::Declined("an element was added twice");
+                let element = Element { add: i, generation: None, last_read: None };
+                if elements.insert(*value, element).is_some() {
+                    return Err(Unplaced::Declined("an element was added twice"));
                 }
             }
-            _ => return Placement::Declined("not only adds and reads"),
+            _ => return Err(Unplaced::Declined("not only adds and reads")),
         }
     }
-    sort::by_key(&mut reads, |(members, _)| members.len() as i64);
-    let mut placed = Vec::with_capacity(part.len());
-    let (mut shown, mut rank, mut last) = (0usize, 0u32, None);
-    for &(members, read) in &reads {
-        let fresh = rank + 1;
-        let mut new = 0;
-        for value in members {
-            let Some((_, first, last_read)) = added.get_mut(value) else {
-                return Placement::Impossible(Impossible::among(vec![read]));
-            };
-            // A duplicate would otherwise make up for a missing element in the count below.
-            if last_read.replace(read) == Some(read) {
-                return Placement::Impossible(Impossible::among(vec![read]));
-            }
-            if first.is_none() {
-                *first = Some(fresh);
-                new += 1;
-            }
+    Ok((elements, reads))
+}
+
+/// Gives `generation` to the members of `read` that no earlier read has shown, and returns their
+/// number. It is a contradiction if a member was never added, or is listed twice.
+fn mark_shown(
+    elements: &mut Elements,
+    read: &Read<'_>,
+    generation: u32,
+) -> Result<usize, Unplaced> {
+    let mut new_elements = 0;
+    for value in read.members {
+        let Some(element) = elements.get_mut(value) else {
+            return Err(Unplaced::among(vec![read.operation]));
+        };
+        // The caller only counts the members, so a duplicate could hide a missing element.
+        if element.last_read == Some(read.operation) {
+            return Err(Unplaced::among(vec![read.operation]));
         }
-        if new > 0 {
-            rank = fresh;
-        }
-        shown += new;
-        if shown != members.len() {
-            return Placement::Impossible(Impossible::among(
-                last.into_iter().chain([read]).collect(),
-            ));
-        }
-        last = Some(read);
-        placed.push(Member { operation: read, block: 0, position: 2 * rank + 1 });
-    }
-    for &(operation, first, _) in added.values() {
-        match first {
-            Some(rank) => placed.push(Member { operation, block: 0, position: 2 * rank }),
-            None if history.operations[operation as usize].is_unknown() => {}
-            None => placed.push(Member { operation, block: 0, position: 2 * rank + 2 }),
+        element.last_read = Some(read.operation);
+        if element.generation.is_none() {
+            element.generation = Some(generation);
+            new_elements += 1;
         }
     }
-    Placement::Blocks { members: placed, blocks: 1 }
+    Ok(new_elements)
 }

@@ -1,33 +1,54 @@
-//! Linearizability: chooses the fastest algorithm for a history.
+//! Linearizability: checks each object of a history with the fastest algorithm that applies.
 //!
-//! "A history is linearizable if each operation appears to take effect at one moment between its
-//! invocation and its completion" (Herlihy and Wing, TOPLAS 1990). The property is local: objects
-//! can be judged one by one (their theorem 1), so registers, keys, sets, counters, queues and
-//! mutexes are checked key by key, in parallel. For each key the cheapest applicable algorithm is
-//! used, and named:
-//! - `unique-values`, `append-order`, `growing-set`: near n log n, by [`blocks`], if replies
-//!   determine the write that they saw;
-//! - `revision-order` for etcd's store, near n log n, if replies contain revisions ([`revisions`]);
-//! - `dependencies` for transactions over lists and registers, near n log n, if reads determine the
-//!   order of writes;
-//! - `wing-gong-lowe`: the [`search`], for everything else; a long one continues on many threads
-//!   (`parallel.rs`).
+//! A history is linearizable if each operation appears to take effect at one moment between its
+//! invocation and its completion (Herlihy and Wing, TOPLAS 1990). The resulting order of the
+//! operations is a *linearization*. For example, a read that is invoked after a write of 1 has
+//! completed cannot return the value from before that write.
+//!
+//! The property is local: a history is linearizable exactly if the operations of each object are
+//! (their theorem 1). So the history is cut into *parts*, one for each key, which are checked in
+//! parallel. If the model's operations span keys, the whole history is one part.
+//!
+//! The general problem is NP-complete. Most histories allow a *shortcut* of near n log n, because
+//! their replies reveal the order of the writes. The report names the algorithms that decided:
+//!
+//! | algorithm | applies to | module |
+//! |---|---|---|
+//! | `unique-values` | registers, if no value is written twice | `unique`, [`blocks`] |
+//! | `version-order` | registers whose replies contain versions | `versions`, [`blocks`] |
+//! | `append-order` | texts that are put and appended | `append`, [`blocks`] |
+//! | `growing-set` | sets without removals | `growing`, [`blocks`] |
+//! | `element-by-element` | sets whose members are never read | `elements` |
+//! | `distinct-elements` | sets, queues and stacks of unique elements | `sets`, `containers` |
+//! | `revision-order` | etcd's store, if replies contain revisions | [`revisions`] |
+//! | `dependencies` | transactions, if reads determine the order of writes | `dependencies` |
+//! | `wing-gong-lowe` | everything else, in exponential time at worst | [`search`] |
 
 mod any_model;
 mod append;
+mod append_texts;
 pub mod blocks;
+mod configuration;
 mod dependencies;
 mod elements;
 mod entry;
+mod evidence;
 mod gaps;
 mod growing;
+mod merge;
 mod parallel;
 mod part;
 mod parts;
+mod past_reads;
 mod plan;
+mod ranking;
+mod replay;
 pub mod revisions;
 pub mod search;
 mod searcher;
+mod set_lifetimes;
+mod set_linearization;
+mod set_reads;
 mod sets;
 mod states;
 mod tables;
@@ -47,20 +68,19 @@ use crate::verdict::{Exhausted, Limit, Verdict};
 
 /// Whether the history is linearizable, and the names of the algorithms that decided.
 pub fn check(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
-    let (verdict, algorithm, _) = check_parts(history, budget);
-    (verdict, algorithm)
+    let (verdict, algorithms, _) = check_parts(history, budget);
+    (verdict, algorithms)
 }
 
-/// The same, with the verdict on each part, worst first.
+/// Like [`check`], and also returns the verdict on each part: first the violated parts, then the
+/// undecided ones, then those that hold.
 pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, Vec<PartVerdict>) {
+    // Comparing the times of different clocks could report a violation that never happened.
     if history.clock == Clock::PerProcess {
         let progress =
             "the history records no real time, only the order inside each process".to_string();
-        return (
-            Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress }),
-            "none".into(),
-            Vec::new(),
-        );
+        let verdict = Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
+        return (verdict, "none".into(), Vec::new());
     }
     let mut parts = if is_local(history.model) {
         parts::check(history, budget)
@@ -69,28 +89,28 @@ pub fn check_parts(history: &History, budget: &Budget<'_>) -> (Verdict, String, 
         let (verdict, algorithm) = check_part(history, &all, budget);
         vec![PartVerdict { key: None, operations: all.len(), verdict, algorithm }]
     };
-    let algorithm = names(&parts);
-    // Violations first, then what is unknown; a linearization of the whole exists because the
-    // property is local.
+    let algorithms = algorithm_names(&parts);
+    // The worst part decides: one violation refutes the history even if other parts are undecided.
     sort::by_key(&mut parts, |part| match part.verdict {
         Verdict::Violated(_) => 0,
         Verdict::Unknown(_) => 1,
         Verdict::Holds(_) => 2,
     });
     let verdict = match parts.first().map(|part| &part.verdict) {
-        Some(Verdict::Holds(_)) | None => Verdict::Holds(parts::merge(history, &parts)),
+        Some(Verdict::Holds(_)) | None => Verdict::Holds(parts::witness(history, &parts)),
         Some(worst) => worst.clone(),
     };
-    (verdict, algorithm, parts)
+    (verdict, algorithms, parts)
 }
 
 /// The distinct algorithms that decided the parts, joined by " + ".
-fn names(parts: &[PartVerdict]) -> String {
-    let mut names: Vec<Algorithm> = parts.iter().map(|part| part.algorithm).collect();
-    names.sort_unstable();
-    names.dedup();
-    if names.is_empty() {
+fn algorithm_names(parts: &[PartVerdict]) -> String {
+    let mut algorithms: Vec<Algorithm> = parts.iter().map(|part| part.algorithm).collect();
+    algorithms.sort_unstable();
+    algorithms.dedup();
+    if algorithms.is_empty() {
         return "none needed".into();
     }
-    names.iter().map(Algorithm::to_string).collect::<Vec<_>>().join(" + ")
+    let names: Vec<String> = algorithms.iter().map(Algorithm::to_string).collect();
+    names.join(" + ")
 }

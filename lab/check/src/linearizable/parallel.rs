@@ -1,37 +1,34 @@
-//! Parallel search for a linearization.
+//! Continues a long [`search`](super::search) for a linearization on all threads.
 //!
-//! The [`search`](super::search) of most keys ends quickly. A longer one continues here with its
-//! present stack, on all threads. A job is a stack of open branches with the order that leads to
-//! them. Each thread takes a job, searches it as a single thread would, and while another thread is
-//! idle gives away every other open branch.
+//! The search is depth-first, so its unexplored branches are on a stack. A *job* is such a stack,
+//! with the order of operations that leads to it. Each thread takes a job, and searches it as a
+//! single thread would. While another thread is idle, it splits its stack: of the frames a, b, c
+//! and d it gives away a and c as a new job. This is the plain form of parallel depth-first search
+//! (Rao and Kumar, 1987). Lowe (2017) and Horn and Kroening (FORTE 2015) search on one thread.
 //!
-//! Threads share the visited configurations, in shards with a lock each, and the numbering of the
-//! states, of which each thread keeps a copy. Steps and memory are counted over all threads and
-//! shards together.
+//! The threads share the set of visited configurations and the numbering of the model's states. The
+//! budget limits the steps and the memory of all threads together.
 //!
-//! Why the verdict equals that of a single thread: the thread that first visits a configuration
-//! records it and has it on its stack, so each is expanded exactly once. If a branch succeeds there
-//! is a linearization. If all threads are idle and no job is left, every reachable configuration
-//! has been expanded, and there is none. What can be reached does not depend on the order of
-//! visits, so the completion that none gets past is the same one too. What may differ from run to
-//! run: which linearization is found, which longest order is shown, and, where a budget runs out,
-//! how far the search had come (so also whether it was decided just before).
+//! The verdict equals that of a single thread. The thread that first visits a configuration puts it
+//! on its stack, so each is expanded exactly once. If all threads are idle and no job is left,
+//! every reachable configuration has been expanded, and there is no linearization. What is
+//! reachable does not depend on the order of visits, so the completion that no order gets past is
+//! the same too.
 //!
-//! Lowe ("Testing for linearizability", 2017) and Horn and Kroening (FORTE 2015) search on one
-//! thread. The way of sharing work is the plain one of parallel depth-first search (Rao and Kumar,
-//! 1987): split the stack.
+//! Three things may differ from run to run: which linearization is found, which longest order is
+//! shown, and how far the search comes within a budget, and so whether it decides just in time.
 
 use std::sync::atomic::{AtomicBool, AtomicU32, AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Condvar, Mutex, PoisonError};
 
 use super::entry::Search;
 use super::plan::Plan;
-use super::searcher::{Advance, Frame, Progress, Searcher, SharedTables};
-use super::states::lock;
+use super::searcher::{Advance, Frame, MEMORY_CHECKS, Progress, Searcher, SharedTables};
+use super::tables::lock;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::verdict::Limit;
 
-/// A stack of open branches, and the order that leads to the last of them.
+/// A stack with unexplored branches, and the order that leads to its top frame.
 struct Job<const W: usize> {
     stack: Vec<Frame<W>>,
     order: Vec<u32>,
@@ -41,226 +38,242 @@ struct Job<const W: usize> {
 enum End {
     /// A thread has found this order.
     Linearization(Vec<u32>),
-    /// The budget ran out.
-    Over(Limit),
-    /// Nothing is left to search.
-    NothingLeft,
+    /// The search reached this limit of the budget.
+    Exhausted(Limit),
+    /// All branches are explored, so there is no linearization.
+    Refuted,
 }
 
 /// What one thread has used of the budget.
 #[derive(Default)]
 struct Usage {
     steps: u64,
-    /// All bytes that the thread holds.
+    /// All bytes that the thread holds for itself.
     memory: usize,
-    /// The part of `memory` that the thread watches between two reports.
+    /// The part of `memory` that can grow fast, which the thread watches between two reports.
     state_bytes: usize,
 }
 
 /// The jobs that no thread has taken yet, and the result once there is one.
 struct Queue<const W: usize> {
     jobs: Vec<Job<W>>,
-    /// Threads without a job.
-    waiting: usize,
+    idle_threads: usize,
     end: Option<End>,
 }
 
 /// The state that the threads share.
 struct Pool<'a, const W: usize> {
-    tables: SharedTables<'a, W>,
-    /// Bytes that the threads hold for themselves.
-    own_memory: AtomicUsize,
-    steps: AtomicU64,
-    furthest: AtomicU32,
-    queue: Mutex<Queue<W>>,
-    /// A job or the end has come.
-    changed: Condvar,
-    /// More threads wait than jobs lie in the queue.
-    wanted: AtomicBool,
-    /// Whether the queue has its `end`. Threads read this at every step, without the lock.
-    ended: AtomicBool,
     threads: usize,
+    tables: SharedTables<'a, W>,
+    /// The sum of the bytes that the threads hold for themselves, as last reported.
+    thread_memory: AtomicUsize,
+    /// The sum of the steps that the threads have reported.
+    steps: AtomicU64,
+    /// The most completions that any thread has reported as passed. It is only shown as progress.
+    furthest_stage: AtomicU32,
+    queue: Mutex<Queue<W>>,
+    /// Wakes idle threads when the queue gets a job or its end.
+    queue_changed: Condvar,
+    /// Whether there are more idle threads than queued jobs. Threads read this at every step, so it
+    /// is outside the lock.
+    needs_jobs: AtomicBool,
+    /// Whether the queue has its `end`. It is outside the lock for the same reason.
+    has_ended: AtomicBool,
 }
 
-/// Continues a search that has this stack, on all threads of the budget.
+/// Continues the search of `alone`, which has this stack, on all threads of the budget.
 pub(super) fn resume<const W: usize>(
     alone: Searcher<'_, W>,
     stack: Vec<Frame<W>>,
     budget: &Budget<'_>,
 ) -> Search {
-    let Searcher { plan, transitions, seen, hasher, order, steps, mut best, .. } = alone;
+    let Searcher { plan, transitions, visited, order, steps, mut furthest, .. } = alone;
     let pool = Pool {
-        tables: SharedTables::new(transitions.into_states().share()),
-        own_memory: AtomicUsize::new(0),
-        steps: AtomicU64::new(steps),
-        furthest: AtomicU32::new(best.level),
-        queue: Mutex::new(Queue { jobs: vec![Job { stack, order }], waiting: 0, end: None }),
-        changed: Condvar::new(),
-        wanted: AtomicBool::new(false),
-        ended: AtomicBool::new(false),
         threads: budget.threads,
+        tables: SharedTables {
+            states: transitions.into_states().share(),
+            visited: visited.share(),
+        },
+        thread_memory: AtomicUsize::new(0),
+        steps: AtomicU64::new(steps),
+        furthest_stage: AtomicU32::new(furthest.stage),
+        queue: Mutex::new(Queue { jobs: vec![Job { stack, order }], idle_threads: 0, end: None }),
+        queue_changed: Condvar::new(),
+        needs_jobs: AtomicBool::new(false),
+        has_ended: AtomicBool::new(false),
     };
-    for at in seen.into_all() {
-        pool.tables.remember(&at, &hasher);
+    for progress in pool.run_threads(plan, budget) {
+        if progress.stage > furthest.stage {
+            furthest = progress;
+        }
     }
-    let work = || pool.work(Searcher::joining(plan, &pool.tables), budget);
-    std::thread::scope(|scope| {
-        let others: Vec<_> = (1..budget.threads).map(|_| scope.spawn(work)).collect();
-        let mut results = vec![work()];
-        for other in others {
-            results.push(other.join().unwrap_or_else(|panic| std::panic::resume_unwind(panic)));
-        }
-        for progress in results {
-            if progress.level > best.level {
-                best = progress;
-            }
-        }
-    });
     let queue = pool.queue.into_inner().unwrap_or_else(PoisonError::into_inner);
     match queue.end {
         Some(End::Linearization(order)) => Search::Linearization(order),
-        Some(End::Over(limit)) => plan.exhausted(limit, best.level),
-        Some(End::NothingLeft) => {
+        Some(End::Exhausted(limit)) => plan.exhausted(limit, furthest.stage),
+        Some(End::Refuted) => {
             assert!(queue.jobs.is_empty(), "no branch is left out of a refutation");
-            plan.none(best.level, best.order)
+            plan.refuted(furthest.stage, furthest.order)
         }
         None => unreachable!("threads stop at an end only"),
     }
 }
 
 impl<const W: usize> Pool<'_, W> {
+    /// Works on all threads, including this one, until the search ends. Returns how far each came.
+    fn run_threads(&self, plan: &Plan, budget: &Budget<'_>) -> Vec<Progress> {
+        let work = || self.work(Searcher::joining(plan, &self.tables), budget);
+        std::thread::scope(|scope| {
+            let others: Vec<_> = (1..self.threads).map(|_| scope.spawn(work)).collect();
+            let mut results = vec![work()];
+            for other in others {
+                match other.join() {
+                    Ok(progress) => results.push(progress),
+                    Err(panic) => std::panic::resume_unwind(panic),
+                }
+            }
+            results
+        })
+    }
+
     /// Takes jobs and searches them until the search ends. Returns how far this thread came.
     fn work(&self, mut searcher: Searcher<'_, W>, budget: &Budget<'_>) -> Progress {
         let _guard = PanicGuard(self);
-        // Large states can fill the memory between two regular looks at the budget.
-        let growth_max = budget.memory_max / 64 / self.threads;
+        // All threads grow at once, so each may use only its share of the margin.
+        let growth_between_reports = budget.memory_max / MEMORY_CHECKS / self.threads;
         let mut reported = Usage::default();
-        while let Some(Job { mut stack, order }) = self.take() {
+        while let Some(Job { mut stack, order }) = self.take_job() {
             searcher.order = order;
             searcher.transitions.catch_up();
             while !stack.is_empty() {
-                if self.ended.load(Ordering::Relaxed) {
-                    return searcher.best;
+                if self.has_ended.load(Ordering::Relaxed) {
+                    return searcher.furthest;
                 }
                 let state_bytes = searcher.transitions.state_bytes();
-                let has_grown = state_bytes > reported.state_bytes + growth_max;
+                let has_grown = state_bytes > reported.state_bytes + growth_between_reports;
                 if searcher.steps >= reported.steps + STEPS_BETWEEN_LOOKS || has_grown {
                     let memory = searcher.memory(stack.capacity());
                     let usage = Usage { steps: searcher.steps, memory, state_bytes };
-                    self.check_budget(&searcher, &reported, &usage, budget);
+                    self.check_budget(&reported, &usage, budget);
+                    self.show_progress(&searcher, budget);
                     reported = usage;
                 }
-                if self.wanted.load(Ordering::Relaxed) {
-                    let job = split(&mut stack, &searcher.order, searcher.plan);
-                    if let Some(job) = job {
-                        self.give(job);
-                    }
+                if self.needs_jobs.load(Ordering::Relaxed)
+                    && let Some(job) = split(&mut stack, &searcher.order, searcher.plan)
+                {
+                    self.add_job(job);
                 }
-                let outcome = searcher.advance(&mut stack);
-                if outcome == Advance::Done {
+                if searcher.advance(&mut stack) == Advance::Linearized {
                     self.end(End::Linearization(std::mem::take(&mut searcher.order)));
                 }
             }
         }
-        searcher.best
+        searcher.furthest
     }
 
     /// Adds a thread's usage since its last report to the totals, and ends the search if those
     /// exceed the budget.
-    fn check_budget(
-        &self,
-        searcher: &Searcher<'_, W>,
-        reported: &Usage,
-        usage: &Usage,
-        budget: &Budget<'_>,
-    ) {
+    fn check_budget(&self, reported: &Usage, usage: &Usage, budget: &Budget<'_>) {
         let new_steps = usage.steps - reported.steps;
         let steps = self.steps.fetch_add(new_steps, Ordering::Relaxed) + new_steps;
-        self.own_memory.fetch_add(usage.memory, Ordering::Relaxed);
-        self.own_memory.fetch_sub(reported.memory, Ordering::Relaxed);
-        let memory = self.tables.memory() + self.own_memory.load(Ordering::Relaxed);
+        // A thread's memory can shrink, so its old figure is replaced as a whole.
+        self.thread_memory.fetch_add(usage.memory, Ordering::Relaxed);
+        self.thread_memory.fetch_sub(reported.memory, Ordering::Relaxed);
+        let shared_memory = self.tables.visited.memory() + self.tables.states.memory();
+        let memory = shared_memory + self.thread_memory.load(Ordering::Relaxed);
         if let Some(limit) = budget.over(steps, memory) {
-            self.end(End::Over(limit));
+            self.end(End::Exhausted(limit));
         }
-        let furthest = self
-            .furthest
-            .fetch_max(searcher.best.level, Ordering::Relaxed)
-            .max(searcher.best.level);
-        budget.watcher.progress("search", u64::from(furthest), searcher.plan.returns.len() as u64);
     }
 
-    /// The next job; waits for one while others still search, and `None` when the search is over.
-    fn take(&self) -> Option<Job<W>> {
+    /// Reports the progress of the furthest thread, so that the figure does not jump back and
+    /// forth.
+    fn show_progress(&self, searcher: &Searcher<'_, W>, budget: &Budget<'_>) {
+        let own = searcher.furthest.stage;
+        let furthest = self.furthest_stage.fetch_max(own, Ordering::Relaxed).max(own);
+        let completions = searcher.plan.completions.len() as u64;
+        budget.watcher.progress("search", u64::from(furthest), completions);
+    }
+
+    /// Waits for the next job. Returns `None` when the search has ended.
+    fn take_job(&self) -> Option<Job<W>> {
         let mut queue = lock(&self.queue);
         loop {
             if queue.end.is_some() {
                 return None;
             }
             if let Some(job) = queue.jobs.pop() {
-                self.update_wanted(&queue);
+                self.update_needs_jobs(&queue);
                 return Some(job);
             }
-            queue.waiting += 1;
-            // Only a thread with a job can create another job.
-            if queue.waiting == self.threads {
+            queue.idle_threads += 1;
+            // Only a thread with a job can create another job. If all wait, none will ever come.
+            if queue.idle_threads == self.threads {
                 drop(queue);
-                self.end(End::NothingLeft);
+                self.end(End::Refuted);
                 return None;
             }
-            self.update_wanted(&queue);
-            queue = self.changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
-            queue.waiting -= 1;
+            self.update_needs_jobs(&queue);
+            queue = self.queue_changed.wait(queue).unwrap_or_else(PoisonError::into_inner);
+            queue.idle_threads -= 1;
         }
     }
 
-    fn give(&self, job: Job<W>) {
+    fn add_job(&self, job: Job<W>) {
         let mut queue = lock(&self.queue);
         queue.jobs.push(job);
-        self.update_wanted(&queue);
-        self.changed.notify_one();
+        self.update_needs_jobs(&queue);
+        self.queue_changed.notify_one();
     }
 
-    fn update_wanted(&self, queue: &Queue<W>) {
-        self.wanted.store(queue.waiting > queue.jobs.len(), Ordering::Relaxed);
+    fn update_needs_jobs(&self, queue: &Queue<W>) {
+        self.needs_jobs.store(queue.idle_threads > queue.jobs.len(), Ordering::Relaxed);
     }
 
-    /// Ends the search on all threads. A linearization counts even if a limit was reached at the
-    /// same time.
+    /// Ends the search on all threads. The first end counts, except that a linearization replaces a
+    /// limit that was reached at the same time.
     fn end(&self, end: End) {
         let mut queue = lock(&self.queue);
         if queue.end.is_none() || matches!(end, End::Linearization(_)) {
             queue.end = Some(end);
         }
-        self.ended.store(true, Ordering::Relaxed);
-        self.changed.notify_all();
+        self.has_ended.store(true, Ordering::Relaxed);
+        self.queue_changed.notify_all();
     }
 }
 
-/// Ends the others when a model panics on this thread: they would wait for its jobs for ever.
+/// Ends the search if a model panics on this thread. The other threads would otherwise wait for
+/// ever for this one to become idle.
 struct PanicGuard<'a, const W: usize>(&'a Pool<'a, W>);
 
 impl<const W: usize> Drop for PanicGuard<'_, W> {
     fn drop(&mut self) {
         if std::thread::panicking() {
-            self.0.end(End::Over(Limit::Cancelled));
+            self.0.end(End::Exhausted(Limit::Cancelled));
         }
     }
 }
 
-/// Takes every other open branch off a stack, the first included: those near the root lead to most.
+/// Moves every second frame that has branches left from `stack` into a new job. Frames near the
+/// root lead to the most work, so alternating divides it more evenly than a cut in the middle.
 fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) -> Option<Job<W>> {
-    stack.retain(|frame| frame.is_open(plan));
+    stack.retain(|frame| frame.has_branches_left(plan));
     if stack.len() < 2 {
         return None;
     }
     let mut given = Vec::new();
     let mut kept = Vec::new();
-    for (i, frame) in stack.drain(..).enumerate() {
-        if i % 2 == 0 { given.push(frame) } else { kept.push(frame) }
+    for (depth, frame) in stack.drain(..).enumerate() {
+        if depth % 2 == 0 {
+            given.push(frame);
+        } else {
+            kept.push(frame);
+        }
     }
     *stack = kept;
-    let length = given.last().map_or(0, |frame| frame.order_len as usize);
-    Some(Job { stack: given, order: order[..length].to_vec() })
+    // The order of each frame is a prefix of the order of the frames above it.
+    let order_len = given.last().map_or(0, |frame| frame.order_len as usize);
+    Some(Job { stack: given, order: order[..order_len].to_vec() })
 }
 
 #[cfg(test)]

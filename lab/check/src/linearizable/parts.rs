@@ -1,63 +1,91 @@
-//! Checks keys in parallel, and merges their linearizations into one of the whole.
+//! Checks the keys of a history in parallel. The operations of one key are a *part*.
 //!
-//! While the threads go through the keys, each key has one thread and its share of the memory.
-//! Undecided ones wait until the others are done; then each has all threads and all memory to
-//! itself ([`super::parallel`]).
+//! There are two rounds, so that one hard key does not hold up a thread while the others are idle.
+//! In the first round each key gets one thread, that thread's share of the memory, and few steps.
+//! In the second, each key that is still undecided gets all threads and all memory in turn
+//! ([`super::parallel`]).
 
-use std::sync::Mutex;
 use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, PoisonError};
 
+use super::merge::Merger;
 use super::part::{Algorithm, check_part};
 use super::search::STEPS_ALONE_MAX;
+use super::tables::lock;
 use crate::budget::Budget;
 use crate::history::{History, Key};
 use crate::sort;
 use crate::verdict::{Exhausted, Limit, Verdict, Witness};
 
-/// Below so many operations a thread costs more than it saves.
+/// A thread is started only for this many operations, because with fewer it costs more than it
+/// saves.
 const OPERATIONS_PER_THREAD_MIN: usize = 4096;
 
 /// The verdict on one key (or on all keys at once, for models that span them).
 pub struct PartVerdict {
-    /// The key, where it is one.
+    /// The key; `None` if the part is the whole history.
     pub key: Option<Key>,
-    /// How many operations.
+    /// The number of operations in the part, including failed ones.
     pub operations: usize,
     /// The verdict. Orders and evidence name positions in the whole history.
     pub verdict: Verdict,
-    /// Which algorithm decided.
+    /// The algorithm that gave the verdict.
     pub algorithm: Algorithm,
 }
 
-/// The verdict on each key, in key order.
+/// The verdict on each key that has operations, in key order.
 pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> {
-    let keys = history.by_key();
-    let busy = keys.iter().filter(|part| !part.is_empty()).count();
-    let threads =
-        budget.threads.min(busy).min(history.operations.len() / OPERATIONS_PER_THREAD_MIN).max(1);
-    let share = match threads {
-        1 => *budget,
-        _ => Budget {
-            memory_max: budget.memory_max / threads,
-            steps_max: budget.steps_max.min(STEPS_ALONE_MAX),
-            threads: 1,
-            ..*budget
-        },
+    let parts = history.by_key();
+    let used_keys = parts.iter().filter(|part| !part.is_empty()).count();
+    let useful_threads = used_keys.min(history.operations.len() / OPERATIONS_PER_THREAD_MIN);
+    let threads = budget.threads.min(useful_threads).max(1);
+    if threads == 1 {
+        let verdicts = check_each(history, &parts, 1, budget);
+        return verdicts.into_iter().map(|(_, verdict)| verdict).collect();
+    }
+
+    let share = Budget {
+        memory_max: budget.memory_max / threads,
+        steps_max: budget.steps_max.min(STEPS_ALONE_MAX),
+        threads: 1,
+        ..*budget
     };
-    let next = AtomicUsize::new(0);
-    let found: Mutex<Vec<(usize, PartVerdict)>> = Mutex::new(Vec::with_capacity(busy));
+    let mut verdicts = check_each(history, &parts, threads, &share);
+    for (key, part) in &mut verdicts {
+        // A second round would not help against the deadline, or after a cancellation.
+        let has_used_its_share = matches!(
+            part.verdict,
+            Verdict::Unknown(Exhausted { limit: Limit::Steps | Limit::Memory, .. })
+        );
+        if has_used_its_share {
+            (part.verdict, part.algorithm) = check_part(history, &parts[*key], budget);
+        }
+    }
+    verdicts.into_iter().map(|(_, verdict)| verdict).collect()
+}
+
+/// Checks each part that is not empty within `budget`, on `threads` threads. Returns the verdicts
+/// with the indexes of their parts, ascending.
+fn check_each(
+    history: &History,
+    parts: &[Vec<u32>],
+    threads: usize,
+    budget: &Budget<'_>,
+) -> Vec<(usize, PartVerdict)> {
+    let next_part = AtomicUsize::new(0);
+    let verdicts = Mutex::new(Vec::new());
     let work = || {
         loop {
-            let at = next.fetch_add(1, Ordering::Relaxed);
-            let Some(part) = keys.get(at) else { break };
+            let index = next_part.fetch_add(1, Ordering::Relaxed);
+            let Some(part) = parts.get(index) else { break };
             if part.is_empty() {
                 continue;
             }
-            let (verdict, algorithm) = check_part(history, part, &share);
-            budget.watcher.progress("keys", at as u64 + 1, keys.len() as u64);
-            let key = Some(Key(at as u32));
+            let (verdict, algorithm) = check_part(history, part, budget);
+            budget.watcher.progress("keys", index as u64 + 1, parts.len() as u64);
+            let key = Some(Key(index as u32));
             let verdict = PartVerdict { key, operations: part.len(), verdict, algorithm };
-            found.lock().unwrap_or_else(std::sync::PoisonError::into_inner).push((at, verdict));
+            lock(&verdicts).push((index, verdict));
         }
     };
     if threads == 1 {
@@ -69,52 +97,28 @@ pub(super) fn check(history: &History, budget: &Budget<'_>) -> Vec<PartVerdict> 
             }
         });
     }
-    let mut found = found.into_inner().unwrap_or_else(std::sync::PoisonError::into_inner);
-    sort::by_key(&mut found, |(at, _)| *at as i64);
-    // A key that has exhausted its share gets the whole budget, now that the others are done.
-    if threads > 1 {
-        for (at, part) in &mut found {
-            if let Verdict::Unknown(Exhausted { limit: Limit::Steps | Limit::Memory, .. }) =
-                part.verdict
-            {
-                (part.verdict, part.algorithm) = check_part(history, &keys[*at], budget);
-            }
-        }
-    }
-    found.into_iter().map(|(_, verdict)| verdict).collect()
+    let mut verdicts = verdicts.into_inner().unwrap_or_else(PoisonError::into_inner);
+    sort::by_key(&mut verdicts, |(index, _)| *index as i64);
+    verdicts
 }
 
-/// One linearization of the whole from one of each key (Herlihy and Wing's theorem 1, made
-/// constructive).
-///
-/// Each operation gets the earliest moment that its key's order allows: the latest invocation of it
-/// and those before it. That moment lies inside every operation's interval, so sorting by it
-/// respects real time and every key's order.
-pub(super) fn merge(history: &History, parts: &[PartVerdict]) -> Witness {
-    let orders: Vec<&[u32]> = parts
-        .iter()
-        .filter_map(|part| match &part.verdict {
-            Verdict::Holds(witness) => Some(&witness.order[..]),
-            _ => None,
-        })
-        .collect();
-    // Some algorithms build no order: then there is none of the whole.
-    if parts.iter().zip(&orders).any(|(part, order)| order.is_empty() && part.operations > 0) {
-        return Witness::default();
-    }
-    if let [order] = orders[..] {
-        return Witness { order: order.to_vec() };
-    }
-    let mut moments: Vec<(i64, u32)> =
-        Vec::with_capacity(orders.iter().map(|order| order.len()).sum());
-    for order in orders {
-        let mut moment = i64::MIN;
-        for &i in order {
-            moment = moment.max(history.operations[i as usize].invoked);
-            moments.push((moment, i));
+/// A linearization of the whole history, given that all its parts hold.
+pub(super) fn witness(history: &History, parts: &[PartVerdict]) -> Witness {
+    let mut orders: Vec<&[u32]> = Vec::new();
+    for part in parts {
+        let Verdict::Holds(witness) = &part.verdict else { continue };
+        // Some algorithms build no order. An order without their operations would be wrong.
+        if witness.order.is_empty() && part.operations > 0 {
+            return Witness::default();
         }
+        orders.push(&witness.order);
     }
-    // Stable: operations of one key at one moment keep their order.
-    sort::by_moment(&mut moments);
-    Witness { order: moments.into_iter().map(|(_, i)| i).collect() }
+    if let [only] = orders[..] {
+        return Witness { order: only.to_vec() };
+    }
+    let mut merger = Merger::with_capacity(orders.iter().map(|order| order.len()).sum());
+    for order in orders {
+        merger.add(history, order);
+    }
+    merger.finish()
 }

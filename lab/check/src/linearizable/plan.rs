@@ -1,67 +1,78 @@
-//! The preprocessed history for the [`search`](super::search).
+//! Prepares a history for the [`search`](super::search), so that its inner loop only reads arrays.
 //!
-//! It contains the completions in their order, the open operations at each, a bit for each open
-//! operation (reused after its completion, so that a configuration is as wide as the largest number
-//! of open operations), equal operations under one number, and for the look-ahead the next read
-//! from each completion on.
+//! An *entry* is an operation, named by its index in the search's input. The plan adds three terms:
+//! - A *stage* is an index into the completions, in order of time. At stage k the search has passed
+//!   k completions, and the entries that are in progress at the next one are *open*.
+//! - A *slot* is the bit that says whether an open entry has been placed in the order. It is reused
+//!   after the entry's completion, so a million entries of five clients need only about five slots.
+//! - A *class* is a set of entries with the same call and reply. They behave alike in every state,
+//!   so the model is asked only once for all of them.
 
 use std::hash::{BuildHasher, Hash};
 
+use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashTable};
 
 use super::entry::{Entry, Search};
-use super::states::NONE;
 use crate::history::{NEVER, Time};
 use crate::model::Model;
 use crate::sort;
 use crate::verdict::Limit;
 
-/// What is known of each entry, by the entry's index.
+/// The greatest number of operations that may be open at once. An operation of unknown outcome
+/// stays open for ever. With more, the search gives up at once, and reports the memory limit.
+pub const OPEN_MAX: usize = 1024;
+
+/// With more entries than this the search does not look ahead. The look-ahead may examine every
+/// change for every read, and would cost more than it saves.
+const LOOK_AHEAD_ENTRIES_MAX: usize = 20_000;
+
+/// Stands for no stage. It is greater than every stage.
+pub(super) const NO_STAGE: u32 = u32::MAX;
+
+/// The properties of the entries. Each list is indexed by entry.
 pub(super) struct Columns {
     pub(super) invoked: Vec<Time>,
     /// `NEVER` if the outcome is unknown.
     pub(super) completed: Vec<Time>,
     has_reply: Vec<bool>,
-    /// The bit that stands for it while it is open.
     pub(super) slot: Vec<u16>,
-    /// The number of its (call, reply).
     pub(super) class: Vec<u32>,
-    /// Whether it only reads.
+    /// See [`Model::reads_only`].
     pub(super) reads_only: Vec<bool>,
-    /// Its place among the completions, or `NONE`.
-    pub(super) level: Vec<u32>,
+    /// The stage at which the entry completes; [`NO_STAGE`] if its outcome is unknown.
+    pub(super) stage: Vec<u32>,
 }
 
-/// Everything that the search needs of the history and that does not change.
-///
-/// A *level* is an index into `returns`: at level k, the first k completions have been passed.
+/// An entry of unknown outcome. It never completes, so the search may place it, but need not.
+#[derive(Clone, Copy)]
+pub(super) struct UnknownEntry {
+    pub(super) entry: u32,
+    /// The first stage at which the entry is open.
+    pub(super) open_from: u32,
+}
+
+/// Everything that the search needs to know of the history. It does not change during the search.
 pub(super) struct Plan {
-    /// Entries that complete, by completion.
-    pub(super) returns: Vec<u32>,
-    /// `open[starts[k]..starts[k + 1]]`: the entries open at completion k that complete at some
-    /// time, soonest first.
-    pub(super) starts: Vec<u32>,
-    pub(super) open: Vec<u32>,
     pub(super) entries: Columns,
-    /// How many different (call, reply) there are.
+    /// For each stage, the entry that completes there.
+    pub(super) completions: Vec<u32>,
+    /// The lists of [`Plan::open_at`], one after another.
+    open: Vec<u32>,
+    /// The list of stage k is `open[open_starts[k]..open_starts[k + 1]]`.
+    open_starts: Vec<u32>,
+    /// The number of classes.
     pub(super) classes: usize,
-    /// The entries of unknown outcome by class, each with the first completion at which it is open.
-    pub(super) optional: Vec<Vec<(u32, u32)>>,
-    /// How many bits a configuration needs. Above `OPEN_MAX` the plan is incomplete.
+    /// The entries of unknown outcome, grouped by class. Each group is in order of invocation.
+    pub(super) unknown_classes: Vec<Vec<UnknownEntry>>,
+    /// The number of slots. If it is above [`OPEN_MAX`], the plan is incomplete.
     pub(super) slots: usize,
-    /// For each completion the first one from there on that is an answered read.
+    /// For each stage, the first stage from there on at which a read completes, or [`NO_STAGE`].
+    /// Without look-ahead, it is `NO_STAGE` everywhere.
     pub(super) next_read: Vec<u32>,
-    /// Entries that do more than read.
+    /// The entries that may change the state. Only the look-ahead needs them.
     pub(super) changes: Vec<u32>,
 }
-
-/// At most so many operations open at once (512 of them of unknown outcome would be an odd history,
-/// and hopeless).
-pub const OPEN_MAX: usize = 1024;
-
-/// Above so many entries the look ahead would cost more than it saves: it may look at every change
-/// for every read.
-const LOOK_AHEAD_ENTRIES_MAX: usize = 20_000;
 
 impl Plan {
     pub(super) fn new<M: Model>(model: &M, entries: &[Entry<'_, M>]) -> Plan {
@@ -70,41 +81,39 @@ impl Plan {
             "entries come sorted by invocation"
         );
         let requests: Vec<_> = entries.iter().map(|entry| (entry.call, entry.reply)).collect();
-        let (class, classes) = classes(requests);
+        let (class, classes) = classify(requests);
+        let reads_only = entries.iter().map(|entry| model.reads_only(entry.call, entry.reply));
         let columns = Columns {
             invoked: entries.iter().map(|entry| entry.invoked).collect(),
             completed: entries.iter().map(|entry| entry.completed).collect(),
             has_reply: entries.iter().map(|entry| entry.reply.is_some()).collect(),
             slot: vec![0; entries.len()],
             class,
-            reads_only: entries
-                .iter()
-                .map(|entry| model.reads_only(entry.call, entry.reply))
-                .collect(),
-            level: vec![NONE; entries.len()],
+            reads_only: reads_only.collect(),
+            stage: vec![NO_STAGE; entries.len()],
         };
         Plan::from_columns(columns, classes)
     }
 
-    /// The part of [`Plan::new`] that is the same for all models.
+    /// The part of [`Plan::new`] that does not depend on the model, and so is compiled only once.
     fn from_columns(mut entries: Columns, classes: usize) -> Plan {
         let count = entries.invoked.len();
-        let mut returns: Vec<u32> =
-            (0..count as u32).filter(|&i| entries.completed[i as usize] != NEVER).collect();
-        sort_by_completion(&mut returns, &entries);
-        for (level, &entry) in returns.iter().enumerate() {
-            entries.level[entry as usize] = level as u32;
+        let mut completions: Vec<u32> =
+            (0..count as u32).filter(|&entry| entries.completed[entry as usize] != NEVER).collect();
+        sort_by_completion(&mut completions, &entries);
+        for (stage, &entry) in completions.iter().enumerate() {
+            entries.stage[entry as usize] = stage as u32;
         }
         let mut plan = Plan {
-            starts: Vec::with_capacity(returns.len() + 1),
-            open: Vec::new(),
             entries,
+            open: Vec::new(),
+            open_starts: Vec::with_capacity(completions.len() + 1),
             classes,
-            optional: Vec::new(),
+            unknown_classes: Vec::new(),
             slots: 0,
-            next_read: vec![NONE; returns.len() + 1],
+            next_read: vec![NO_STAGE; completions.len() + 1],
             changes: Vec::new(),
-            returns,
+            completions,
         };
         if count <= LOOK_AHEAD_ENTRIES_MAX {
             plan.prepare_look_ahead();
@@ -116,27 +125,29 @@ impl Plan {
     /// Fills in `next_read` and `changes`.
     fn prepare_look_ahead(&mut self) {
         let Columns { reads_only, has_reply, .. } = &self.entries;
-        for (level, &entry) in self.returns.iter().enumerate().rev() {
+        for (stage, &entry) in self.completions.iter().enumerate().rev() {
             let is_read = reads_only[entry as usize] && has_reply[entry as usize];
-            self.next_read[level] = if is_read { level as u32 } else { self.next_read[level + 1] };
+            self.next_read[stage] = if is_read { stage as u32 } else { self.next_read[stage + 1] };
         }
-        self.changes = (0..reads_only.len() as u32).filter(|&i| !reads_only[i as usize]).collect();
+        let all = 0..reads_only.len() as u32;
+        self.changes = all.filter(|&entry| !reads_only[entry as usize]).collect();
     }
 
-    /// Goes through the history in time, gives each entry a bit from its invocation to its
-    /// completion, and records which entries are open at each level.
+    /// Goes through the history in order of time. It gives each entry a slot from its invocation to
+    /// its completion, and records which entries are open at each stage.
     fn assign_slots(&mut self) {
         let entries = &mut self.entries;
         let mut free_slots: Vec<u16> = Vec::new();
-        let mut now_open: Vec<u32> = Vec::new();
-        let mut optional: HashMap<u32, Vec<(u32, u32)>, foldhash::fast::FixedState> =
-            HashMap::default();
+        let mut open_now: Vec<u32> = Vec::new();
+        let mut unknown_by_class: HashMap<u32, Vec<UnknownEntry>, FixedState> = HashMap::default();
         let mut by_invocation = (0..entries.invoked.len()).peekable();
-        for (level, &returning) in self.returns.iter().enumerate() {
-            let now = entries.completed[returning as usize];
+        for (stage, &completing) in self.completions.iter().enumerate() {
+            let now = entries.completed[completing as usize];
+            // An entry that is invoked at the very time of the completion is concurrent with it.
             while let Some(entry) = by_invocation.next_if(|&next| entries.invoked[next] <= now) {
                 let is_unknown = entries.completed[entry] == NEVER;
-                // Rule 4: a read of unknown outcome explains nothing and needs no explanation.
+                // A read of unknown outcome explains nothing and needs no explanation. It would
+                // only hold a slot for ever (rule 4 of the search).
                 if is_unknown && entries.reads_only[entry] {
                     continue;
                 }
@@ -147,71 +158,78 @@ impl Plan {
                     self.slots += 1;
                 }
                 if is_unknown {
-                    let class = optional.entry(entries.class[entry]).or_default();
-                    class.push((level as u32, entry as u32));
+                    let unknown = UnknownEntry { entry: entry as u32, open_from: stage as u32 };
+                    unknown_by_class.entry(entries.class[entry]).or_default().push(unknown);
                 } else {
-                    now_open.push(entry as u32);
+                    open_now.push(entry as u32);
                 }
             }
-            sort_by_completion(&mut now_open, entries);
-            self.starts.push(self.open.len() as u32);
-            self.open.extend_from_slice(&now_open);
-            let at = now_open.iter().position(|&i| i == returning).expect("what completes is open");
-            now_open.remove(at);
-            free_slots.push(entries.slot[returning as usize]);
+            sort_by_completion(&mut open_now, entries);
+            self.open_starts.push(self.open.len() as u32);
+            self.open.extend_from_slice(&open_now);
+
+            let index = open_now.iter().position(|&entry| entry == completing);
+            open_now.remove(index.expect("what completes is open"));
+            free_slots.push(entries.slot[completing as usize]);
+            // The search will give up, and the remaining lists could take quadratic memory.
             if self.slots > OPEN_MAX {
                 break;
             }
         }
-        self.starts.push(self.open.len() as u32);
-        self.optional = optional.into_values().collect();
-        // Classes are tried in the order of their first entries, not in that of the hash table.
-        sort::by_key(&mut self.optional, |class| i64::from(class[0].1));
+        self.open_starts.push(self.open.len() as u32);
+        self.unknown_classes = unknown_by_class.into_values().collect();
+        // The order in which classes are tried must not depend on the hash table.
+        sort::by_key(&mut self.unknown_classes, |class| i64::from(class[0].entry));
     }
 
-    /// How many branches leave a configuration of this level.
-    pub(super) fn branches(&self, level: u32) -> usize {
-        self.open_at(level).len() + self.optional.len()
+    /// The entries that are open at this stage, without those of unknown outcome. They are in order
+    /// of completion, so the search tries the most urgent one first.
+    pub(super) fn open_at(&self, stage: u32) -> &[u32] {
+        let start = self.open_starts[stage as usize] as usize;
+        let end = self.open_starts[stage as usize + 1] as usize;
+        &self.open[start..end]
     }
 
-    /// No order was found, and none gets further than past `furthest` completions.
-    pub(super) fn none(&self, furthest: u32, longest: Vec<u32>) -> Search {
+    /// The number of branches at this stage: one for each entry of [`Plan::open_at`], and then one
+    /// for each of the `unknown_classes`.
+    pub(super) fn branches(&self, stage: u32) -> usize {
+        self.open_at(stage).len() + self.unknown_classes.len()
+    }
+
+    /// The result if no order gets beyond the stage `furthest`, which the order `longest` reaches.
+    pub(super) fn refuted(&self, furthest: u32, longest: Vec<u32>) -> Search {
         let mut open = self.open_at(furthest).to_vec();
         open.sort_unstable();
-        Search::None { stuck: self.returns[furthest as usize], open, longest }
+        Search::None { stuck: self.completions[furthest as usize], open, longest }
     }
 
-    /// The search reached `limit` after it had passed `furthest` completions.
+    /// The result if the search hit `limit` when it had reached the stage `furthest`.
     pub(super) fn exhausted(&self, limit: Limit, furthest: u32) -> Search {
-        Search::Exhausted { limit, passed: furthest as usize, all: self.returns.len() }
-    }
-
-    /// The entries that are open at this level and complete at some time, soonest first.
-    pub(super) fn open_at(&self, level: u32) -> &[u32] {
-        &self.open[self.starts[level as usize] as usize..self.starts[level as usize + 1] as usize]
+        Search::Exhausted { limit, passed: furthest as usize, all: self.completions.len() }
     }
 }
 
-fn sort_by_completion(indexes: &mut [u32], entries: &Columns) {
-    indexes.sort_by_key(|&i| entries.completed[i as usize]);
+fn sort_by_completion(entries: &mut [u32], columns: &Columns) {
+    entries.sort_by_key(|&entry| columns.completed[entry as usize]);
 }
 
-/// Numbers entries by their call and reply: equal ones behave alike in every state. Returns the
-/// class of each entry, and the number of classes.
-fn classes<T: Eq + Hash>(requests: Vec<T>) -> (Vec<u32>, usize) {
-    let hasher = foldhash::fast::FixedState::default();
-    // The first entry of each class.
+/// Gives equal requests the same class. Returns the class of each request, and the number of
+/// classes.
+fn classify<T: Eq + Hash>(requests: Vec<T>) -> (Vec<u32>, usize) {
+    let hasher = FixedState::default();
+    let hash_of = |&index: &u32| hasher.hash_one(&requests[index as usize]);
+    // The index of the first request of each class. A long history may have only a few classes, so
+    // the table starts small.
     let mut firsts: HashTable<u32> = HashTable::with_capacity(requests.len().min(1024));
-    let mut class = Vec::with_capacity(requests.len());
-    for (i, request) in requests.iter().enumerate() {
+    let mut class_of = Vec::with_capacity(requests.len());
+    for (index, request) in requests.iter().enumerate() {
         let hash = hasher.hash_one(request);
         if let Some(&first) = firsts.find(hash, |&first| requests[first as usize] == *request) {
-            class.push(class[first as usize]);
+            class_of.push(class_of[first as usize]);
         } else {
-            class.push(firsts.len() as u32);
-            firsts
-                .insert_unique(hash, i as u32, |&first| hasher.hash_one(&requests[first as usize]));
+            class_of.push(firsts.len() as u32);
+            firsts.insert_unique(hash, index as u32, hash_of);
         }
     }
-    (class, firsts.len())
+    (class_of, firsts.len())
 }

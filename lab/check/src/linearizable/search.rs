@@ -1,35 +1,38 @@
-//! The search for a linearization, for any model: Wing and Gong's, as Lowe and Horn and Kroening
-//! improved it.
+//! The search for a linearization, for any model: the algorithm of Wing and Gong (JPDC 1993), as
+//! improved by Lowe ("Testing for linearizability", 2017) and by Horn and Kroening (FORTE 2015).
 //!
-//! A configuration consists of the number of passed completions, the set of placed open operations,
-//! and the model's state. From it any open operation that the model allows may be placed next; once
-//! the operation with the next completion has been placed, that completion is passed. The history
-//! is linearizable exactly if all completions can be passed (Wing and Gong, JPDC 1993). A
-//! configuration met before is not entered again (Lowe, 2017): the open operations are a bit mask
-//! over reused slots rather than over the whole history, and states are interned, so that one takes
-//! some twenty bytes and not a bit for each operation.
+//! The search goes through the completions in order of time, and builds an order of the operations.
+//! An operation is *open* from its invocation to its completion. Any open operation whose reply the
+//! model allows may be *placed* next in the order. A completion can be *passed* once its operation
+//! is placed. The history is linearizable exactly if all completions can be passed.
 //!
-//! Four rules prune branches; each keeps at least one linearization if there is any:
-//! 1. an operation that only reads, and agrees with the state, is placed at once: moving it to the
-//!    front changes nothing;
-//! 2. operations of unknown outcome that ask the same are used in order of invocation: the earlier
-//!    one can stand for the later;
-//! 3. one of unknown outcome is not placed if the next operation leads to the same state without
-//!    it;
-//! 4. one of unknown outcome that only reads is never placed.
+//! For example, writes of 1 and 2 overlap, and a later read returns 1. The order "1, 2" passes the
+//! completions of both writes, but cannot place the read. The search backtracks and finds "2, 1".
 //!
-//! And one looks ahead: a state that cannot come to agree with the next read to complete, unless by
-//! an operation that is already spent, is a dead end ([`Model::can_lead_to`],
-//! [`Model::resets_to`]).
+//! A *configuration* is the number of passed completions, the set of open operations that are
+//! placed, and the model's state. It determines everything that can follow, so no configuration is
+//! explored twice (Lowe). One takes some twenty bytes, because states are numbered, and the set has
+//! a bit only for each open operation.
+//!
+//! Four rules prune branches. Each keeps at least one linearization if there is any:
+//! 1. An operation that only reads, and agrees with the state, is placed at once. Placing it
+//!    earlier changes nothing for the others.
+//! 2. Equal operations of unknown outcome are placed in order of invocation. The earlier one can
+//!    always stand in for the later one.
+//! 3. An operation of unknown outcome is not placed if the next operation leads to the same state
+//!    without it.
+//! 4. An operation of unknown outcome that only reads is never placed.
+//!
+//! The search also *looks ahead* to the next read to complete. A state is a dead end if it cannot
+//! lead to that read's reply ([`Model::can_lead_to`]), and every operation that could reset it is
+//! placed already ([`Model::resets_to`]).
+//!
+//! The time is exponential in the number of operations that are open at once. If that number is
+//! fixed, the time is linear in the length of the history.
 //!
 //! `plan.rs` prepares the history, `states.rs` and `transitions.rs` turn the model into numbers,
-//! and `searcher.rs` has the main loop and these rules. A search that is not over after 200,000
-//! steps continues in `parallel.rs`, if there are threads for it.
-//!
-//! Complexity: exponential in the number of operations open at once, linear in the length for a
-//! fixed number.
-
-use std::ops::ControlFlow;
+//! and `searcher.rs` has the main loop and the rules. A long search continues in `parallel.rs`, if
+//! the budget has threads for it.
 
 use crate::budget::Budget;
 use crate::model::Model;
@@ -39,7 +42,7 @@ pub use super::entry::{Entry, Search};
 use super::parallel;
 pub use super::plan::OPEN_MAX;
 use super::plan::Plan;
-use super::searcher::Searcher;
+use super::searcher::{Searcher, SoloRun};
 use super::states::{self, StateSpace};
 
 /// Looks for a linearization of `entries`, which must be sorted by invocation.
@@ -47,39 +50,45 @@ pub fn search<M: Model>(model: &M, entries: &[Entry<'_, M>], budget: &Budget<'_>
     search_alone_for(STEPS_ALONE_MAX, model, entries, budget)
 }
 
-/// After so many steps on one thread the budget's other threads join in: less is over before they
-/// would have begun.
+/// After this many steps on one thread, the budget's other threads join in. A shorter search is
+/// over before they would be of use.
 pub(super) const STEPS_ALONE_MAX: u64 = 200_000;
 
-/// The search, on one thread for `alone` steps and on as many as the budget allows from then on.
+/// Searches on one thread for `steps_alone` steps, and then on as many as the budget allows.
 pub(super) fn search_alone_for<M: Model>(
-    alone: u64,
+    steps_alone: u64,
     model: &M,
     entries: &[Entry<'_, M>],
     budget: &Budget<'_>,
 ) -> Search {
-    search_plan(&Plan::new(model, entries), states::of(model, entries), alone, budget)
+    let plan = Plan::new(model, entries);
+    search_plan(&plan, states::of(model, entries), steps_alone, budget)
 }
 
-/// Searches with the narrowest bit mask that fits, because every visited configuration holds one.
+/// Searches with the fewest 64-bit words that hold a bit for each open operation, because every
+/// visited configuration stores these words. Each width is compiled separately, so there are few.
 fn search_plan<'a>(
     plan: &'a Plan,
     states: Box<dyn StateSpace<'a> + 'a>,
-    alone: u64,
+    steps_alone: u64,
     budget: &Budget<'_>,
 ) -> Search {
     match plan.slots {
-        0..=64 => run(Searcher::<1>::new(plan, states), alone, budget),
-        65..=128 => run(Searcher::<2>::new(plan, states), alone, budget),
-        129..=256 => run(Searcher::<4>::new(plan, states), alone, budget),
-        257..=OPEN_MAX => run(Searcher::<16>::new(plan, states), alone, budget),
+        0..=64 => run(Searcher::<1>::new(plan, states), steps_alone, budget),
+        65..=128 => run(Searcher::<2>::new(plan, states), steps_alone, budget),
+        129..=256 => run(Searcher::<4>::new(plan, states), steps_alone, budget),
+        257..=OPEN_MAX => run(Searcher::<16>::new(plan, states), steps_alone, budget),
         _ => plan.exhausted(Limit::Memory, 0),
     }
 }
 
-fn run<const W: usize>(mut searcher: Searcher<'_, W>, alone: u64, budget: &Budget<'_>) -> Search {
-    match searcher.run(alone, budget) {
-        ControlFlow::Break(result) => result,
-        ControlFlow::Continue(stack) => parallel::resume(searcher, stack, budget),
+fn run<const W: usize>(
+    mut searcher: Searcher<'_, W>,
+    steps_alone: u64,
+    budget: &Budget<'_>,
+) -> Search {
+    match searcher.run(steps_alone, budget) {
+        SoloRun::Finished(result) => result,
+        SoloRun::NeedsThreads(stack) => parallel::resume(searcher, stack, budget),
     }
 }

@@ -1,89 +1,57 @@
-//! One thread's part of the [`search`](super::search) for a linearization: configurations, and the
-//! rules that expand them.
+//! The main loop of the [`search`](super::search) for a linearization, on one thread.
 //!
-//! The search is depth-first, with a stack of its own so that threads can split it. The numbers of
-//! the rules are those in the opening of `search.rs`.
+//! The search is depth-first over configurations. Each *branch* of a configuration *places* one
+//! more open entry, which means that it appends the entry to the order. The searcher then *settles*
+//! the result: it makes all moves that need no choice. The stack is explicit, so that threads can
+//! split it, and so that a long history cannot overflow the thread's own stack.
+//!
+//! `search.rs` has the idea and the numbered rules. `plan.rs` defines entries, stages and slots.
 
-use std::hash::BuildHasher;
 use std::mem::take;
-use std::ops::ControlFlow;
-use std::sync::Mutex;
-use std::sync::atomic::{AtomicUsize, Ordering};
 
 use foldhash::fast::FixedState;
-use hashbrown::{HashMap, HashTable};
+use hashbrown::HashMap;
 
+use super::configuration::Configuration;
 use super::entry::Search;
-use super::plan::Plan;
-use super::states::{NONE, SharedStates, StateSpace, lock};
-use super::tables::{Visited, remember, table_bytes};
+use super::plan::{NO_STAGE, Plan};
+use super::states::{NO_STATE, SharedStates, StateSpace};
+use super::tables::{SharedVisited, Visited};
 use super::transitions::Transitions;
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 
-/// The parts of the shared table of configurations: so many that threads seldom want the same lock.
-const SHARDS: usize = 256;
+/// Large states could fill the memory between two regular checks of the budget. So it is also
+/// checked whenever the states have grown by one part in this many of the memory limit.
+pub(super) const MEMORY_CHECKS: usize = 64;
 
-/// A point of the search. Orders that lead to the same configuration have the same continuations.
-#[derive(Clone, Copy, PartialEq, Eq, Hash)]
-pub(super) struct Configuration<const W: usize> {
-    /// How many completions have been passed.
-    level: u32,
-    /// The number of the model's state.
-    state: u32,
-    /// The state before the last operation, if its outcome is unknown (rule 3), else `NONE`.
-    before: u32,
-    /// The open entries that have been placed, as one bit for each slot.
-    placed: [u64; W],
-}
-
-impl<const W: usize> Configuration<W> {
-    fn has(&self, slot: u16) -> bool {
-        self.placed[slot as usize / 64] & (1 << (slot % 64)) != 0
-    }
-
-    fn set(&mut self, slot: u16) {
-        self.placed[slot as usize / 64] |= 1 << (slot % 64);
-    }
-
-    fn clear(&mut self, slot: u16) {
-        self.placed[slot as usize / 64] &= !(1 << (slot % 64));
-    }
-
-    /// Whether an entry has been placed. The entry need not be open at this level.
-    fn is_placed(&self, plan: &Plan, entry: u32) -> bool {
-        let entry = entry as usize;
-        if plan.entries.level[entry] < self.level {
-            return true;
-        }
-        // Before the entry's invocation its slot may belong to another entry.
-        let now = plan.entries.completed[plan.returns[self.level as usize] as usize];
-        plan.entries.invoked[entry] <= now && self.has(plan.entries.slot[entry])
-    }
-}
-
-/// A configuration that is being expanded.
+/// A configuration on the stack, whose branches are being explored.
 pub(super) struct Frame<const W: usize> {
     at: Configuration<W>,
-    /// The next branch: first the open entries, then the classes of unknown outcome.
-    branch: u32,
+    /// The number of the next branch to explore. See [`Plan::branches`].
+    next_branch: u32,
     /// How many entries of the searcher's order lead to this configuration.
     pub(super) order_len: u32,
 }
 
 impl<const W: usize> Frame<W> {
-    /// Whether the frame has unexplored branches.
-    pub(super) fn is_open(&self, plan: &Plan) -> bool {
-        (self.branch as usize) < plan.branches(self.at.level)
+    pub(super) fn has_branches_left(&self, plan: &Plan) -> bool {
+        (self.next_branch as usize) < plan.branches(self.at.stage)
     }
 }
 
-/// The furthest that a search has come.
+/// The furthest that a search has come. If there is no linearization, this locates the violation.
 #[derive(Default)]
 pub(super) struct Progress {
     /// The most completions that any order has passed.
-    pub(super) level: u32,
+    pub(super) stage: u32,
     /// The order that passed them first.
     pub(super) order: Vec<u32>,
+}
+
+/// What the threads of a parallel search have in common.
+pub(super) struct SharedTables<'a, const W: usize> {
+    pub(super) states: Box<dyn SharedStates + 'a>,
+    pub(super) visited: SharedVisited<Configuration<W>>,
 }
 
 /// The search of one thread, for up to `64 * W` open entries.
@@ -91,36 +59,42 @@ pub(super) struct Searcher<'a, const W: usize> {
     pub(super) plan: &'a Plan,
     pub(super) transitions: Transitions<'a>,
     /// The visited configurations, unless the search is parallel.
-    pub(super) seen: Visited<Configuration<W>>,
-    /// What all threads of a parallel search know.
-    shared: Option<&'a SharedTables<'a, W>>,
-    pub(super) hasher: FixedState,
+    pub(super) visited: Visited<Configuration<W>>,
+    /// The configurations that any thread has visited, if the search is parallel.
+    shared_visited: Option<&'a SharedVisited<Configuration<W>>>,
     /// A cache of [`StateSpace::resets`], by read.
     resets: HashMap<u32, Vec<u32>, FixedState>,
     /// The entries placed on the way to the current configuration.
     pub(super) order: Vec<u32>,
-    /// How often this thread has tried to place an entry.
+    /// How often this thread has tried to place an entry. The budget limits this count.
     pub(super) steps: u64,
-    pub(super) best: Progress,
+    pub(super) furthest: Progress,
 }
 
-/// What becomes of a configuration once its forced moves are made.
-enum Prospect {
+/// How the search on a single thread ended.
+pub(super) enum SoloRun<const W: usize> {
+    Finished(Search),
+    /// The search is long, and should continue from this stack on all threads.
+    NeedsThreads(Vec<Frame<W>>),
+}
+
+/// The result of exploring one more branch.
+#[derive(PartialEq, Eq)]
+pub(super) enum Advance {
+    /// All completions are passed: the searcher's order is a linearization.
+    Linearized,
+    /// The search continues, unless the stack is empty.
+    Undecided,
+}
+
+/// What a configuration turns out to be once it is settled.
+enum Settled {
     /// All completions are passed.
-    Done,
+    Linearized,
     /// Its branches must be explored.
     New,
     /// It was visited before, or is a dead end.
     Pruned,
-}
-
-/// The result of one more branch.
-#[derive(PartialEq, Eq)]
-pub(super) enum Advance {
-    /// All completions are passed: the searcher's order is a linearization.
-    Done,
-    /// The search continues, unless the stack is empty.
-    Open,
 }
 
 impl<'a, const W: usize> Searcher<'a, W> {
@@ -128,151 +102,146 @@ impl<'a, const W: usize> Searcher<'a, W> {
         Searcher {
             plan,
             transitions: Transitions::new(states, plan.classes),
-            seen: Visited::new(),
-            shared: None,
-            hasher: FixedState::default(),
+            visited: Visited::new(),
+            shared_visited: None,
             resets: HashMap::default(),
             order: Vec::new(),
             steps: 0,
-            best: Progress::default(),
+            furthest: Progress::default(),
         }
     }
 
-    /// One of the threads of a parallel search.
+    /// A searcher for one of the threads of a parallel search.
     pub(super) fn joining(plan: &'a Plan, shared: &'a SharedTables<'a, W>) -> Self {
-        Searcher { shared: Some(shared), ..Searcher::new(plan, shared.states.join()) }
+        let searcher = Searcher::new(plan, shared.states.join());
+        Searcher { shared_visited: Some(&shared.visited), ..searcher }
     }
 
-    /// Searches on this thread. If others should join in after `alone` steps, returns the stack to
-    /// continue with.
-    pub(super) fn run(
-        &mut self,
-        alone: u64,
-        budget: &Budget<'_>,
-    ) -> ControlFlow<Search, Vec<Frame<W>>> {
-        let state = self.transitions.initial();
-        let mut first = Configuration { level: 0, state, before: NONE, placed: [0; W] };
-        if let Prospect::Done = self.settle(&mut first) {
-            return ControlFlow::Break(Search::Linearization(take(&mut self.order)));
+    /// Searches from the start. If the budget has more threads, it stops after `steps_alone` steps.
+    pub(super) fn run(&mut self, steps_alone: u64, budget: &Budget<'_>) -> SoloRun<W> {
+        let mut initial = Configuration::initial(self.transitions.initial());
+        if let Settled::Linearized = self.settle(&mut initial) {
+            return SoloRun::Finished(Search::Linearization(take(&mut self.order)));
         }
-        let mut stack = vec![self.frame(first)];
-        let mut next_look = STEPS_BETWEEN_LOOKS;
-        let mut bytes_at_look = 0;
-        let alone = if budget.threads > 1 { alone } else { u64::MAX };
+        let mut stack = vec![self.frame(initial)];
+        let steps_alone = if budget.threads > 1 { steps_alone } else { u64::MAX };
+        let growth_between_checks = budget.memory_max / MEMORY_CHECKS;
+        let mut next_check = STEPS_BETWEEN_LOOKS;
+        let mut checked_bytes = 0;
         while !stack.is_empty() {
-            // Large states can fill the memory between two regular looks at the budget.
-            let has_grown = self.transitions.state_bytes() > bytes_at_look + budget.memory_max / 64;
-            if self.steps >= next_look || has_grown {
-                next_look = self.steps + STEPS_BETWEEN_LOOKS;
-                bytes_at_look = self.transitions.state_bytes();
+            let has_grown = self.transitions.state_bytes() > checked_bytes + growth_between_checks;
+            if self.steps >= next_check || has_grown {
+                next_check = self.steps + STEPS_BETWEEN_LOOKS;
+                checked_bytes = self.transitions.state_bytes();
                 if let Some(limit) = budget.over(self.steps, self.memory(stack.capacity())) {
-                    return ControlFlow::Break(self.plan.exhausted(limit, self.best.level));
+                    return SoloRun::Finished(self.plan.exhausted(limit, self.furthest.stage));
                 }
-                let completions = self.plan.returns.len() as u64;
-                budget.watcher.progress("search", u64::from(self.best.level), completions);
+                let completions = self.plan.completions.len() as u64;
+                budget.watcher.progress("search", u64::from(self.furthest.stage), completions);
             }
-            if self.steps >= alone {
-                return ControlFlow::Continue(stack);
+            if self.steps >= steps_alone {
+                return SoloRun::NeedsThreads(stack);
             }
-            let outcome = self.advance(&mut stack);
-            if outcome == Advance::Done {
-                return ControlFlow::Break(Search::Linearization(take(&mut self.order)));
+            if self.advance(&mut stack) == Advance::Linearized {
+                return SoloRun::Finished(Search::Linearization(take(&mut self.order)));
             }
         }
-        ControlFlow::Break(self.plan.none(self.best.level, take(&mut self.best.order)))
+        SoloRun::Finished(self.plan.refuted(self.furthest.stage, take(&mut self.furthest.order)))
     }
 
-    /// Goes into the next branch of the last frame, which leaves the stack when it has none.
+    /// Explores the next branch of the top frame, or pops that frame if it has no branch left.
     #[inline]
     pub(super) fn advance(&mut self, stack: &mut Vec<Frame<W>>) -> Advance {
-        let Some(frame) = stack.last_mut() else { return Advance::Open };
-        let Frame { at, branch, order_len } = *frame;
-        frame.branch += 1;
+        let Some(frame) = stack.last_mut() else { return Advance::Undecided };
+        let Frame { at, next_branch: branch, order_len } = *frame;
+        frame.next_branch += 1;
         // Undo what the previous branch has placed.
         self.order.truncate(order_len as usize);
-        let Some(mut to) = self.branch(&at, branch) else {
-            if branch as usize >= self.plan.branches(at.level) {
+        let Some(mut next) = self.take_branch(&at, branch as usize) else {
+            if branch as usize >= self.plan.branches(at.stage) {
                 stack.pop();
             }
-            return Advance::Open;
+            return Advance::Undecided;
         };
-        match self.settle(&mut to) {
-            Prospect::Done => return Advance::Done,
-            Prospect::New => stack.push(self.frame(to)),
-            Prospect::Pruned => {}
+        match self.settle(&mut next) {
+            Settled::Linearized => return Advance::Linearized,
+            Settled::New => stack.push(self.frame(next)),
+            Settled::Pruned => {}
         }
-        Advance::Open
+        Advance::Undecided
     }
 
     /// A frame for the configuration that the current order leads to.
     fn frame(&self, at: Configuration<W>) -> Frame<W> {
-        Frame { at, branch: 0, order_len: self.order.len() as u32 }
+        Frame { at, next_branch: 0, order_len: self.order.len() as u32 }
     }
 
-    /// Places the entry that branch number `branch` stands for, and returns the next configuration.
-    /// Returns `None` if the model or a rule forbids that.
-    fn branch(&mut self, at: &Configuration<W>, branch: u32) -> Option<Configuration<W>> {
-        let open = self.plan.open_at(at.level);
-        let branch = branch as usize;
+    /// Places the entry that this branch stands for, and returns the next configuration. Returns
+    /// `None` if there is no such branch, or if the model or a rule forbids it.
+    fn take_branch(&mut self, at: &Configuration<W>, branch: usize) -> Option<Configuration<W>> {
+        let open = self.plan.open_at(at.stage);
         let is_unknown = branch >= open.len();
         let entry =
             if is_unknown { self.next_unknown(at, branch - open.len())? } else { open[branch] };
         let slot = self.plan.entries.slot[entry as usize];
-        if at.has(slot) {
+        if at.has_placed(slot) {
             return None;
         }
         self.steps += 1;
-        let to = self.step(at.state, entry);
-        if to == NONE {
+        let state = self.state_after(at.state, entry);
+        if state == NO_STATE {
             return None;
         }
-        // An entry of unknown outcome need not be placed, so it is not spent without an effect.
-        if is_unknown && to == at.state {
+        // An entry of unknown outcome need not be placed. If it has no effect now, keep it for
+        // later.
+        if is_unknown && state == at.state {
             return None;
         }
-        // Rule 3: another branch reaches this state without spending the previous entry.
-        if at.before != NONE && self.step(at.before, entry) == to {
+        // Rule 3. Another branch reaches this state without using up the previous entry, as when a
+        // write of unknown outcome is overwritten at once.
+        let previous_is_needless = at.state_before_unknown != NO_STATE
+            && self.state_after(at.state_before_unknown, entry) == state;
+        if previous_is_needless {
             return None;
         }
         let mut next = *at;
-        next.set(slot);
-        next.state = to;
-        next.before = if is_unknown { at.state } else { NONE };
+        next.place(slot);
+        next.state = state;
+        next.state_before_unknown = if is_unknown { at.state } else { NO_STATE };
         self.order.push(entry);
         Some(next)
     }
 
     /// Rule 2: the earliest unplaced entry of a class of unknown outcome, if it has been invoked.
+    /// Trying the others too would turn k equal entries into 2^k configurations.
     fn next_unknown(&self, at: &Configuration<W>, class: usize) -> Option<u32> {
         let slots = &self.plan.entries.slot;
-        let entries = self.plan.optional.get(class)?;
-        let &(open_from, entry) =
-            entries.iter().find(|&&(_, entry)| !at.has(slots[entry as usize]))?;
-        (open_from <= at.level).then_some(entry)
+        let class = self.plan.unknown_classes.get(class)?;
+        let earliest =
+            class.iter().find(|unknown| !at.has_placed(slots[unknown.entry as usize]))?;
+        if earliest.open_from <= at.stage { Some(earliest.entry) } else { None }
     }
 
-    /// The state after `entry`; `NONE` if its reply is impossible in the state `from`.
+    /// The state after `entry`; [`NO_STATE`] if its reply is impossible in the state `from`.
     #[inline]
-    fn step(&mut self, from: u32, entry: u32) -> u32 {
+    fn state_after(&mut self, from: u32, entry: u32) -> u32 {
         self.transitions.step(from, self.plan.entries.class[entry as usize], entry)
     }
 
-    /// Makes the moves that need no choice: passes the completions of placed entries, and places
-    /// reads. Then records the configuration as visited.
-    fn settle(&mut self, at: &mut Configuration<W>) -> Prospect {
+    /// Makes the moves that need no choice: it passes the completions of placed entries, and places
+    /// reads. Then it records the configuration as visited.
+    fn settle(&mut self, at: &mut Configuration<W>) -> Settled {
         loop {
-            if at.level > self.best.level {
-                self.best.level = at.level;
-                self.best.order.clone_from(&self.order);
+            if at.stage > self.furthest.stage {
+                self.furthest.stage = at.stage;
+                self.furthest.order.clone_from(&self.order);
             }
-            let Some(&returning) = self.plan.returns.get(at.level as usize) else {
-                return Prospect::Done;
+            let Some(&completing) = self.plan.completions.get(at.stage as usize) else {
+                return Settled::Linearized;
             };
-            let slot = self.plan.entries.slot[returning as usize];
-            if at.has(slot) {
-                // An entry that is invoked later reuses the slot.
-                at.clear(slot);
-                at.level += 1;
+            let slot = self.plan.entries.slot[completing as usize];
+            if at.has_placed(slot) {
+                at.pass_completion(slot);
                 continue;
             }
             let placed_any = self.place_reads(at);
@@ -281,28 +250,28 @@ impl<'a, const W: usize> Searcher<'a, W> {
             }
         }
         if self.is_dead_end(at) {
-            return Prospect::Pruned;
+            return Settled::Pruned;
         }
-        let is_new = match self.shared {
-            Some(shared) => shared.remember(at, &self.hasher),
-            None => self.seen.remember(*at, &self.hasher),
+        let is_new = match self.shared_visited {
+            Some(shared) => shared.insert(*at),
+            None => self.visited.insert(*at),
         };
-        if is_new { Prospect::New } else { Prospect::Pruned }
+        if is_new { Settled::New } else { Settled::Pruned }
     }
 
     /// Rule 1: places every open read that agrees with the state. Returns whether there was one.
     fn place_reads(&mut self, at: &mut Configuration<W>) -> bool {
         let mut placed_any = false;
-        for &entry in self.plan.open_at(at.level) {
+        for &entry in self.plan.open_at(at.stage) {
             let slot = self.plan.entries.slot[entry as usize];
-            if !self.plan.entries.reads_only[entry as usize] || at.has(slot) {
+            if !self.plan.entries.reads_only[entry as usize] || at.has_placed(slot) {
                 continue;
             }
             self.steps += 1;
-            if self.step(at.state, entry) == at.state {
-                at.set(slot);
-                // The read may depend on the previous entry, so rule 3 no longer applies to that.
-                at.before = NONE;
+            if self.state_after(at.state, entry) == at.state {
+                at.place(slot);
+                // The read may depend on the previous entry, so rule 3 must not call that needless.
+                at.state_before_unknown = NO_STATE;
                 self.order.push(entry);
                 placed_any = true;
             }
@@ -311,7 +280,8 @@ impl<'a, const W: usize> Searcher<'a, W> {
     }
 
     /// The look-ahead: whether the next read has become impossible, because the state cannot lead
-    /// to its reply and every entry that could reset the state is spent.
+    /// to its reply and every entry that could reset the state is placed already. Without this, the
+    /// search would notice only at the read's completion, after trying all orders in between.
     fn is_dead_end(&mut self, at: &Configuration<W>) -> bool {
         let Some(read) = self.next_unplaced_read(at) else { return false };
         let states = self.transitions.states();
@@ -320,62 +290,27 @@ impl<'a, const W: usize> Searcher<'a, W> {
         }
         let plan = self.plan;
         let resets = self.resets.entry(read).or_insert_with(|| states.resets(&plan.changes, read));
-        resets.iter().all(|&change| at.is_placed(plan, change))
+        resets.iter().all(|&reset| at.has_placed_entry(plan, reset))
     }
 
     /// Of the reads that are not placed, the one that completes first.
     fn next_unplaced_read(&self, at: &Configuration<W>) -> Option<u32> {
-        let mut level = self.plan.next_read[at.level as usize];
-        while level != NONE {
-            let read = self.plan.returns[level as usize];
-            if !at.is_placed(self.plan, read) {
+        let mut stage = self.plan.next_read[at.stage as usize];
+        while stage != NO_STAGE {
+            let read = self.plan.completions[stage as usize];
+            if !at.has_placed_entry(self.plan, read) {
                 return Some(read);
             }
-            level = self.plan.next_read[level as usize + 1];
+            stage = self.plan.next_read[stage as usize + 1];
         }
         None
     }
 
-    /// The bytes that this thread holds, with a stack that has room for so many frames.
+    /// The bytes that this thread holds, if its stack has room for `frames` frames.
     pub(super) fn memory(&self, frames: usize) -> usize {
-        let path = self.order.capacity() * 8 + frames * size_of::<Frame<W>>();
-        self.seen.memory() + self.transitions.memory() + path
-    }
-}
-
-/// The states and configurations that any thread of a parallel search has met.
-pub(super) struct SharedTables<'a, const W: usize> {
-    states: Box<dyn SharedStates + 'a>,
-    seen: Vec<Mutex<HashTable<Configuration<W>>>>,
-    /// Bytes that `seen` holds.
-    seen_memory: AtomicUsize,
-}
-
-impl<'a, const W: usize> SharedTables<'a, W> {
-    pub(super) fn new(states: Box<dyn SharedStates + 'a>) -> Self {
-        SharedTables {
-            states,
-            seen: (0..SHARDS).map(|_| Mutex::new(HashTable::new())).collect(),
-            seen_memory: AtomicUsize::new(0),
-        }
-    }
-
-    /// Remembers a configuration; true for the one thread that came first.
-    pub(super) fn remember(&self, at: &Configuration<W>, hasher: &FixedState) -> bool {
-        let hash = hasher.hash_one(*at);
-        // Tables use the lowest and the highest bits.
-        let mut shard = lock(&self.seen[(hash >> 40) as usize % SHARDS]);
-        let before = table_bytes::<Configuration<W>>(shard.capacity());
-        let new = remember(&mut shard, *at, hash, hasher);
-        let grown = table_bytes::<Configuration<W>>(shard.capacity()) - before;
-        if grown > 0 {
-            self.seen_memory.fetch_add(grown, Ordering::Relaxed);
-        }
-        new
-    }
-
-    /// Bytes of both tables.
-    pub(super) fn memory(&self) -> usize {
-        self.seen_memory.load(Ordering::Relaxed) + self.states.memory()
+        // The order counts twice, because `furthest` has a copy.
+        let orders = 2 * self.order.capacity() * size_of::<u32>();
+        let stack = frames * size_of::<Frame<W>>();
+        self.visited.memory() + self.transitions.memory() + orders + stack
     }
 }

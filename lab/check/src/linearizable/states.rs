@@ -1,44 +1,43 @@
 //! Numbers the states of a model, which hides the model's types from the [`search`](super::search).
 //!
-//! A configuration contains a state's number, whatever the size of the state. The search sees only
-//! these numbers and the indexes of entries, so it is compiled once for all models. The threads of
-//! one search agree on the numbers.
+//! A state can be large, such as the contents of a queue, and the search remembers it with each of
+//! millions of configurations. So each distinct state is stored once, and the search sees only its
+//! number. Operations are numbers too: indexes into the search's *entries*. Behind the traits of
+//! this file, the search is therefore compiled once for all models.
+//!
+//! The threads of a parallel search must agree on the numbers. A common table under a lock assigns
+//! them, and each thread keeps a copy that it can read without the lock.
 
 use std::hash::{BuildHasher, Hash};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::Mutex;
 
 use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
 use super::entry::Entry;
-use super::tables::{allocated, table_bytes};
+use super::tables::{allocation_bytes, growing_table_bytes, lock};
 use crate::model::Model;
 
-/// Stands for no state, or for no level.
-pub(super) const NONE: u32 = u32::MAX;
-
-/// The lock's content, also when a thread has panicked: the panic is passed on when the threads are
-/// joined.
-pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
-    mutex.lock().unwrap_or_else(PoisonError::into_inner)
-}
+/// Stands for no state. As the result of a step, it means that the model cannot give the reply.
+pub(super) const NO_STATE: u32 = u32::MAX;
 
 /// One thread's view of a model and its entries. States are numbers, and entries are indexes.
 pub(super) trait StateSpace<'a> {
-    /// The model's first state.
+    /// The number of the model's initial state.
     fn initial(&mut self) -> u32;
-    /// The state after `entry`; `NONE` if its reply is impossible in the state `from`.
+    /// The state after `entry`; [`NO_STATE`] if its reply is impossible in the state `from`.
     fn step(&mut self, from: u32, entry: u32) -> u32;
-    /// See [`Model::can_lead_to`].
+    /// Whether `state` can lead to the reply of the entry `read` ([`Model::can_lead_to`]).
     fn can_lead_to(&self, state: u32, read: u32) -> bool;
-    /// Those of `changes` that can precede `read` and make it possible ([`Model::resets_to`]).
+    /// The entries among `changes` that can precede `read` and make it possible
+    /// ([`Model::resets_to`]).
     fn resets(&self, changes: &[u32], read: u32) -> Vec<u32>;
     /// Learns the states that other threads have numbered.
     fn catch_up(&mut self);
     /// How many states this thread knows. Their numbers count from 0.
     fn count(&self) -> usize;
-    /// The bytes that the states own indirectly.
-    fn held(&self) -> usize;
+    /// The bytes that the states own on the heap ([`Model::held`]).
+    fn heap_bytes(&self) -> usize;
     /// All bytes of the states and their index.
     fn memory(&self) -> usize;
     /// Makes this thread's numbering the common one of a parallel search.
@@ -61,6 +60,7 @@ pub(super) fn of<'a, M: Model>(
     Box::new(ThreadStates { model, entries, known: Interner::new(M::held), common: None })
 }
 
+/// The [`StateSpace`] of the model `M`.
 struct ThreadStates<'a, M: Model> {
     model: &'a M,
     entries: &'a [Entry<'a, M>],
@@ -78,7 +78,7 @@ impl<'a, M: Model> StateSpace<'a> for ThreadStates<'a, M> {
         let entry = &self.entries[entry as usize];
         match self.model.step(&self.known.states[from as usize], entry.call, entry.reply) {
             Some(state) => self.known.intern(state, self.common),
-            None => NONE,
+            None => NO_STATE,
         }
     }
 
@@ -91,16 +91,20 @@ impl<'a, M: Model> StateSpace<'a> for ThreadStates<'a, M> {
     fn resets(&self, changes: &[u32], read: u32) -> Vec<u32> {
         let read = &self.entries[read as usize];
         let reply = read.reply.expect("any state can lead to a read without a reply");
-        let helps = |&change: &u32| {
-            let change = &self.entries[change as usize];
-            change.invoked <= read.completed && self.model.resets_to(change.call, read.call, reply)
-        };
-        changes.iter().copied().filter(helps).collect()
+        let mut resets = Vec::new();
+        for &index in changes {
+            let change = &self.entries[index as usize];
+            let can_precede_read = change.invoked <= read.completed;
+            if can_precede_read && self.model.resets_to(change.call, read.call, reply) {
+                resets.push(index);
+            }
+        }
+        resets
     }
 
     fn catch_up(&mut self) {
         if let Some(common) = self.common {
-            self.known.follow(&lock(common));
+            self.known.copy_new_states(&lock(common));
         }
     }
 
@@ -108,8 +112,8 @@ impl<'a, M: Model> StateSpace<'a> for ThreadStates<'a, M> {
         self.known.states.len()
     }
 
-    fn held(&self) -> usize {
-        self.known.held
+    fn heap_bytes(&self) -> usize {
+        self.known.heap_bytes
     }
 
     fn memory(&self) -> usize {
@@ -122,6 +126,7 @@ impl<'a, M: Model> StateSpace<'a> for ThreadStates<'a, M> {
     }
 }
 
+/// The [`SharedStates`] of the model `M`.
 struct CommonStates<'a, M: Model> {
     model: &'a M,
     entries: &'a [Entry<'a, M>],
@@ -149,37 +154,42 @@ struct Interner<S> {
     /// The numbers of the states, by the states' hashes.
     index: HashTable<u32>,
     hasher: FixedState,
-    /// The bytes that the states own indirectly.
-    held: usize,
-    /// [`Model::held`]. With a pointer, models with one type of state share this code.
-    held_by: fn(&S) -> usize,
+    /// The bytes that the states own on the heap.
+    heap_bytes: usize,
+    /// [`Model::held`]. It is a pointer, so that models with the same type of state share this
+    /// code.
+    heap_bytes_of: fn(&S) -> usize,
 }
 
 impl<S: Clone + Eq + Hash> Interner<S> {
-    fn new(held_by: fn(&S) -> usize) -> Self {
+    fn new(heap_bytes_of: fn(&S) -> usize) -> Self {
         Interner {
             states: Vec::new(),
             index: HashTable::new(),
             hasher: FixedState::default(),
-            held: 0,
-            held_by,
+            heap_bytes: 0,
+            heap_bytes_of,
         }
     }
 
     /// The number of a state. A new state gets its number from `common`, if there is one.
     fn intern(&mut self, state: S, common: Option<&Mutex<Self>>) -> u32 {
-        if let Some(id) = self.find(&state) {
-            return id;
+        if let Some(number) = self.find(&state) {
+            return number;
         }
         let Some(common) = common else { return self.add(state) };
         let mut common = lock(common);
-        let id = common.find(&state).unwrap_or_else(|| common.add(state));
-        self.follow(&common);
-        id
+        // Another thread may have numbered the state since this one last caught up.
+        let number = match common.find(&state) {
+            Some(number) => number,
+            None => common.add(state),
+        };
+        self.copy_new_states(&common);
+        number
     }
 
     /// Copies the states that `common` has in addition, so that they can be read without its lock.
-    fn follow(&mut self, common: &Self) {
+    fn copy_new_states(&mut self, common: &Self) {
         for state in &common.states[self.states.len()..] {
             self.add(state.clone());
         }
@@ -193,17 +203,15 @@ impl<S: Clone + Eq + Hash> Interner<S> {
     /// Gives the next number to a state that has none.
     fn add(&mut self, state: S) -> u32 {
         let hash = self.hasher.hash_one(&state);
-        let id = self.states.len() as u32;
-        self.held += allocated((self.held_by)(&state));
+        let number = self.states.len() as u32;
+        self.heap_bytes += allocation_bytes((self.heap_bytes_of)(&state));
         self.states.push(state);
-        self.index.insert_unique(hash, id, |&i| self.hasher.hash_one(&self.states[i as usize]));
-        id
+        self.index.insert_unique(hash, number, |&i| self.hasher.hash_one(&self.states[i as usize]));
+        number
     }
 
     fn memory(&self) -> usize {
-        self.held
-            + self.states.capacity() * size_of::<S>()
-            // Three times, since it is copied when it grows.
-            + 3 * table_bytes::<u32>(self.index.capacity())
+        let list = self.states.capacity() * size_of::<S>();
+        self.heap_bytes + list + growing_table_bytes::<u32>(self.index.capacity())
     }
 }

@@ -1,71 +1,141 @@
-//! Hash tables that grow in small steps, with an exact memory count.
+//! The sets in which the [`search`](super::search) remembers what it has visited, and the
+//! arithmetic by which it counts its memory.
 //!
-//! A full table is copied into one of twice the size, so for a moment it needs three times the
-//! memory. Data that must stay below a limit is therefore spread over many small tables, of which
-//! one grows at a time.
+//! A full hash table is copied into one of twice the size, so for a moment it needs three times its
+//! memory. One large table could thus overshoot the budget by far. Each set is therefore spread
+//! over many small tables, its *shards*, of which one grows at a time.
 
 use std::hash::{BuildHasher, Hash};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::{Mutex, MutexGuard, PoisonError};
 
+use foldhash::fast::FixedState;
 use hashbrown::HashTable;
 
-/// So many that the growth of one is a small part of the whole.
+/// The shards of one thread's set: so many that the growth of one is a small part of the whole.
 const SHARDS: usize = 64;
 
-/// The visited configurations.
+/// The shards of a shared set: so many that two threads seldom want the same lock.
+const SHARED_SHARDS: usize = 256;
+
+/// A set for one thread, which knows its size in bytes.
 pub(super) struct Visited<T> {
     shards: Vec<HashTable<T>>,
+    hasher: FixedState,
     bytes: usize,
 }
 
 impl<T: Hash + Eq> Visited<T> {
     pub(super) fn new() -> Visited<T> {
-        Visited { shards: (0..SHARDS).map(|_| HashTable::new()).collect(), bytes: 0 }
+        let shards = (0..SHARDS).map(|_| HashTable::new()).collect();
+        Visited { shards, hasher: FixedState::default(), bytes: 0 }
     }
 
-    /// Remembers something; true if it was not known.
-    pub(super) fn remember(&mut self, new: T, hasher: &foldhash::fast::FixedState) -> bool {
-        let hash = hasher.hash_one(&new);
-        // Tables use the lowest and the highest bits.
-        let shard = &mut self.shards[(hash >> 40) as usize % SHARDS];
-        let before = shard.capacity();
-        let is_new = remember(shard, new, hash, hasher);
-        if shard.capacity() != before {
-            self.bytes += table_bytes::<T>(shard.capacity()) - table_bytes::<T>(before);
+    /// Adds an item, and returns whether it is new.
+    pub(super) fn insert(&mut self, item: T) -> bool {
+        let hash = self.hasher.hash_one(&item);
+        let shard = &mut self.shards[shard_index(hash, SHARDS)];
+        let old_capacity = shard.capacity();
+        let is_new = insert_if_new(shard, item, hash, &self.hasher);
+        if shard.capacity() != old_capacity {
+            self.bytes += table_bytes::<T>(shard.capacity()) - table_bytes::<T>(old_capacity);
         }
         is_new
     }
 
-    /// Bytes.
+    /// The size of all shards, in bytes.
     pub(super) fn memory(&self) -> usize {
         self.bytes
     }
 
-    /// Everything, to be put elsewhere.
-    pub(super) fn into_all(self) -> impl Iterator<Item = T> {
-        self.shards.into_iter().flatten()
+    /// Moves the items into a set for many threads. Each shard is freed as soon as it is moved.
+    pub(super) fn share(self) -> SharedVisited<T> {
+        let shared = SharedVisited {
+            shards: (0..SHARED_SHARDS).map(|_| Mutex::new(HashTable::new())).collect(),
+            hasher: self.hasher,
+            bytes: AtomicUsize::new(0),
+        };
+        for item in self.shards.into_iter().flatten() {
+            shared.insert(item);
+        }
+        shared
     }
 }
 
-/// Remembers something with this hash; true if it was not known.
-pub(super) fn remember<T: Hash + Eq>(
-    seen: &mut HashTable<T>,
-    new: T,
+/// A set for many threads, with a lock for each shard.
+pub(super) struct SharedVisited<T> {
+    shards: Vec<Mutex<HashTable<T>>>,
+    hasher: FixedState,
+    bytes: AtomicUsize,
+}
+
+impl<T: Hash + Eq> SharedVisited<T> {
+    /// Adds an item. Returns true only to the one thread that adds it first.
+    pub(super) fn insert(&self, item: T) -> bool {
+        let hash = self.hasher.hash_one(&item);
+        let mut shard = lock(&self.shards[shard_index(hash, SHARED_SHARDS)]);
+        let old_capacity = shard.capacity();
+        let is_new = insert_if_new(&mut shard, item, hash, &self.hasher);
+        if shard.capacity() != old_capacity {
+            let growth = table_bytes::<T>(shard.capacity()) - table_bytes::<T>(old_capacity);
+            self.bytes.fetch_add(growth, Ordering::Relaxed);
+        }
+        is_new
+    }
+
+    /// The size of all shards, in bytes.
+    pub(super) fn memory(&self) -> usize {
+        self.bytes.load(Ordering::Relaxed)
+    }
+}
+
+/// Chooses a shard by middle bits of the hash. A table uses the lowest and the highest bits, and
+/// its items would collide if they all agreed in those.
+#[inline]
+fn shard_index(hash: u64, shards: usize) -> usize {
+    (hash >> 40) as usize % shards
+}
+
+/// Adds an item with this hash to a table, and returns whether it is new.
+fn insert_if_new<T: Hash + Eq>(
+    table: &mut HashTable<T>,
+    item: T,
     hash: u64,
-    hasher: &foldhash::fast::FixedState,
+    hasher: &FixedState,
 ) -> bool {
-    if seen.find(hash, |known| *known == new).is_some() {
+    if table.find(hash, |known| *known == item).is_some() {
         return false;
     }
-    seen.insert_unique(hash, new, |known| hasher.hash_one(known));
+    table.insert_unique(hash, item, |known| hasher.hash_one(known));
     true
 }
 
-/// What a table of this capacity takes: an eighth of it stays free, and each place has a byte more.
-pub(super) fn table_bytes<T>(capacity: usize) -> usize {
-    if capacity == 0 { 0 } else { (capacity * 8 / 7).next_power_of_two() * (size_of::<T>() + 1) }
+/// Locks a mutex even if a thread has panicked with it. That panic is passed on when the threads
+/// are joined, and a second panic here would hide it.
+pub(super) fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
 }
 
-/// What an allocation of so many bytes takes.
-pub(super) fn allocated(bytes: usize) -> usize {
-    if bytes == 0 { 0 } else { (bytes + 8).next_multiple_of(16).max(32) }
+/// The bytes of a hash table with this capacity. It keeps an eighth of its buckets free, and has a
+/// control byte for each bucket.
+pub(super) fn table_bytes<T>(capacity: usize) -> usize {
+    if capacity == 0 {
+        return 0;
+    }
+    let buckets = (capacity * 8 / 7).next_power_of_two();
+    buckets * (size_of::<T>() + 1)
+}
+
+/// The bytes that such a table needs while it grows: its own, and twice as many for the new table.
+pub(super) fn growing_table_bytes<T>(capacity: usize) -> usize {
+    3 * table_bytes::<T>(capacity)
+}
+
+/// An estimate of the memory that an allocation of `bytes` takes. It assumes an allocator with a
+/// header of 8 bytes, an alignment of 16, and a least size of 32.
+pub(super) fn allocation_bytes(bytes: usize) -> usize {
+    if bytes == 0 {
+        return 0;
+    }
+    (bytes + 8).next_multiple_of(16).max(32)
 }

@@ -1,184 +1,206 @@
-//! Registers with unique written values: every read determines the write that it saw, so blocks are
-//! found in one pass.
+//! Groups the operations of a register into [`blocks`](super::blocks), if no value is written
+//! twice.
 //!
-//! A value's block is its write and its reads. A compare-and-set that succeeded reads one value and
-//! writes another with nothing in between, so it chains two blocks into one (see
-//! [`super::blocks`]). A write of unknown outcome belongs to the history only if its value was
-//! read: omitting an unread write is always safe. Left to the search: values written twice, and
-//! completed comparisons that failed, which only exclude a value.
+//! Each read then names the write that it saw, and no other write can come between the two. So a
+//! value's write and its reads form a *block*. A successful compare-and-set reads one value and
+//! writes the next with nothing in between, so it joins both values into a *chain* in one block.
+//! For example, one block is: write 1, the reads of 1, compare-and-set from 1 to 2, the reads of 2.
+//!
+//! A write of unknown outcome is placed only if its value was seen. Leaving out a write that nobody
+//! saw is always safe.
+//!
+//! This step takes linear time. `blocks` has the rest of the algorithm, and its sources.
 
+use foldhash::fast::FixedState;
 use hashbrown::HashMap;
 
-use super::blocks::{Member, Placement};
-use crate::containers::Impossible;
+use super::blocks::{Member, Placement, Unplaced};
 use crate::history::{Call, History, Outcome, Reply, Value};
 
-/// The operations of one value of one key.
+/// The operations that concern one value, by their positions in the history.
 #[derive(Clone, Copy, Default)]
-struct Known {
-    /// The write; `None` for the initial value.
+struct ValueUse {
+    /// The write or compare-and-set of the value; `None` for the initial value.
     writer: Option<u32>,
-    /// The value that the writing compare-and-set replaced.
-    replaced: Option<Value>,
-    /// The compare-and-set that replaced it.
-    replacer: Option<u32>,
-    /// An operation that surely saw it.
-    seen: Option<u32>,
-    /// Block and depth in its chain, once known.
-    place: Option<(u32, u32)>,
+    /// If the writer is a compare-and-set, the value that it expected.
+    previous: Option<Value>,
+    /// The compare-and-set that certainly replaced the value.
+    replaced_by: Option<u32>,
+    /// An operation that certainly saw the value.
+    seen_by: Option<u32>,
+    /// The value's place in its chain, once it is computed.
+    link: Option<Link>,
 }
 
-type Values = HashMap<Value, Known, foldhash::fast::FixedState>;
+/// The place of a value in a chain of compare-and-sets.
+#[derive(Clone, Copy)]
+struct Link {
+    block: u32,
+    /// How many values come before it in the chain.
+    depth: u32,
+}
 
-/// Places the operations of one register in blocks.
-pub(super) fn place(history: &History, part: &[u32]) -> Placement {
-    let mut values = match writers(history, part) {
-        Ok(values) => values,
-        Err(declined) => return declined,
-    };
-    if let Err(impossible) = sightings(history, part, &mut values) {
-        return Placement::Impossible(impossible);
-    }
+/// The values of one register.
+struct Register<'a> {
+    history: &'a History,
+    /// The initial value, and every value that was or may have been written.
+    values: HashMap<Value, ValueUse, FixedState>,
+    /// The compare-and-sets that are known to have succeeded, and whose expected value is not yet
+    /// marked as seen.
+    succeeded: Vec<u32>,
+    /// The number of blocks so far.
+    blocks: u32,
+}
+
+/// Places the operations `part` of one register in blocks.
+pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
+    let mut register = Register::with_writers(history, part)?;
+    register.mark_seen_values(part)?;
     let mut members = Vec::with_capacity(part.len());
-    let mut blocks = 1;
     for &i in part {
         let operation = &history.operations[i as usize];
-        let (value, reading) = match (&operation.call, &operation.outcome) {
+        let value = match (&operation.call, &operation.outcome) {
             (_, Outcome::Failed) => continue,
-            (Call::Read, Outcome::Ok(Reply::Value(value))) => (*value, 1),
-            (Call::Write(value) | Call::Cas { new: value, .. }, outcome) => {
-                if *outcome == Outcome::Unknown && values[value].seen.is_none() {
-                    continue;
-                }
-                (*value, 0)
-            }
+            (Call::Read, Outcome::Ok(Reply::Value(value))) => *value,
+            (Call::Write(value) | Call::Cas { new: value, .. }, _) => *value,
             _ => continue,
         };
-        match block_of(history, &mut values, value, &mut blocks) {
-            Some((block, depth)) => {
-                members.push(Member { operation: i, block, position: 2 * depth + reading })
-            }
-            None => return Placement::Impossible(Impossible::among(vec![i])),
+        if operation.is_unknown() && register.values[&value].seen_by.is_none() {
+            continue;
         }
+        let Some(link) = register.link_of(value) else { return Err(Unplaced::among(vec![i])) };
+        // Each value of a chain has two positions: one for its write, and the next for its reads.
+        let is_read = matches!(operation.call, Call::Read);
+        let position = 2 * link.depth + u32::from(is_read);
+        members.push(Member { operation: i, block: link.block, position });
     }
-    Placement::Blocks { members, blocks: blocks as usize }
+    Ok(Placement { members, blocks: register.blocks as usize })
 }
 
-/// Who wrote each value, if every value has one writer and nothing else stands in the way.
-fn writers(history: &History, part: &[u32]) -> Result<Values, Placement> {
-    let mut values = Values::with_capacity_and_hasher(part.len() / 2, Default::default());
-    values.insert(history.initial, Known { place: Some((0, 0)), ..Known::default() });
-    for &i in part {
-        let operation = &history.operations[i as usize];
-        let (value, replaced) = match (&operation.call, &operation.outcome) {
-            (_, Outcome::Failed) | (Call::Read, _) => continue,
-            (Call::Cas { .. }, Outcome::Ok(Reply::Flag(false))) => {
-                return Err(Placement::Declined("a failed comparison was answered"));
-            }
-            (Call::Write(value), _) => (*value, None),
-            (Call::Cas { expected, new }, _) => (*new, Some(*expected)),
-            _ => return Err(Placement::Declined("not only reads, writes and compare-and-sets")),
-        };
-        let known = values.entry(value).or_default();
-        if known.writer.is_some() || value == history.initial {
-            return Err(Placement::Declined("a value was written twice"));
-        }
-        (known.writer, known.replaced) = (Some(i), replaced);
-    }
-    Ok(values)
-}
-
-/// Who saw each value: reads, and the compare-and-sets that surely happened.
-fn sightings(history: &History, part: &[u32], values: &mut Values) -> Result<(), Impossible> {
-    let mut happened: Vec<u32> = Vec::new();
-    for &i in part {
-        let operation = &history.operations[i as usize];
-        match (&operation.call, &operation.outcome) {
-            (Call::Read, Outcome::Ok(Reply::Value(value))) => {
-                see(history, values, *value, i, &mut happened)?
-            }
-            (Call::Cas { .. }, Outcome::Ok(_)) => happened.push(i),
-            _ => {}
-        }
-        while let Some(cas) = happened.pop() {
-            let Call::Cas { expected, .. } = history.operations[cas as usize].call else {
-                continue;
-            };
-            match values.get(&expected).and_then(|known| known.replacer) {
-                Some(other) if other == cas => continue,
-                Some(other) => return Err(Impossible::among(vec![other, cas])),
-                None => {}
-            }
-            see(history, values, expected, cas, &mut happened)?;
-            if let Some(known) = values.get_mut(&expected) {
-                known.replacer = Some(cas);
-            }
-        }
-    }
-    Ok(())
-}
-
-/// The operation `who` certainly saw `value`; a write of unknown outcome with that value happened.
-fn see(
-    history: &History,
-    values: &mut Values,
-    value: Value,
-    who: u32,
-    happened: &mut Vec<u32>,
-) -> Result<(), Impossible> {
-    let initial = value == history.initial;
-    match values.get_mut(&value) {
-        Some(known) if known.writer.is_some() || initial => {
-            if known.seen.is_none() {
-                known.seen = Some(who);
-                if let (Some(writer), Some(_)) = (known.writer, known.replaced)
-                    && history.operations[writer as usize].is_unknown()
-                {
-                    happened.push(writer);
+impl<'a> Register<'a> {
+    /// Finds the writer of each value, or the reason why this algorithm does not apply.
+    fn with_writers(history: &'a History, part: &[u32]) -> Result<Self, Unplaced> {
+        let mut values = HashMap::with_capacity_and_hasher(part.len() / 2, FixedState::default());
+        let link = Some(Link { block: 0, depth: 0 });
+        values.insert(history.initial, ValueUse { link, ..ValueUse::default() });
+        for &i in part {
+            let operation = &history.operations[i as usize];
+            let (value, previous) = match (&operation.call, &operation.outcome) {
+                (_, Outcome::Failed) | (Call::Read, _) => continue,
+                // This reply only excludes one value, so it does not name the operation's block.
+                (Call::Cas { .. }, Outcome::Ok(Reply::Flag(false))) => {
+                    return Err(Unplaced::Declined("a failed comparison was answered"));
                 }
+                (Call::Write(value), _) => (*value, None),
+                (Call::Cas { expected, new }, _) => (*new, Some(*expected)),
+                _ => return Err(Unplaced::Declined("not only reads, writes and compare-and-sets")),
+            };
+            let written = ValueUse { writer: Some(i), previous, ..ValueUse::default() };
+            // The initial value counts as written: a read of it could have either source.
+            if values.insert(value, written).is_some() {
+                return Err(Unplaced::Declined("a value was written twice"));
             }
-            Ok(())
         }
-        // A compare-and-set of unknown outcome happened only because its value was seen.
-        _ => {
-            let written = history.operations[who as usize].value_written();
-            let witness = written.and_then(|written| values.get(&written)?.seen);
-            Err(Impossible::among(witness.into_iter().chain([who]).collect()))
-        }
+        Ok(Register { history, values, succeeded: Vec::new(), blocks: 1 })
     }
-}
 
-/// The block of a value and its depth in the chain; `None` if the chain is a cycle.
-fn block_of(
-    history: &History,
-    values: &mut Values,
-    value: Value,
-    blocks: &mut u32,
-) -> Option<(u32, u32)> {
-    let mut chain = Vec::new();
-    let mut at = value;
-    let (block, mut depth) = loop {
-        if let Some(place) = values[&at].place {
-            break place;
-        }
-        if chain.len() > history.operations.len() {
-            return None;
-        }
-        chain.push(at);
-        match values[&at].replaced {
-            Some(replaced) => at = replaced,
-            None => {
-                *blocks += 1;
-                let place = (*blocks - 1, 0);
-                values.get_mut(&at)?.place = Some(place);
-                chain.pop();
-                break place;
+    /// Marks each value that a read or a successful compare-and-set saw.
+    fn mark_seen_values(&mut self, part: &[u32]) -> Result<(), Unplaced> {
+        for &i in part {
+            let operation = &self.history.operations[i as usize];
+            match (&operation.call, &operation.outcome) {
+                (Call::Read, Outcome::Ok(Reply::Value(value))) => self.mark_seen(*value, i)?,
+                (Call::Cas { .. }, Outcome::Ok(_)) => self.succeeded.push(i),
+                _ => {}
+            }
+            // One read can prove a whole chain of compare-and-sets of unknown outcome.
+            while let Some(cas) = self.succeeded.pop() {
+                self.mark_replaced(cas)?;
             }
         }
-    };
-    for value in chain.into_iter().rev() {
-        depth += 1;
-        values.get_mut(&value)?.place = Some((block, depth));
+        Ok(())
     }
-    Some((block, depth))
+
+    /// Records that the compare-and-set `cas` saw its expected value, and replaced it.
+    fn mark_replaced(&mut self, cas: u32) -> Result<(), Unplaced> {
+        let Call::Cas { expected, .. } = self.history.operations[cas as usize].call else {
+            return Ok(());
+        };
+        match self.values.get(&expected).and_then(|value| value.replaced_by) {
+            Some(other) if other == cas => return Ok(()),
+            // The value is written only once, so it cannot be replaced twice.
+            Some(other) => return Err(Unplaced::among(vec![other, cas])),
+            None => {}
+        }
+        self.mark_seen(expected, cas)?;
+        if let Some(value) = self.values.get_mut(&expected) {
+            value.replaced_by = Some(cas);
+        }
+        Ok(())
+    }
+
+    /// Records that `observer` certainly saw `value`, which proves that its writer took effect.
+    fn mark_seen(&mut self, value: Value, observer: u32) -> Result<(), Unplaced> {
+        let Some(seen) = self.values.get_mut(&value) else {
+            return Err(self.never_written(observer));
+        };
+        if seen.seen_by.is_some() {
+            return Ok(());
+        }
+        seen.seen_by = Some(observer);
+        let is_written_by_cas = seen.previous.is_some();
+        if let Some(writer) = seen.writer
+            && is_written_by_cas
+            && self.history.operations[writer as usize].is_unknown()
+        {
+            self.succeeded.push(writer);
+        }
+        Ok(())
+    }
+
+    /// The contradiction if `observer` saw a value that nobody wrote.
+    fn never_written(&self, observer: u32) -> Unplaced {
+        let mut operations = Vec::new();
+        // A compare-and-set of unknown outcome counts only because its own value was seen, so the
+        // evidence needs the operation that saw that value.
+        if let Some(written) = self.history.operations[observer as usize].value_written()
+            && let Some(written) = self.values.get(&written)
+        {
+            operations.extend(written.seen_by);
+        }
+        operations.push(observer);
+        Unplaced::among(operations)
+    }
+
+    /// The place of a value in its chain. Returns `None` if the chain is a cycle, in which each
+    /// compare-and-set needs another to come first.
+    fn link_of(&mut self, value: Value) -> Option<Link> {
+        // Walk back to a value whose place is known, or to a plain write, which starts a new block.
+        let mut unlinked = Vec::new();
+        let mut current = value;
+        let mut link = loop {
+            let known = self.values.get_mut(&current).expect("every seen value has a writer");
+            if let Some(link) = known.link {
+                break link;
+            }
+            // Only a cycle can make the walk longer than the history.
+            if unlinked.len() > self.history.operations.len() {
+                return None;
+            }
+            let Some(previous) = known.previous else {
+                let link = Link { block: self.blocks, depth: 0 };
+                self.blocks += 1;
+                known.link = Some(link);
+                break link;
+            };
+            unlinked.push(current);
+            current = previous;
+        };
+        // Remember the places on the way, so that no chain is walked twice.
+        for value in unlinked.into_iter().rev() {
+            link.depth += 1;
+            self.values.get_mut(&value)?.link = Some(link);
+        }
+        Some(link)
+    }
 }

@@ -1,0 +1,105 @@
+//! An array of numbers that finds the maximum of a range, or its first number that reaches a limit.
+//!
+//! It is a segment tree, so each query and each update takes O(log n). The checks of stacks use it
+//! for questions such as "which of these elements is the first whose pop ends at time 7 or later?".
+
+use std::ops::Range;
+
+/// The number at an index that holds nothing. It is less than every other number.
+pub(super) const ABSENT: i64 = i64::MIN;
+
+/// A complete binary tree whose leaves are the numbers. Each inner node has the maximum below it.
+pub(super) struct MaxTree {
+    /// The number of leaves, which is a power of two. Index `i` is node `leaves + i`.
+    leaves: usize,
+    /// Node 1 is the root, and the children of node `i` are `2 * i` and `2 * i + 1`. So a left
+    /// child is even, and a right child is odd.
+    nodes: Vec<i64>,
+}
+
+impl MaxTree {
+    /// Builds the tree in O(n).
+    pub(super) fn of(numbers: impl ExactSizeIterator<Item = i64>) -> MaxTree {
+        let mut tree = MaxTree::absent(numbers.len());
+        for (index, number) in numbers.enumerate() {
+            tree.nodes[tree.leaves + index] = number;
+        }
+        for node in (1..tree.leaves).rev() {
+            tree.update(node);
+        }
+        tree
+    }
+
+    /// A tree of `len` numbers that are all [`ABSENT`].
+    pub(super) fn absent(len: usize) -> MaxTree {
+        let leaves = len.next_power_of_two();
+        MaxTree { leaves, nodes: vec![ABSENT; 2 * leaves] }
+    }
+
+    pub(super) fn get(&self, index: usize) -> i64 {
+        self.nodes[self.leaves + index]
+    }
+
+    pub(super) fn set(&mut self, index: usize, number: i64) {
+        let mut node = self.leaves + index;
+        self.nodes[node] = number;
+        while node > 1 {
+            node /= 2;
+            self.update(node);
+        }
+    }
+
+    /// The greatest number in `range`; [`ABSENT`] if the range is empty.
+    pub(super) fn greatest(&self, range: Range<usize>) -> i64 {
+        let mut low = self.leaves + range.start;
+        let mut high = self.leaves + range.end;
+        let mut greatest = ABSENT;
+        // Climb from both ends. A node at an end counts by itself if its sibling is out of range.
+        while low < high {
+            if low % 2 == 1 {
+                greatest = greatest.max(self.nodes[low]);
+                low += 1;
+            }
+            if high % 2 == 1 {
+                high -= 1;
+                greatest = greatest.max(self.nodes[high]);
+            }
+            low /= 2;
+            high /= 2;
+        }
+        greatest
+    }
+
+    /// The first index in `range` whose number is at least `limit`.
+    pub(super) fn first_at_least(&self, range: Range<usize>, limit: i64) -> Option<usize> {
+        if range.is_empty() {
+            return None;
+        }
+        // Move right, through ever larger subtrees, until one contains such a number.
+        let mut node = self.leaves + range.start;
+        while self.nodes[node] < limit {
+            while node % 2 == 1 {
+                node /= 2;
+            }
+            // Only the last node of a level has right children all the way up, and past the root.
+            if node == 0 {
+                return None;
+            }
+            node += 1;
+        }
+        // Descend to the leftmost such number.
+        while node < self.leaves {
+            node *= 2;
+            if self.nodes[node] < limit {
+                node += 1;
+            }
+        }
+        let index = node - self.leaves;
+        if index < range.end { Some(index) } else { None }
+    }
+
+    /// Recomputes an inner node from its children.
+    fn update(&mut self, node: usize) {
+        self.nodes[node] = self.nodes[2 * node].max(self.nodes[2 * node + 1]);
+    }
+}

@@ -1,0 +1,60 @@
+//! The sentences that explain violations which several kinds of container have in common.
+
+use super::element::Element;
+use crate::explain::words;
+use crate::history::History;
+
+/// Why a stack or a priority queue cannot be decided without a guess or a search.
+pub(super) const DEPENDS_ON_UNKNOWN_TAKES: &str =
+    "a take of unknown outcome may have taken what never came out";
+
+/// Says why `empty_take` cannot have found the container empty: at every moment of that take, one
+/// of the elements of `chain` was inside.
+pub(super) fn not_empty(history: &History, empty_take: u32, chain: &[&Element]) -> String {
+    let found_nothing = words::clause(history, empty_take);
+    let [element] = chain else {
+        let values = values_in_turn(history, chain);
+        return format!("{found_nothing} although an element was always there: {values}");
+    };
+    let put = words::clause(history, element.put);
+    match element.take {
+        Some(take) => {
+            format!("{found_nothing} after {put} and before {}", words::clause(history, take))
+        }
+        None => format!("{found_nothing} after {put}, and {}", not_taken(history, element)),
+    }
+}
+
+/// Says why `take` cannot have returned its element: `skipped` had to be taken first. `put_order`
+/// has both elements in the order in which they were put.
+pub(super) fn out_of_turn(
+    history: &History,
+    take: u32,
+    skipped: &Element,
+    put_order: [&Element; 2],
+) -> String {
+    let took = words::clause(history, take);
+    let first_put = words::clause(history, put_order[0].put);
+    let second_put = words::clause(history, put_order[1].put);
+    let puts = format!("{first_put} before {second_put}");
+    match skipped.take {
+        // A take of unknown outcome is only assumed to have taken the element, so it is not cited.
+        Some(later_take) if history.operations[later_take as usize].is_ok() => {
+            format!("{took} before {}, although {puts}", words::clause(history, later_take))
+        }
+        _ => format!("{took}, although {puts}, and {}", not_taken(history, skipped)),
+    }
+}
+
+/// For example "nothing had dequeued 3".
+fn not_taken(history: &History, element: &Element) -> String {
+    let (_, take_verb) = words::container_verbs(history);
+    format!("nothing had {take_verb} {}", words::value(history, element.value))
+}
+
+/// The values of some elements, for example "3, then 4".
+pub(super) fn values_in_turn(history: &History, elements: &[&Element]) -> String {
+    let values: Vec<String> =
+        elements.iter().map(|element| words::value(history, element.value)).collect();
+    words::in_turn(&values)
+}

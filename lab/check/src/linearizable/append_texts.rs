@@ -1,0 +1,103 @@
+//! Collects the texts that were written to a key and read from it: the first step of `append`.
+//!
+//! A *piece* is a text that a put or an append wrote. The reply of a get is a sequence of pieces,
+//! without separators. It can be cut into pieces in only one way if no piece is a prefix of
+//! another. With the pieces "a", "b" and "ab", the reply "ab" would be ambiguous, so the search
+//! must decide.
+
+use super::blocks::Unplaced;
+use crate::history::{Call, Datum, History, Outcome, Reply, Value};
+use crate::sort;
+
+/// A text that was written, with the positions in the history of the operations that wrote it.
+pub(super) struct Piece<'a> {
+    pub(super) text: &'a str,
+    pub(super) puts: Vec<u32>,
+    pub(super) appends: Vec<u32>,
+}
+
+/// An answered get.
+#[derive(Clone, Copy)]
+pub(super) struct Get<'a> {
+    pub(super) text: &'a str,
+    pub(super) operation: u32,
+}
+
+/// The texts of one key.
+pub(super) struct Texts<'a> {
+    /// Sorted by text. None is empty, and none is a prefix of another.
+    pub(super) pieces: Vec<Piece<'a>>,
+    /// Sorted by the length of the text.
+    pub(super) gets: Vec<Get<'a>>,
+}
+
+/// Collects the texts of the operations `part`, or returns the reason why `append` does not apply.
+pub(super) fn collect<'a>(history: &'a History, part: &[u32]) -> Result<Texts<'a>, Unplaced> {
+    if text_of(history, history.initial) != Some("") {
+        return Err(Unplaced::Declined("the initial text is not empty"));
+    }
+    let mut writes: Vec<(&str, u32)> = Vec::new();
+    let mut gets = Vec::new();
+    for &i in part {
+        let operation = &history.operations[i as usize];
+        match (&operation.call, &operation.outcome) {
+            (_, Outcome::Failed) => {}
+            (Call::Read, Outcome::Ok(Reply::Value(value))) => match text_of(history, *value) {
+                Some(text) => gets.push(Get { text, operation: i }),
+                None => return Err(Unplaced::Declined("not all values are texts")),
+            },
+            (Call::Read, _) => {}
+            (Call::Write(value) | Call::Append(value), _) => match text_of(history, *value) {
+                // An empty piece would leave no trace in a reply.
+                Some(text) if !text.is_empty() => writes.push((text, i)),
+                _ => return Err(Unplaced::Declined("not all values are texts, or one is empty")),
+            },
+            _ => return Err(Unplaced::Declined("not only gets, puts and appends")),
+        }
+    }
+    let pieces = group_into_pieces(history, writes)?;
+    sort::by_key(&mut gets, |get| get.text.len() as i64);
+    Ok(Texts { pieces, gets })
+}
+
+/// Groups the puts and appends by their text.
+fn group_into_pieces<'a>(
+    history: &History,
+    mut writes: Vec<(&'a str, u32)>,
+) -> Result<Vec<Piece<'a>>, Unplaced> {
+    writes.sort_unstable();
+    let mut pieces: Vec<Piece<'a>> = Vec::new();
+    for same_text in writes.chunk_by(|one, next| one.0 == next.0) {
+        let (text, _) = same_text[0];
+        // In sorted order, a text that is a prefix of any other is a prefix of the next one.
+        if pieces.last().is_some_and(|previous| text.starts_with(previous.text)) {
+            return Err(Unplaced::Declined("one text is a prefix of another"));
+        }
+        let mut piece = Piece { text, puts: Vec::new(), appends: Vec::new() };
+        for &(_, write) in same_text {
+            match history.operations[write as usize].call {
+                Call::Write(_) => piece.puts.push(write),
+                _ => piece.appends.push(write),
+            }
+        }
+        pieces.push(piece);
+    }
+    Ok(pieces)
+}
+
+/// The index of the piece with which `text` begins, if there is one.
+pub(super) fn first_piece(pieces: &[Piece<'_>], text: &str) -> Option<usize> {
+    // No piece is a prefix of another, so only the last piece that sorts at or before `text` can be
+    // its prefix.
+    let index = pieces.partition_point(|piece| piece.text <= text).checked_sub(1)?;
+    if text.starts_with(pieces[index].text) { Some(index) } else { None }
+}
+
+/// A value as a text. Nil, the value of a key that was never written, is the empty text.
+fn text_of(history: &History, value: Value) -> Option<&str> {
+    match history.value(value) {
+        Datum::Nil => Some(""),
+        Datum::Text(text) => Some(text),
+        _ => None,
+    }
+}

@@ -1,0 +1,60 @@
+//! A configuration: a point that the [`search`](super::search) has reached.
+//!
+//! The search *places* operations one after another. Many orders of them lead to the same
+//! configuration, and all of those can be continued in the same ways. So the search remembers each
+//! configuration, and explores it only once. That takes most of its memory, so the type is small.
+//! `plan.rs` defines entries, stages and slots.
+
+use super::plan::Plan;
+use super::states::NO_STATE;
+
+/// A point of the search, for up to `64 * W` open entries.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) struct Configuration<const W: usize> {
+    /// How many completions have been passed.
+    pub(super) stage: u32,
+    /// The number of the model's state.
+    pub(super) state: u32,
+    /// If the last placed entry has an unknown outcome, the state before that entry, and otherwise
+    /// [`NO_STATE`]. It shows whether the next entry makes that one needless (rule 3 of the
+    /// search).
+    pub(super) state_before_unknown: u32,
+    /// One bit for each slot: whether the open entry that has the slot is placed.
+    placed: [u64; W],
+}
+
+impl<const W: usize> Configuration<W> {
+    /// The configuration in which nothing is placed, with the model's initial state.
+    pub(super) fn initial(state: u32) -> Self {
+        Configuration { stage: 0, state, state_before_unknown: NO_STATE, placed: [0; W] }
+    }
+
+    /// Whether the open entry with this slot is placed.
+    pub(super) fn has_placed(&self, slot: u16) -> bool {
+        self.placed[slot as usize / 64] & (1 << (slot % 64)) != 0
+    }
+
+    /// Marks the open entry with this slot as placed. The caller updates the state.
+    pub(super) fn place(&mut self, slot: u16) {
+        self.placed[slot as usize / 64] |= 1 << (slot % 64);
+    }
+
+    /// Passes the next completion, whose entry has this slot. An entry that is invoked later reuses
+    /// the slot, and must not look placed.
+    pub(super) fn pass_completion(&mut self, slot: u16) {
+        self.placed[slot as usize / 64] &= !(1 << (slot % 64));
+        self.stage += 1;
+    }
+
+    /// Whether an entry is placed. The entry need not be open at this stage.
+    pub(super) fn has_placed_entry(&self, plan: &Plan, entry: u32) -> bool {
+        let entry = entry as usize;
+        let has_completed = plan.entries.stage[entry] < self.stage;
+        if has_completed {
+            return true;
+        }
+        // Before the entry's invocation its slot may belong to another entry.
+        let now = plan.entries.completed[plan.completions[self.stage as usize] as usize];
+        plan.entries.invoked[entry] <= now && self.has_placed(plan.entries.slot[entry])
+    }
+}

@@ -1,0 +1,141 @@
+//! Turns a contradiction that a fast algorithm found into [`Evidence`] for the reader.
+//!
+//! The algorithms name only the operations at which they failed. This file adds the operations that
+//! the reader needs to follow the contradiction, a sentence, and if possible a cycle of orders. It
+//! never changes a verdict. In all functions, `part` has the positions of the key's operations.
+
+use super::any_model::{key_of, search_part};
+use super::blocks::Conflict;
+use crate::budget::Budget;
+use crate::containers::Impossible;
+use crate::explain::sentence;
+use crate::history::{Call, History, ModelKind, Reply, Value};
+use crate::verdict::{Edge, Evidence, Why};
+
+/// Evidence with up to this many operations is searched, to see whether it shows the violation by
+/// itself. The search is exponential, and longer evidence is of little use to a reader.
+const SHOWN_ALONE_MAX: usize = 24;
+
+/// The budget of that search. The verdict is known already, so it is not worth a long wait.
+const SHOWN_ALONE_STEPS: u64 = 100_000;
+
+/// The evidence for operations that contradict one another.
+pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossible) -> Evidence {
+    let Impossible { mut operations, mut reason } = found;
+    operations.sort_unstable();
+    operations.dedup();
+    if let Some(described) = sentence::describe(history, &operations, part) {
+        return described;
+    }
+    if history.model == ModelKind::Register {
+        // Without its write, any read would look impossible. The write may be a compare-and-set,
+        // which has seen a value itself, so repeat.
+        while operations.len() <= SHOWN_ALONE_MAX {
+            let before = operations.len();
+            add_writers(history, part, &mut operations);
+            if operations.len() == before {
+                break;
+            }
+        }
+    }
+    if reason.is_empty() || matches!(history.model, ModelKind::Register | ModelKind::Set) {
+        reason = sentence::no_order(history, &operations);
+    }
+    let sufficient = is_violation_alone(history, &operations);
+    Evidence { operations, reason, key: key_of(history, part), sufficient, cycle: Vec::new() }
+}
+
+/// Adds the writes of all values that `operations` read or compared with.
+fn add_writers(history: &History, part: &[u32], operations: &mut Vec<u32>) {
+    let mut seen: Vec<Value> = Vec::new();
+    for &i in operations.iter() {
+        let operation = &history.operations[i as usize];
+        match operation.call {
+            Call::Cas { expected, .. } => seen.push(expected),
+            _ => seen.extend(operation.value_read()),
+        }
+    }
+    for &i in part {
+        let written = history.operations[i as usize].value_written();
+        if written.is_some_and(|value| seen.contains(&value)) {
+            operations.push(i);
+        }
+    }
+    operations.sort_unstable();
+    operations.dedup();
+}
+
+/// Whether these operations are known not to be linearizable when they are cut out of the history.
+fn is_violation_alone(history: &History, operations: &[u32]) -> bool {
+    // Any read of a set is impossible without the adds of all its members, which proves nothing.
+    if history.model == ModelKind::Set || operations.len() > SHOWN_ALONE_MAX {
+        return false;
+    }
+    let budget = Budget { steps_max: SHOWN_ALONE_STEPS, ..Budget::default() };
+    search_part(history, operations, &budget).decided() == Some(false)
+}
+
+/// The evidence for a conflict that [`blocks::order`](super::blocks::order) found.
+pub(super) fn of_conflict(history: &History, part: &[u32], conflict: &Conflict) -> Evidence {
+    let (contradiction, cycle) = match *conflict {
+        // Two adds to a set have no order of their own. Cite the read that gives them one.
+        Conflict::Within { earlier, later }
+            if let Some(read) = read_between_adds(history, part, earlier, later) =>
+        {
+            (Impossible::among(vec![earlier, later, read]), Vec::new())
+        }
+        Conflict::Within { earlier, later } => {
+            against_real_time(history, earlier, later, Why::WriteOrder)
+        }
+        // An operation saw the initial value after another had completed that replaces this value.
+        Conflict::Between { one: (None, stale), other: (first, _) } => {
+            against_real_time(history, stale, first, Why::Overwrites)
+        }
+        Conflict::Between { one: (Some(first), last), other: (other_first, other_last) } => {
+            let mut cycle = vec![
+                Edge { before: first, after: other_last, why: Why::RealTime },
+                Edge { before: other_last, after: other_first, why: Why::WriteOrder },
+                Edge { before: other_first, after: last, why: Why::RealTime },
+                Edge { before: last, after: first, why: Why::WriteOrder },
+            ];
+            // One operation can be both the first of its block to complete and the last invoked.
+            cycle.retain(|edge| edge.before != edge.after);
+            (Impossible::among(vec![first, last, other_first, other_last]), cycle)
+        }
+    };
+    let mut evidence = of_contradiction(history, part, contradiction);
+    // A known pattern may have brought its own cycle, or other operations than this cycle needs.
+    let cited = &evidence.operations;
+    let fits = cycle.iter().all(|edge| cited.contains(&edge.before) && cited.contains(&edge.after));
+    if evidence.cycle.is_empty() && fits {
+        evidence.cycle = cycle;
+    }
+    evidence
+}
+
+/// The contradiction and its cycle, if `earlier` must precede `later` for the reason `why`, but was
+/// invoked after `later` had completed.
+fn against_real_time(
+    history: &History,
+    earlier: u32,
+    later: u32,
+    why: Why,
+) -> (Impossible, Vec<Edge>) {
+    let reason = sentence::of_order(history, earlier, later);
+    let cycle = vec![
+        Edge { before: earlier, after: later, why },
+        Edge { before: later, after: earlier, why: Why::RealTime },
+    ];
+    (Impossible::new(vec![earlier, later], reason), cycle)
+}
+
+/// If both operations add to a set: a read that shows the element of `earlier`, but not the element
+/// of `later`.
+fn read_between_adds(history: &History, part: &[u32], earlier: u32, later: u32) -> Option<u32> {
+    let Call::Add(shown) = &history.operations[earlier as usize].call else { return None };
+    let Call::Add(missing) = &history.operations[later as usize].call else { return None };
+    part.iter().copied().find(|&i| match history.operations[i as usize].reply() {
+        Some(Reply::Values(members)) => members.contains(shown) && !members.contains(missing),
+        _ => false,
+    })
+}

@@ -1,0 +1,193 @@
+//! Orders the operations on etcd's store by the revisions in their replies, and checks that order
+//! against real time or the sessions: the first step of [`revisions`](super::revisions).
+//!
+//! Many replies can contain the same revision, but at most one of those operations created it. That
+//! one comes first. Operations are named by their positions in the history.
+
+use crate::etcd::{Reply, ReplyBody, Request, TxnOp, TxnReply};
+use crate::history::{Call, History, Outcome, Reply as AnyReply};
+use crate::model::store::{Changes, changes};
+use crate::verdict::{Edge, Evidence, Why};
+
+/// The order between operations that is required in addition to the revisions.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Binds {
+    /// Real time: linearizability.
+    RealTime,
+    /// Each process's own order: sequential consistency.
+    Session,
+}
+
+/// How an operation relates to the revision in its reply. The operations of one revision are
+/// ordered as these variants are.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Role {
+    /// It changed the store, and so created the revision.
+    Creator,
+    /// Its reply does not say whether it changed the store.
+    PossibleCreator,
+    /// It found the store at that revision, and left it there.
+    Observer,
+}
+
+/// An answered operation with the revision in its reply.
+#[derive(Clone, Copy)]
+pub(super) struct Ranked {
+    pub(super) revision: i64,
+    pub(super) role: Role,
+    pub(super) operation: u32,
+}
+
+/// The operations that the replay needs.
+pub(super) struct Ranking {
+    /// The answered operations, sorted by revision, then role, then invocation.
+    pub(super) ranked: Vec<Ranked>,
+    /// The operations of unknown outcome that may have changed the store, in order of invocation.
+    pub(super) unknown: Vec<u32>,
+    /// The reads of a past revision whose reply lacks the current revision. They have no place in
+    /// the order, but their results can still be checked.
+    pub(super) unranked_past_reads: Vec<u32>,
+}
+
+impl Ranking {
+    /// Ranks the operations `part`. Returns `None` if one of them needs a revision and has none.
+    pub(super) fn of(history: &History, part: &[u32]) -> Option<Ranking> {
+        let mut ranked = Vec::with_capacity(part.len());
+        let mut unknown = Vec::new();
+        let mut unranked_past_reads = Vec::new();
+        for &i in part {
+            let operation = &history.operations[i as usize];
+            let Call::Etcd(request) = &operation.call else { return None };
+            match &operation.outcome {
+                Outcome::Failed => {}
+                Outcome::Unknown if changes(request) == Changes::Never => {}
+                Outcome::Unknown => unknown.push(i),
+                // A refusal carries no revision and changes nothing. It is left out, unchecked.
+                Outcome::Ok(AnyReply::Etcd(reply)) if is_refusal(reply) => {}
+                Outcome::Ok(AnyReply::Etcd(reply)) if reply.revision > 0 => {
+                    let role = role_of(request, reply);
+                    ranked.push(Ranked { revision: reply.revision, role, operation: i });
+                }
+                Outcome::Ok(AnyReply::Etcd(_)) if reads_the_past(request) => {
+                    unranked_past_reads.push(i);
+                }
+                Outcome::Ok(_) => return None,
+            }
+        }
+        ranked.sort_unstable_by_key(|&Ranked { revision, role, operation }| {
+            (revision, role, history.operations[operation as usize].invoked, operation)
+        });
+        Some(Ranking { ranked, unknown, unranked_past_reads })
+    }
+
+    /// Finds two operations that the revisions put in one order, and `binds` in the other.
+    pub(super) fn find_inversion(&self, history: &History, binds: Binds) -> Option<Evidence> {
+        match binds {
+            Binds::RealTime => self.against_real_time(history),
+            Binds::Session => self.against_sessions(history),
+        }
+    }
+
+    fn against_real_time(&self, history: &History) -> Option<Evidence> {
+        // If an operation precedes any that is ranked before it, it precedes the one invoked last.
+        let mut last_invoked = self.ranked.first()?.operation;
+        for current in &self.ranked[1..] {
+            let operation = &history.operations[current.operation as usize];
+            let ranked_earlier = &history.operations[last_invoked as usize];
+            if operation.precedes(ranked_earlier) {
+                let reason = format!(
+                    "a reply of revision {} was complete before an operation began that revisions \
+                     put before it",
+                    current.revision
+                );
+                return Some(inversion(last_invoked, current.operation, Why::RealTime, reason));
+            }
+            if operation.invoked > ranked_earlier.invoked {
+                last_invoked = current.operation;
+            }
+        }
+        None
+    }
+
+    fn against_sessions(&self, history: &History) -> Option<Evidence> {
+        let mut last_by_process: Vec<Option<&Ranked>> = vec![None; history.processes.len()];
+        for current in &self.ranked {
+            let process = history.operations[current.operation as usize].process;
+            let last = &mut last_by_process[process.0 as usize];
+            // The history is sorted by invocation, so positions give the order of each session.
+            if let Some(previous) = *last
+                && previous.operation > current.operation
+            {
+                let revision = previous.revision;
+                let reason =
+                    format!("a process was answered at revision {revision} after a later one");
+                return Some(inversion(
+                    previous.operation,
+                    current.operation,
+                    Why::Session,
+                    reason,
+                ));
+            }
+            *last = Some(current);
+        }
+        None
+    }
+}
+
+/// The evidence that revisions put `first` before `second`, while `why` requires the opposite.
+fn inversion(first: u32, second: u32, why: Why, reason: String) -> Evidence {
+    Evidence {
+        operations: vec![first.min(second), first.max(second)],
+        cycle: vec![
+            Edge { before: first, after: second, why: Why::Revision },
+            Edge { before: second, after: first, why },
+        ],
+        reason,
+        key: None,
+        sufficient: true,
+    }
+}
+
+fn is_refusal(reply: &Reply) -> bool {
+    matches!(reply.body, ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision)
+}
+
+/// Whether the request is a read that names a revision, instead of reading the current one.
+pub(super) fn reads_the_past(request: &Request) -> bool {
+    matches!(request, Request::Range(range) if range.revision > 0)
+}
+
+/// Whether an answered request created the revision in its reply. A put always creates a revision.
+/// A delete, or the revocation of a lease, creates one only if it removes a key.
+pub(super) fn role_of(request: &Request, reply: &Reply) -> Role {
+    match (request, &reply.body) {
+        (Request::Put(_), _) => Role::Creator,
+        (Request::Delete(_), ReplyBody::Deleted(0)) => Role::Observer,
+        (Request::Delete(_), ReplyBody::Deleted(1..)) => Role::Creator,
+        (Request::Txn(txn), ReplyBody::Txn { succeeded, replies }) => match succeeded {
+            Some(true) => role_of_branch(&txn.then, replies),
+            Some(false) => role_of_branch(&txn.otherwise, replies),
+            None if changes(request) == Changes::Never => Role::Observer,
+            None => Role::PossibleCreator,
+        },
+        (Request::Delete(_) | Request::Txn(_) | Request::LeaseRevoke { .. }, _) => {
+            Role::PossibleCreator
+        }
+        _ => Role::Observer,
+    }
+}
+
+/// The role of a transaction that executed `branch`. Its `replies` may not have been recorded.
+fn role_of_branch(branch: &[TxnOp], replies: &[TxnReply]) -> Role {
+    let mut role = Role::Observer;
+    for (index, step) in branch.iter().enumerate() {
+        match (step, replies.get(index)) {
+            (TxnOp::Put(_), _) | (TxnOp::Delete(_), Some(TxnReply::Deleted(1..))) => {
+                return Role::Creator;
+            }
+            (TxnOp::Range(_), _) | (TxnOp::Delete(_), Some(TxnReply::Deleted(0))) => {}
+            (TxnOp::Delete(_), _) => role = Role::PossibleCreator,
+        }
+    }
+    role
+}

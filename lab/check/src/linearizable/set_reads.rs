@@ -1,0 +1,104 @@
+//! Orders the reads of a set with unique elements: the second step of `sets`.
+//!
+//! Real time orders reads that do not overlap. Two reads that overlap are ordered by an element
+//! that only one of them shows. For example, if 3 is never removed, the read without 3 comes first.
+//! If no element decides, the order is a guess.
+//!
+//! This is an insertion sort from the order of completion. A read is compared only with reads that
+//! it overlaps, and a comparison is linear in the size of both replies.
+
+use foldhash::fast::FixedState;
+use hashbrown::HashSet;
+
+use super::set_lifetimes::{Elements, members};
+use crate::history::{History, Operation, Reply, Value};
+use crate::sort;
+
+/// The answered reads of a set, in the order in which they took effect.
+pub(super) struct ReadOrder {
+    /// Positions in the history.
+    pub(super) reads: Vec<u32>,
+    /// Whether some reads could also have another order. A contradiction then proves nothing.
+    pub(super) is_guess: bool,
+}
+
+/// Orders the reads among the operations `part`.
+pub(super) fn order(history: &History, part: &[u32], elements: &Elements) -> ReadOrder {
+    let operations = &history.operations;
+    let shows_members = |&i: &u32| matches!(operations[i as usize].reply(), Some(Reply::Values(_)));
+    let mut reads: Vec<u32> = part.iter().copied().filter(shows_members).collect();
+    sort::by_key(&mut reads, |&i| operations[i as usize].completed);
+    let mut is_guess = false;
+    for inserted in 1..reads.len() {
+        // The new read moves ahead of the overlapping reads that must come after it.
+        for index in (1..=inserted).rev() {
+            let previous = &operations[reads[index - 1] as usize];
+            let read = &operations[reads[index] as usize];
+            if previous.precedes(read) {
+                break;
+            }
+            match may_come_first(history, elements, previous, read) {
+                Some(true) => break,
+                Some(false) => reads.swap(index - 1, index),
+                None => {
+                    is_guess = true;
+                    break;
+                }
+            }
+        }
+    }
+    ReadOrder { reads, is_guess }
+}
+
+/// Whether the read `one` belongs before the read `other`; `None` if their members do not decide.
+/// Reads with the same members may have either order.
+fn may_come_first(
+    history: &History,
+    elements: &Elements,
+    one: &Operation,
+    other: &Operation,
+) -> Option<bool> {
+    if members(one) == members(other) {
+        return Some(true);
+    }
+    let in_one: HashSet<Value, FixedState> = members(one).iter().copied().collect();
+    let in_other: HashSet<Value, FixedState> = members(other).iter().copied().collect();
+    for &value in members(one).iter().filter(|value| !in_other.contains(*value)) {
+        if let Some(absence) = why_absent(history, elements, value, other) {
+            return Some(absence == Absence::AlreadyRemoved);
+        }
+    }
+    for &value in members(other).iter().filter(|value| !in_one.contains(*value)) {
+        if let Some(absence) = why_absent(history, elements, value, one) {
+            return Some(absence == Absence::NotYetAdded);
+        }
+    }
+    // The replies may list the same members in different orders.
+    if in_one == in_other { Some(true) } else { None }
+}
+
+/// Why a read does not show an element that another read shows.
+#[derive(PartialEq, Eq)]
+enum Absence {
+    NotYetAdded,
+    AlreadyRemoved,
+}
+
+/// Why `read` does not show `value`; `None` if real time allows both reasons.
+fn why_absent(
+    history: &History,
+    elements: &Elements,
+    value: Value,
+    read: &Operation,
+) -> Option<Absence> {
+    let lifetime = elements.lifetimes.get(&value)?;
+    let can_be_removed =
+        lifetime.remove.is_some_and(|remove| !read.precedes(&history.operations[remove as usize]));
+    if !can_be_removed {
+        return Some(Absence::NotYetAdded);
+    }
+    if history.operations[lifetime.add as usize].precedes(read) {
+        return Some(Absence::AlreadyRemoved);
+    }
+    None
+}
