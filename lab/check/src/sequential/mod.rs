@@ -2,21 +2,26 @@
 //!
 //! "The result of any execution is the same as if the operations of all the processors were
 //! executed in some sequential order, and the operations of each individual processor appear in
-//! this sequence in the order specified by its program" (Lamport, 1979). Checking one history is
-//! NP-complete even with unique values (Gibbons and Korach, 1997), so, as in "Gradual consistency
-//! checking" (Zennou, Bouajjani, Enea, Erradi, CAV'19), cheap methods come first, and mostly
-//! decide:
+//! this sequence in the order specified by its program" (Lamport, 1979). Unlike linearizability,
+//! this allows a stale read, as long as one order explains all reads. [`check`] has an example.
 //!
-//! 1. the patterns of weak causality and convergence, which every sequentially consistent history
-//!    is free of;
-//! 2. saturation: all orders between writes that follow from what was read; a cycle refutes;
-//! 3. `witness`: the order of each key's writes as the saturated graph, or the clock, suggests it,
-//!    tried in linear time;
-//! 4. `search`: an execution of the sessions with backtracking, within the budget.
+//! Checking one history is NP-complete even if each read names its write (Gibbons and Korach,
+//! 1997). So cheap steps come first, and mostly decide, as in "Gradual consistency checking"
+//! (Zennou, Bouajjani, Enea, Erradi, CAV'19):
 //!
-//! Real time is only used for the suggestion in 3.
+//! 1. Guess that the writes of each key took effect in order of invocation, and verify the guess
+//!    (`witness`). This is the only use of real time.
+//! 2. Look for the *bad patterns* of weak causality and of causal convergence. Sequential
+//!    consistency implies both levels, so such a pattern refutes it.
+//! 3. *Saturate*: derive all orders between operations that follow from the reads. A cycle refutes.
+//! 4. Guess the order of the writes from the saturated graph, and verify the guess.
+//! 5. Search for an order with backtracking, within the budget (`search`). Only this step can take
+//!    exponential time.
 
+mod execution;
+mod no_goods;
 mod search;
+mod waits;
 mod witness;
 
 use crate::brute;
@@ -30,15 +35,18 @@ use crate::history::{Clock, History};
 use crate::reads_from::{Op, ReadsFrom, Undecidable};
 use crate::verdict::{Evidence, Exhausted, Level, Limit, Verdict, Witness};
 
-/// What the steps found out.
+/// The name that reports give to the last step.
+const SEARCH_STEP: &str = "saturation, then search";
+
+/// A decision, with the name of the step that reached it.
 enum Judgement {
-    /// An order, and which step found it.
+    /// This order of all operations explains the reads.
     Order(Vec<Op>, &'static str),
-    /// A pattern, and which step found it.
-    Broken(BadPattern, &'static str),
+    /// This pattern rules out every order.
+    Violation(BadPattern, &'static str),
 }
 
-/// Judges sequential consistency; with the name of the step that decided.
+/// Whether the history is sequentially consistent, and the name of the step that decided.
 ///
 /// ```
 /// use synod_check::{budget::Budget, generate::Script, sequential};
@@ -54,126 +62,146 @@ enum Judgement {
 pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
     let reads_from = match ReadsFrom::of(history) {
         Ok(reads_from) => reads_from,
-        Err(reason) => {
-            if let Some(verdict) = of_exercise(history) {
-                return (verdict, "all orders".to_string());
-            }
-            let limit = match reason {
-                Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
-                _ => Limit::Unsupported,
-            };
-            let verdict = Verdict::Unknown(Exhausted { limit, progress: reason.words(history) });
-            return (verdict, "gradual consistency checking".to_string());
-        }
+        Err(reason) => return check_without_reads_from(history, &reason),
     };
-    let clock = suggested_ranks(history, &reads_from);
-    match judge(&reads_from, clock.as_deref(), budget) {
-        Err(exhausted) => (Verdict::Unknown(exhausted), "saturation, then search".to_string()),
-        Ok(Judgement::Order(order, step)) => {
-            let verdict = match holds(&reads_from) {
-                Verdict::Holds(_) => {
-                    let order = order.iter().map(|&op| reads_from.origin(op)).collect();
-                    Verdict::Holds(Witness { order })
-                }
-                unknown => unknown,
-            };
-            (verdict, step.to_string())
-        }
-        Ok(Judgement::Broken(found, step)) => {
-            let mut find = |part: &ReadsFrom| match judge(part, None, budget) {
-                Ok(Judgement::Broken(found, _)) => Some(found),
+    let clock_ranks = ranks_by_invocation(history, &reads_from);
+    let (verdict, step) = match judge(&reads_from, clock_ranks.as_deref(), budget) {
+        Ok(Judgement::Order(order, step)) => (verdict_of_order(&reads_from, &order), step),
+        Ok(Judgement::Violation(pattern, step)) => {
+            // The evidence is shrunk by judging smaller and smaller parts of the history.
+            let mut find_pattern = |part: &ReadsFrom| match judge(part, None, budget) {
+                Ok(Judgement::Violation(pattern, _)) => Some(pattern),
                 _ => None,
             };
-            let evidence = shrink::evidence(&reads_from, history, found, &mut find);
-            (Verdict::Violated(evidence), step.to_string())
+            let evidence = shrink::evidence(&reads_from, history, pattern, &mut find_pattern);
+            (Verdict::Violated(evidence), step)
         }
+        Err(exhausted) => (Verdict::Unknown(exhausted), SEARCH_STEP),
+    };
+    (verdict, step.to_string())
+}
+
+/// Whether a history violates sequential consistency. It prepares no evidence, so it is faster than
+/// [`check`]. The error names the limit of the budget that was reached.
+pub fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhausted> {
+    Ok(matches!(judge(reads_from, None, budget)?, Judgement::Violation(..)))
+}
+
+/// The verdict if `order` explains all reads of `reads_from`.
+fn verdict_of_order(reads_from: &ReadsFrom, order: &[Op]) -> Verdict {
+    // `reads_from` leaves out failed comparisons. If there are any, the order proves nothing.
+    match holds(reads_from) {
+        Verdict::Holds(_) => {
+            let order = order.iter().map(|&op| reads_from.origin(op)).collect();
+            Verdict::Holds(Witness { order })
+        }
+        unknown => unknown,
     }
 }
 
-/// A textbook's exercise often writes a value twice, and is small enough to try all orders.
-/// Recorded histories are left out: they may have many small keys, and unknown outcomes.
-fn of_exercise(history: &History) -> Option<Verdict> {
+/// The result for a history whose reads do not name their writes, which all steps need.
+fn check_without_reads_from(history: &History, reason: &Undecidable) -> (Verdict, String) {
+    if let Some(verdict) = try_all_orders(history) {
+        return (verdict, "all orders".to_string());
+    }
+    let limit = match reason {
+        Undecidable::Ambiguous { .. } => Limit::AmbiguousReads,
+        _ => Limit::Unsupported,
+    };
+    let verdict = Verdict::Unknown(Exhausted { limit, progress: reason.words(history) });
+    (verdict, "gradual consistency checking".to_string())
+}
+
+/// Decides a textbook's exercise by brute force. Such a history often writes a value twice, but is
+/// small. Recorded histories are left out: they may have many small keys, and unknown outcomes.
+fn try_all_orders(history: &History) -> Option<Verdict> {
     if !history.is_exercise() {
         return None;
     }
-    Some(match brute::holds(history, Level::Sequential)? {
-        true => Verdict::holds(),
-        false => Verdict::Violated(Evidence {
-            operations: (0..history.operations.len() as u32).collect(),
-            reason: "every order of the operations was tried and none explains the reads"
-                .to_string(),
-            sufficient: true,
-            ..Evidence::default()
-        }),
-    })
+    if brute::holds(history, Level::Sequential)? {
+        return Some(Verdict::holds());
+    }
+    Some(Verdict::Violated(Evidence {
+        operations: (0..history.operations.len() as u32).collect(),
+        reason: "every order of the operations was tried and none explains the reads".to_string(),
+        sufficient: true,
+        ..Evidence::default()
+    }))
 }
 
-/// Whether a history violates sequential consistency. For tests and for shrinking: no evidence is
-/// prepared.
-pub fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhausted> {
-    Ok(matches!(judge(reads_from, None, budget)?, Judgement::Broken(..)))
-}
-
-/// When each operation was called, if one clock says so.
-fn suggested_ranks(history: &History, reads_from: &ReadsFrom) -> Option<Vec<u64>> {
-    let called = |op: Op| {
-        history.operations[reads_from.origin(op) as usize].invoked.cast_unsigned() ^ (1 << 63)
+/// For each operation a *rank*, a number that sorts like its time of invocation. Returns `None` if
+/// the processes share no clock.
+fn ranks_by_invocation(history: &History, reads_from: &ReadsFrom) -> Option<Vec<u64>> {
+    if history.clock != Clock::Shared {
+        return None;
+    }
+    let rank = |op: Op| {
+        let invoked = history.operations[reads_from.origin(op) as usize].invoked;
+        // Flipping the sign bit keeps negative times before positive ones.
+        invoked.cast_unsigned() ^ (1 << 63)
     };
-    (history.clock == Clock::Shared).then(|| reads_from.ops().map(called).collect())
+    Some(reads_from.ops().map(rank).collect())
 }
 
+/// Runs the steps until one decides. Without `clock_ranks` it skips the first.
 fn judge(
     reads_from: &ReadsFrom,
-    clock: Option<&[u64]>,
+    clock_ranks: Option<&[u64]>,
     budget: &Budget,
 ) -> Result<Judgement, Exhausted> {
     if let Some(read) = reads_from.thin_air() {
-        let found =
+        let pattern =
             BadPattern::single("ThinAirRead: a read returned a value that nobody wrote", read);
-        return Ok(Judgement::Broken(found, "reads-from"));
+        return Ok(Judgement::Violation(pattern, "reads-from"));
     }
-    if let Some(order) =
-        clock.and_then(|rank| witness::by_rank(reads_from, &Readers::of(reads_from), rank))
+    if let Some(ranks) = clock_ranks
+        && let Some(order) = witness::by_rank(reads_from, &Readers::of(reads_from), ranks)
     {
         return Ok(Judgement::Order(order, "a valid order, verified"));
     }
     let analysis = Analysis::of(reads_from, budget)?;
-    if let Some(found) = weak_causal(&analysis) {
-        return Ok(Judgement::Broken(found, "bad patterns of weak causality"));
+    if let Some(pattern) = weak_causal(&analysis) {
+        return Ok(Judgement::Violation(pattern, "bad patterns of weak causality"));
     }
-    if let Some(found) = convergence(&analysis) {
-        return Ok(Judgement::Broken(found, "bad patterns of causal convergence"));
+    if let Some(pattern) = convergence(&analysis) {
+        return Ok(Judgement::Violation(pattern, "bad patterns of causal convergence"));
     }
+
+    let readers = &analysis.readers;
     let mut saturation = analysis.saturation(budget)?;
     let ending = saturation.run(View::Everything, Rules::Both, budget)?;
-    let names = [
+    let pattern_names = [
         "the reads force a cycle: no single order explains them all",
         "a read of the initial value must come after a write that the reads force before it",
     ];
-    if let Some(found) =
-        unfold(&saturation, &analysis.readers, reads_from, View::Everything, &ending, names)
+    if let Some(pattern) =
+        unfold(&saturation, readers, reads_from, View::Everything, &ending, pattern_names)
     {
-        return Ok(Judgement::Broken(found, "saturation"));
+        return Ok(Judgement::Violation(pattern, "saturation"));
     }
     assert_eq!(ending, Ending::Consistent, "every other ending unfolds to a pattern");
-    let mut rank = vec![0u64; reads_from.len()];
-    for (i, &op) in saturation.order.iter().enumerate() {
-        rank[op as usize] = i as u64;
+
+    // The ranks of a topological order of the saturated graph.
+    let mut ranks = vec![0u64; reads_from.len()];
+    for (rank, &op) in saturation.order.iter().enumerate() {
+        ranks[op as usize] = rank as u64;
     }
-    if let Some(order) = witness::by_rank(reads_from, &analysis.readers, &rank) {
+    if let Some(order) = witness::by_rank(reads_from, readers, &ranks) {
         return Ok(Judgement::Order(order, "saturation, and its order verified"));
     }
-    match search::search(reads_from, &analysis.readers, &saturation.extra, &rank, budget)? {
-        search::Ending::Order(order) => Ok(Judgement::Order(order, "saturation, then search")),
-        search::Ending::Impossible => {
-            let mut found = BadPattern::of(
-                "every order of the writes was tried and none explains the reads",
-                Vec::new(),
-            );
-            found.add(&reads_from.ops().collect::<Vec<Op>>());
-            Ok(Judgement::Broken(found, "saturation, then search"))
-        }
+    match search::search(reads_from, readers, &saturation.extra, &ranks, budget)? {
+        search::Ending::Order(order) => Ok(Judgement::Order(order, SEARCH_STEP)),
+        search::Ending::Impossible => Ok(Judgement::Violation(no_order(reads_from), SEARCH_STEP)),
     }
+}
+
+/// The pattern for a search that found no order. It blames no operation in particular, so it cites
+/// all of them, and leaves the rest to the shrinking.
+fn no_order(reads_from: &ReadsFrom) -> BadPattern {
+    let name = "every order of the writes was tried and none explains the reads";
+    let mut pattern = BadPattern::of(name, Vec::new());
+    pattern.add(&reads_from.ops().collect::<Vec<Op>>());
+    pattern
 }
 
 #[cfg(test)]
@@ -182,8 +210,8 @@ mod tests {
     use crate::causal::order::Extra;
     use crate::generate::{Random, tiny};
 
-    /// The search alone, without saturation before it, agrees with the definition: so what it
-    /// learns is true.
+    /// The search agrees with brute force even without saturation before it. So the no-goods that
+    /// it learns exclude no valid order.
     #[test]
     fn the_search_alone_is_right() {
         let histories = if cfg!(debug_assertions) { 3_000 } else { 100_000 };
@@ -195,7 +223,7 @@ mod tests {
             }
             let readers = Readers::of(&reads_from);
             let extra = Extra::new(reads_from.len());
-            // Any preference will do; a bad one makes the search learn more.
+            // Any ranks must work. Scrambled ones cause more wrong choices, and so more learning.
             let rank: Vec<u64> = reads_from
                 .ops()
                 .map(|op| u64::from(op).wrapping_mul(0x9e37_79b9 + seed) % 64)

@@ -1,43 +1,52 @@
-//! Extends an order of each key's writes to one order of all operations.
+//! Verifies a guess at the order of each key's writes, and extends it to an order of all
+//! operations.
 //!
-//! A history is sequentially consistent exactly when the writes of each key can be put in an order
-//! `ww` such that program order, reads-from, `ww`, and from each read to the next write of its key,
-//! have no cycle together; any topological order of that graph is then the order that Lamport asks
-//! for. Once `ww` is proposed this takes linear time, so it is tried with orders that are likely to
-//! be right (that of the saturated graph, that of the clock) before any search.
+//! Given the order of the writes, a sequential order must respect four kinds of edges:
+//! - from each operation to the next of its process;
+//! - from each write to the reads that returned its value;
+//! - from each write to the next write of its key;
+//! - from each read to the write that overwrites the value that it returned.
+//!
+//! For example, if x = 1 is written before x = 2, every read of 1 belongs between these writes. If
+//! the edges have no cycle, any topological order of them shows that the history is sequentially
+//! consistent. A cycle refutes only the guess. After the writes are sorted this takes linear time,
+//! so [`sequential`](super) tries likely guesses before it searches.
 
 use crate::causal::order::{Derived, Extra, Readers, View, topological};
 use crate::reads_from::{Op, ReadsFrom, Source};
 
-/// The order of everything in which the writes of each key come in order of rank, if there is one.
+/// A sequential order in which the writes of each key are sorted by `rank`, if there is one. `rank`
+/// has a number for each operation.
 pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -> Option<Vec<Op>> {
     let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
     writes.sort_by_key(|&op| (reads_from.key(op), rank[op as usize], op));
-    let mut first: Vec<Option<Op>> = vec![None; reads_from.keys()];
-    let mut extra = Extra::new(reads_from.len());
-    let mut later: Vec<Option<Op>> = vec![None; reads_from.len()];
-    for (i, &write) in writes.iter().enumerate() {
-        let key = reads_from.key(write);
-        first[key as usize].get_or_insert(write);
-        if let Some(&next) = writes.get(i + 1)
-            && reads_from.key(next) == key
-        {
-            later[write as usize] = Some(next);
-            extra.push(Derived { before: write, after: next, because: next });
+
+    // `topological` knows the first two kinds of edges. These are the other two.
+    let mut edges = Extra::new(reads_from.len());
+    let mut first_write_of_key: Vec<Option<Op>> = vec![None; reads_from.keys()];
+    let mut next_write: Vec<Option<Op>> = vec![None; reads_from.len()];
+    for same_key in writes.chunk_by(|&one, &next| reads_from.key(one) == reads_from.key(next)) {
+        first_write_of_key[reads_from.key(same_key[0]) as usize] = Some(same_key[0]);
+        for (&write, &next) in same_key.iter().zip(&same_key[1..]) {
+            next_write[write as usize] = Some(next);
+            edges.push(Derived { before: write, after: next, because: next });
         }
     }
     for read in reads_from.ops() {
-        let next = match reads_from.source(read) {
+        let overwriter = match reads_from.source(read) {
             Source::Nothing => continue,
             Source::ThinAir => return None,
-            Source::Initial => first[reads_from.key(read) as usize],
-            Source::Write(source) => later[source as usize],
+            Source::Initial => first_write_of_key[reads_from.key(read) as usize],
+            Source::Write(source) => next_write[source as usize],
         };
-        if let Some(next) = next.filter(|&next| next != read) {
-            extra.push(Derived { before: read, after: next, because: read });
+        // A compare-and-set overwrites the value that it read. An edge to itself would be a cycle.
+        if let Some(overwriter) = overwriter
+            && overwriter != read
+        {
+            edges.push(Derived { before: read, after: overwriter, because: read });
         }
     }
     let mut order = Vec::with_capacity(reads_from.len());
-    topological(reads_from, readers, &extra, View::Everything, &mut order)?;
+    topological(reads_from, readers, &edges, View::Everything, &mut order)?;
     Some(order)
 }

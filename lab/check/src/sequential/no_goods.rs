@@ -1,0 +1,85 @@
+//! What the `search` for a sequential order has learned from its deadlocks.
+//!
+//! A *choice* puts one write of a key before another. A *no-good* is a set of choices that no
+//! sequential order contains all of. For example, with the no-good {a before b, c before d}, once a
+//! has gone before b, the write c must wait for d. Without no-goods the search would run into the
+//! same deadlock again after each unrelated choice.
+
+use foldhash::fast::FixedState;
+use hashbrown::HashMap;
+
+use super::execution::Execution;
+use crate::reads_from::Op;
+
+/// Of two writes to one key, `first` goes before `second`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct Choice {
+    pub(super) first: Op,
+    pub(super) second: Op,
+}
+
+impl Choice {
+    /// Whether `first` is executed, and `second` was executed later or not at all.
+    fn is_made(self, execution: &Execution<'_>) -> bool {
+        execution.place(self.first) < execution.place(self.second)
+    }
+}
+
+/// Why a write must not be executed yet.
+pub(super) struct Forbidden<'a> {
+    /// The no-good that the write would complete.
+    pub(super) no_good: &'a [Choice],
+    /// The other write, which must go first.
+    pub(super) waits_for: Op,
+}
+
+/// All no-goods so far. None is ever forgotten, which is why the search terminates.
+#[derive(Default)]
+pub(super) struct NoGoods {
+    all: Vec<Vec<Choice>>,
+    /// For a write, the indexes of the no-goods that have a choice in which it goes first.
+    by_first_write: HashMap<Op, Vec<u32>, FixedState>,
+    /// The number of choices in all no-goods together.
+    choices: usize,
+}
+
+impl NoGoods {
+    pub(super) fn count(&self) -> usize {
+        self.all.len()
+    }
+
+    /// A rough size in bytes. The factor allows for the lists and the index around the choices.
+    pub(super) fn memory(&self) -> usize {
+        3 * self.choices * size_of::<Choice>()
+    }
+
+    pub(super) fn learn(&mut self, no_good: Vec<Choice>) {
+        let index = self.all.len() as u32;
+        self.choices += no_good.len();
+        for choice in &no_good {
+            let indexes = self.by_first_write.entry(choice.first).or_default();
+            // A write may go first in several choices of this no-good.
+            if indexes.last() != Some(&index) {
+                indexes.push(index);
+            }
+        }
+        self.all.push(no_good);
+    }
+
+    /// Finds a no-good that `write` would complete if it were executed now.
+    pub(super) fn forbidding(&self, execution: &Execution<'_>, write: Op) -> Option<Forbidden<'_>> {
+        for &index in self.by_first_write.get(&write)? {
+            let no_good = &self.all[index as usize];
+            // Executing the write now would put it before each write that is not executed yet.
+            let would_make =
+                |choice: &&Choice| choice.first == write && !execution.is_executed(choice.second);
+            let Some(own) = no_good.iter().find(would_make) else { continue };
+            let others_are_made =
+                no_good.iter().all(|choice| choice.first == write || choice.is_made(execution));
+            if others_are_made {
+                return Some(Forbidden { no_good, waits_for: own.second });
+            }
+        }
+        None
+    }
+}

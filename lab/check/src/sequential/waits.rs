@@ -1,0 +1,139 @@
+//! Explains a deadlock of the `search` for a sequential order by the choices that caused it.
+//!
+//! In a deadlock, the next operation of each unfinished session *waits* for an operation of some
+//! session, possibly its own. So the waits contain a cycle. Some waits hold in every order, as when
+//! a read waits for its write. Others hold only because of *choices*: one write of a key was
+//! executed before another.
+//!
+//! The choices along a cycle cannot all be right, so they form a *no-good*. A no-good with fewer
+//! choices rules out more executions. So a shortest-path search from each session looks for the
+//! cycle with the fewest choices.
+
+use std::collections::VecDeque;
+
+use super::execution::Execution;
+use super::no_goods::{Choice, Forbidden, NoGoods};
+use crate::reads_from::Op;
+
+/// An edge from a waiting session.
+struct Wait {
+    /// The session that must continue first.
+    session: usize,
+    /// The choices that cause the wait; none if it holds in every order.
+    because: Vec<Choice>,
+}
+
+/// Names the wait `waits[session][index]`.
+#[derive(Clone, Copy)]
+struct WaitId {
+    session: usize,
+    index: usize,
+}
+
+/// The no-good of a deadlocked execution. If it is empty, no choice is to blame, and there is no
+/// sequential order.
+pub(super) fn explain_deadlock(execution: &Execution<'_>, no_goods: &NoGoods) -> Vec<Choice> {
+    let sessions = 0..execution.reads_from.sessions();
+    let waits: Vec<Vec<Wait>> =
+        sessions.clone().map(|session| waits_of(execution, no_goods, session)).collect();
+    sessions
+        .filter_map(|session| cheapest_cycle(&waits, session))
+        .min_by_key(Vec::len)
+        .expect("every session that is not finished waits for one that is not finished")
+}
+
+/// Everything that the next operation of a session waits for.
+fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Vec<Wait> {
+    let reads_from = execution.reads_from;
+    let Some(op) = execution.next_of(session) else { return Vec::new() };
+    let mut waits = Vec::new();
+    let mut wait_for = |other: Op, because: Vec<Choice>| {
+        // A compare-and-set is among the readers of the value that it overwrites.
+        if other != op && !execution.is_executed(other) {
+            waits.push(Wait { session: reads_from.session_of(other), because });
+        }
+    };
+    for edge in execution.derived.before(op) {
+        wait_for(edge.before, Vec::new());
+    }
+    if let Some(source) = reads_from.source_write(op) {
+        wait_for(source, Vec::new());
+    }
+    // A write waits for the readers of the value that it would overwrite.
+    if reads_from.writes(op) && execution.holds_source(op) {
+        let choice = blocking_choice(execution, op);
+        for &reader in execution.readers_of_current(reads_from.key(op)) {
+            wait_for(reader, choice.into_iter().collect());
+        }
+    }
+    // A write that would complete a no-good waits because of that no-good's other choices.
+    if let Some(Forbidden { no_good, waits_for }) = no_goods.forbidding(execution, op) {
+        let others = no_good.iter().copied().filter(|choice| choice.first != op);
+        wait_for(waits_for, others.collect());
+    }
+    waits
+}
+
+/// The choice that put the key's current value before `write`. Returns `None` if that value comes
+/// before `write` in every order, as the initial value does.
+fn blocking_choice(execution: &Execution<'_>, write: Op) -> Option<Choice> {
+    let reads_from = execution.reads_from;
+    // A compare-and-set needs the current value, so it follows the other readers in every order.
+    if reads_from.reads(write) {
+        return None;
+    }
+    let mut first = execution.current_write(reads_from.key(write))?;
+    // No write can come between a compare-and-set and its source. So the choice was made at the
+    // plain write with which the chain of compare-and-sets began.
+    while reads_from.reads(first) {
+        first = reads_from.source_write(first)?;
+    }
+    Some(Choice { first, second: write })
+}
+
+/// The distinct choices of the cycle through `start` that has the fewest, if there is a cycle. The
+/// *cost* of a path is the number of choices on it.
+fn cheapest_cycle(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Choice>> {
+    // For each session, the cost and the last wait of the cheapest known path from `start`.
+    let mut cost = vec![usize::MAX; waits.len()];
+    let mut reached_by: Vec<Option<WaitId>> = vec![None; waits.len()];
+    // A path back to `start` is a cycle, so `cost[start]` is that of the cheapest known cycle.
+    let mut queue = VecDeque::from([(0, start)]);
+    while let Some((cost_so_far, session)) = queue.pop_front() {
+        let is_outdated = cost[session] < cost_so_far;
+        if is_outdated {
+            continue;
+        }
+        for (index, wait) in waits[session].iter().enumerate() {
+            let total = cost_so_far + wait.because.len();
+            if total >= cost[wait.session] {
+                continue;
+            }
+            cost[wait.session] = total;
+            reached_by[wait.session] = Some(WaitId { session, index });
+            if wait.session == start {
+                continue;
+            }
+            // Following free waits first finds cheap paths early, so few sessions are visited
+            // twice.
+            if wait.because.is_empty() {
+                queue.push_front((total, wait.session));
+            } else {
+                queue.push_back((total, wait.session));
+            }
+        }
+    }
+
+    let mut choices = Vec::new();
+    let mut wait = reached_by[start]?;
+    loop {
+        choices.extend(&waits[wait.session][wait.index].because);
+        if wait.session == start {
+            break;
+        }
+        wait = reached_by[wait.session].expect("every session on the path was reached");
+    }
+    choices.sort_unstable();
+    choices.dedup();
+    Some(choices)
+}
