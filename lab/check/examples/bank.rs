@@ -1,13 +1,18 @@
-//! Times the check of a bank whose transfers time out, parsing included:
-//! `cargo run --release -p synod-check --example bank -- [OPERATIONS [TIMEOUT_PERCENT [CLIENTS
-//! [SEED]]]]`.
+//! Times the check of a bank whose transfers time out, parsing included.
 //!
-//! It checks a correct run, and the same run with one wrong balance in the middle. The exit status
-//! is 1 if a verdict on the invariants is wrong.
+//! ```text
+//! cargo run --release -p synod-check --example bank -- \
+//!     [OPERATIONS [TIMEOUT_PERCENT [CLIENTS [SEED]]]]
+//! ```
+//!
+//! It checks a correct run, which `teller` simulates, and the same run with one wrong balance in
+//! the middle. The exit status is 1 if a verdict on the bank's invariants is wrong or unknown, so
+//! that a wrong answer cannot pass for a fast one.
 
 mod teller;
 
 use std::error::Error;
+use std::num::ParseIntError;
 use std::time::Instant;
 
 use synod_check::assessment::{Assessment, Requirement};
@@ -16,37 +21,58 @@ use synod_check::formats::Reader;
 use synod_check::guarantees::Guarantee;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let argument =
-        |n: usize, default: usize| std::env::args().nth(n).map_or(Ok(default), |text| text.parse());
     let run = teller::Run {
-        operations: argument(1, 100_000)?,
-        timeout_percent: argument(2, 3)?,
-        clients: argument(3, 10)?.max(1),
-        seed: argument(4, 1)? as u64,
+        operations: argument_or(1, 100_000)?,
+        timeout_percent: argument_or(2, 3)?,
+        clients: argument_or(3, 10)?.max(1),
+        seed: argument_or(4, 1)? as u64,
         accounts: 8,
     };
     let correct = run.edn();
-    let (front, back) = correct.split_at(correct.len() / 2);
-    let broken = format!("{front}{}", back.replacen("{0 ", "{0 1", 1));
-    for (name, text, expected) in
-        [("correct", &correct, true), ("one wrong balance", &broken, false)]
-    {
-        let start = Instant::now();
-        let recording = Reader::default().read_all(text.as_bytes(), name)?.remove(0);
-        let assessment = Assessment::of(&recording, &Budget::default());
-        let seconds = start.elapsed().as_secs_f64();
-        let holds = assessment.decided(Requirement::Guarantee(Guarantee::Bank));
-        let timeouts = synod_check::reading::unanswered(&recording.history);
-        let invariants =
-            holds.map_or("unknown", |holds| if holds { "hold" } else { "are violated" });
-        println!(
-            "{name}: {} operations, {timeouts} timeouts, {seconds:.2} s",
-            assessment.report.operations
-        );
-        println!("  the invariants {invariants}; {}", assessment.summary());
-        if holds != Some(expected) {
+    let broken = with_one_wrong_balance(&correct);
+    let cases = [("correct", &correct, true), ("one wrong balance", &broken, false)];
+    for (name, history, should_hold) in cases {
+        let holds = check_and_report(name, history)?;
+        if holds != Some(should_hold) {
             return Err("wrong verdict on the invariants".into());
         }
     }
     Ok(())
+}
+
+/// Parses the command-line argument at a position, counted from 1, if there is one.
+fn argument_or(position: usize, default: usize) -> Result<usize, ParseIntError> {
+    match std::env::args().nth(position) {
+        Some(text) => text.parse(),
+        None => Ok(default),
+    }
+}
+
+/// Falsifies the first read in the second half of a history, by putting the digit 1 before its
+/// balance of account 0. So `{0 95, 1 105}` becomes `{0 195, 1 105}`, whose total is wrong.
+fn with_one_wrong_balance(history: &str) -> String {
+    let (first_half, second_half) = history.split_at(history.len() / 2);
+    format!("{first_half}{}", second_half.replacen("{0 ", "{0 1", 1))
+}
+
+/// Parses and checks a history, and prints the time and the verdict. Returns whether the bank's
+/// invariants hold, or `None` if the checker could not decide that.
+fn check_and_report(name: &str, history: &str) -> Result<Option<bool>, Box<dyn Error>> {
+    let start = Instant::now();
+    let recording = Reader::default().read_all(history.as_bytes(), name)?.remove(0);
+    let assessment = Assessment::of(&recording, &Budget::default());
+    let seconds = start.elapsed().as_secs_f64();
+
+    let operations = assessment.report.operations;
+    let timeouts = synod_check::reading::unanswered(&recording.history);
+    println!("{name}: {operations} operations, {timeouts} timeouts, {seconds:.2} s");
+
+    let holds = assessment.decided(Requirement::Guarantee(Guarantee::Bank));
+    let verdict = match holds {
+        Some(true) => "hold",
+        Some(false) => "are violated",
+        None => "unknown",
+    };
+    println!("  the invariants {verdict}; {}", assessment.summary());
+    Ok(holds)
 }

@@ -1,79 +1,183 @@
-//! Writes a long linearizable history of a queue, stack, priority queue or set, the same one every
-//! time, to measure the checker with.
+//! Writes a long linearizable history of a container, to measure the checker with. The history is
+//! in JSON lines, and is the same every time.
 //!
-//! `cargo run --release -p synod-check --example elements -- queue 1000000 > queue.jsonl`; or
-//! `stack`, `priority-queue`, `set` (adds and removes, and a read of all members every 10,000
-//! operations), `growing-set` (adds, and one read at the end). A third word `lost` makes the store
-//! lose an element in the middle. Twenty processes are at work at once; each operation takes effect
-//! at a random moment between its two times.
+//! `cargo run --release -p synod-check --example elements -- queue 1000000 > queue.jsonl`
+//!
+//! The arguments are the container, the number of operations, and optionally `lost`.
+//!
+//! | container | operations |
+//! |---|---|
+//! | `queue`, `stack`, `priority-queue` | enqueues and dequeues |
+//! | `set` | adds and removes, and a read of all members every 10,000 operations |
+//! | `growing-set` | adds, and one read at the end |
+//!
+//! With `lost`, the container loses the element of the operation in the middle, if that operation
+//! inserts one. The operations are applied one after another, and `schedule` gives them overlapping
+//! intervals.
 
 mod schedule;
 
 use std::collections::{BTreeSet, VecDeque};
-use std::io::Write;
+use std::io::{self, BufWriter, Write};
 
-use schedule::{Dice, PROCESSES, interval};
+use schedule::{Dice, Interval, Schedule};
 
-/// How many operations lie between two reads of all members.
+/// Any seed would do, but measurements are comparable only while it stays the same.
+const SEED: u64 = 0x5eed;
+
+/// The number of operations from one read of a set to the next. A read lists all members, so
+/// frequent reads would make up most of the file.
 const READ_EVERY: u64 = 10_000;
 
-/// About how many elements there are at a time.
-const INSIDE: usize = 1000;
+/// The number of elements around which the size of a container settles.
+const TYPICAL_SIZE: u64 = 1000;
 
-fn main() -> std::io::Result<()> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let kind = words.first().map_or("queue", String::as_str);
-    let count: u64 = words.get(1).and_then(|word| word.parse().ok()).unwrap_or(1_000_000);
-    let lost = words.get(2).is_some_and(|word| word == "lost").then_some(count / 2);
-    if !["queue", "stack", "priority-queue", "set", "growing-set"].contains(&kind) {
-        eprintln!("queue, stack, priority-queue, set or growing-set, not {kind}");
-        return Ok(());
+/// An element of a priority queue has a random priority in its high bits, and the operation's index
+/// in this many low bits. They keep the elements of the first million operations distinct.
+const INDEX_BITS: u32 = 20;
+
+/// The number of different priorities.
+const PRIORITIES: u64 = 1 << 20;
+
+#[derive(Clone, Copy, PartialEq)]
+enum Kind {
+    Queue,
+    Stack,
+    PriorityQueue,
+    Set,
+    /// A set from which nothing is removed.
+    GrowingSet,
+}
+
+impl Kind {
+    fn parse(name: &str) -> Option<Kind> {
+        match name {
+            "queue" => Some(Kind::Queue),
+            "stack" => Some(Kind::Stack),
+            "priority-queue" => Some(Kind::PriorityQueue),
+            "set" => Some(Kind::Set),
+            "growing-set" => Some(Kind::GrowingSet),
+            _ => None,
+        }
     }
-    let mut out = std::io::BufWriter::with_capacity(1 << 20, std::io::stdout().lock());
-    let model = if kind == "growing-set" { "set" } else { kind };
-    writeln!(out, r#"{{"synod":"history","name":"{kind}","model":"{model}"}}"#)?;
-    let mut dice = Dice(0x5eed);
-    let mut free = [0u64; PROCESSES];
-    let mut line: VecDeque<u64> = VecDeque::new();
-    let mut sorted: BTreeSet<u64> = BTreeSet::new();
-    for i in 0..count {
-        let (process, start, end) = interval(&mut dice, &mut free, i);
-        let set = model == "set";
-        let inside = line.len().max(sorted.len());
-        let take = kind != "growing-set" && dice.below(2 * INSIDE as u64) < inside as u64;
-        let read = if kind == "growing-set" {
-            i + 1 == count
-        } else {
-            set && i % READ_EVERY == READ_EVERY - 1
-        };
-        let element = if kind == "priority-queue" { dice.below(1 << 20) << 20 | i } else { i };
-        let (f, value) = if read {
-            let members: Vec<String> = sorted.iter().map(u64::to_string).collect();
-            ("read", format!("[{}]", members.join(",")))
-        } else if take && set {
-            let nth = dice.below(sorted.len() as u64) as usize;
-            let gone = sorted.iter().nth(nth).copied().unwrap_or_default();
-            sorted.remove(&gone);
-            ("remove", gone.to_string())
-        } else if take {
-            let taken = match kind {
-                "queue" => line.pop_front(),
-                "stack" => line.pop_back(),
-                _ => sorted.pop_first(),
-            };
-            ("dequeue", taken.map_or("null".into(), |taken| taken.to_string()))
-        } else {
-            match kind {
-                _ if lost == Some(i) => {}
-                "queue" | "stack" => line.push_back(element),
-                _ => _ = sorted.insert(element),
+
+    fn is_set(self) -> bool {
+        matches!(self, Kind::Set | Kind::GrowingSet)
+    }
+
+    /// Whether operation `index` of `count` operations reads all members.
+    fn reads_at(self, index: u64, count: u64) -> bool {
+        match self {
+            Kind::Set => index % READ_EVERY == READ_EVERY - 1,
+            Kind::GrowingSet => index + 1 == count,
+            Kind::Queue | Kind::Stack | Kind::PriorityQueue => false,
+        }
+    }
+}
+
+/// The sequential container. Each kind uses only one of the two collections.
+struct Container {
+    kind: Kind,
+    /// The elements of a queue or a stack, oldest first.
+    by_age: VecDeque<u64>,
+    /// The elements of a priority queue or a set.
+    by_value: BTreeSet<u64>,
+}
+
+impl Container {
+    /// Draws whether the next operation takes an element out. The chance grows with the size, and
+    /// is one half at [`TYPICAL_SIZE`]. It is 0 while the container is empty.
+    fn should_take(&self, dice: &mut Dice) -> bool {
+        if self.kind == Kind::GrowingSet {
+            return false;
+        }
+        let size = self.by_age.len() + self.by_value.len();
+        dice.below(2 * TYPICAL_SIZE) < size as u64
+    }
+
+    fn insert(&mut self, element: u64) {
+        match self.kind {
+            Kind::Queue | Kind::Stack => self.by_age.push_back(element),
+            Kind::PriorityQueue | Kind::Set | Kind::GrowingSet => {
+                self.by_value.insert(element);
             }
-            (if set { "add" } else { "enqueue" }, element.to_string())
+        }
+    }
+
+    /// Takes out the element whose turn it is, or a random member of a set.
+    fn take(&mut self, dice: &mut Dice) -> Option<u64> {
+        match self.kind {
+            Kind::Queue => self.by_age.pop_front(),
+            Kind::Stack => self.by_age.pop_back(),
+            Kind::PriorityQueue => self.by_value.pop_first(),
+            Kind::Set | Kind::GrowingSet => {
+                let rank = dice.below(self.by_value.len() as u64) as usize;
+                let member = *self.by_value.iter().nth(rank)?;
+                self.by_value.take(&member)
+            }
+        }
+    }
+
+    /// The members of a set as a JSON array.
+    fn members(&self) -> String {
+        let members: Vec<String> = self.by_value.iter().map(u64::to_string).collect();
+        format!("[{}]", members.join(","))
+    }
+}
+
+fn main() -> io::Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let name = arguments.first().map_or("queue", String::as_str);
+    let count: u64 = arguments.get(1).and_then(|word| word.parse().ok()).unwrap_or(1_000_000);
+    let loses_element = arguments.get(2).is_some_and(|word| word == "lost");
+    let lost_index = if loses_element { Some(count / 2) } else { None };
+    let Some(kind) = Kind::parse(name) else {
+        eprintln!("queue, stack, priority-queue, set or growing-set, not {name}");
+        return Ok(());
+    };
+
+    let mut out = BufWriter::with_capacity(1 << 20, io::stdout().lock());
+    // The header tells the checker which model to use.
+    let model = if kind.is_set() { "set" } else { name };
+    writeln!(out, r#"{{"synod":"history","name":"{name}","model":"{model}"}}"#)?;
+    write_operations(&mut out, kind, count, lost_index)?;
+    out.flush()
+}
+
+/// Writes `count` operations. An insertion at `lost_index` is reported, but has no effect.
+fn write_operations(
+    out: &mut impl Write,
+    kind: Kind,
+    count: u64,
+    lost_index: Option<u64>,
+) -> io::Result<()> {
+    let mut dice = Dice(SEED);
+    let mut schedule = Schedule::default();
+    let mut container = Container { kind, by_age: VecDeque::new(), by_value: BTreeSet::new() };
+    let insert_name = if kind.is_set() { "add" } else { "enqueue" };
+    let take_name = if kind.is_set() { "remove" } else { "dequeue" };
+    for index in 0..count {
+        let Interval { process, start, end } = schedule.draw(&mut dice, index);
+        let should_take = container.should_take(&mut dice);
+        let new_element = match kind {
+            Kind::PriorityQueue => (dice.below(PRIORITIES) << INDEX_BITS) | index,
+            _ => index,
+        };
+        let (function, value) = if kind.reads_at(index, count) {
+            ("read", container.members())
+        } else if should_take {
+            let taken = container.take(&mut dice).expect("the container is not empty");
+            (take_name, taken.to_string())
+        } else {
+            if lost_index != Some(index) {
+                container.insert(new_element);
+            }
+            (insert_name, new_element.to_string())
         };
         writeln!(
             out,
-            r#"{{"process":{process},"f":"{f}","value":{value},"start":{start},"end":{end}}}"#
+            r#"{{"process":{process},"f":"{function}","value":{value},"start":{start},"end":{end}}}"#
         )?;
     }
-    out.flush()
+    Ok(())
 }

@@ -1,139 +1,222 @@
-//! Writes a long linearizable history as JSON lines, the same one every time, to measure the
-//! checker with.
+//! Writes a long linearizable history of a register or of etcd's store, to measure the checker
+//! with. The history is in JSON lines, and is the same every time.
 //!
-//! `cargo run --release -p synod-check --example million -- register 1000000 > register.jsonl`, or
-//! `etcd` for etcd's store with revisions. A third word `stale` plants one stale read in the
-//! middle: the history is then not linearizable. Twenty processes are at work at once; each
-//! operation takes effect at a random moment between its two times.
+//! `cargo run --release -p synod-check --example million -- register 1000000 > register.jsonl`
+//!
+//! The arguments are `register` or `etcd`, the number of operations, and optionally `stale`. With
+//! `stale`, the reads among a few operations in the middle are outdated, so that the checker has a
+//! violation to find.
+//!
+//! The operations are applied one after another, and `schedule` gives them overlapping intervals.
 
 mod schedule;
 
-use std::io::Write;
+use std::io::{self, BufWriter, Write};
+use std::ops::Range;
 
-use schedule::{Dice, PROCESSES, interval};
+use schedule::{Dice, Interval, Schedule};
 
+/// Any seed would do, but measurements are comparable only while it stays the same.
+const SEED: u64 = 0x5eed;
+
+/// The number of consecutive operations whose reads are stale. Not every operation is a read, so a
+/// single one might plant no violation.
+const STALE_REGISTER_OPERATIONS: u64 = 20;
+const STALE_ETCD_OPERATIONS: u64 = 5;
+
+/// A write whose index is a multiple of this number saves the value that it replaces. Stale reads
+/// of the register return that value.
+const SAVE_OLD_VALUE_EVERY: u64 = 1000;
+
+/// The number of revisions by which a stale read of etcd lags. It is far more than the number of
+/// operations in flight, so that concurrency cannot excuse the read.
+const STALE_REVISIONS: u64 = 100;
+
+/// The number of keys in etcd's store. With fewer keys, more operations conflict.
 const KEYS: usize = 100;
 
-#[derive(Clone, Copy)]
-struct Slot {
-    value: u64,
-    create: u64,
-    modified: u64,
-    version: u64,
-}
+/// Added to a key's revision, it gives a revision that no key has, so that a comparison fails.
+const UNREACHED_REVISIONS: u64 = 1_000_000_000;
 
-fn main() -> std::io::Result<()> {
-    let words: Vec<String> = std::env::args().skip(1).collect();
-    let kind = words.first().map_or("register", String::as_str);
-    let count: u64 = words.get(1).and_then(|word| word.parse().ok()).unwrap_or(1_000_000);
-    let stale = words.get(2).is_some_and(|word| word == "stale").then_some(count / 2);
-    let mut out = std::io::BufWriter::with_capacity(1 << 20, std::io::stdout().lock());
-    match kind {
-        "register" => register(&mut out, count, stale)?,
-        "etcd" => etcd(&mut out, count, stale)?,
-        _ => eprintln!("register or etcd, not {kind}"),
+fn main() -> io::Result<()> {
+    let arguments: Vec<String> = std::env::args().skip(1).collect();
+    let model = arguments.first().map_or("register", String::as_str);
+    let count: u64 = arguments.get(1).and_then(|word| word.parse().ok()).unwrap_or(1_000_000);
+    let has_stale_reads = arguments.get(2).is_some_and(|word| word == "stale");
+    let stale_range = |length: u64| {
+        if has_stale_reads { count / 2..count / 2 + length } else { 0..0 }
+    };
+
+    let mut out = BufWriter::with_capacity(1 << 20, io::stdout().lock());
+    match model {
+        "register" => write_register(&mut out, count, stale_range(STALE_REGISTER_OPERATIONS))?,
+        "etcd" => write_etcd(&mut out, count, stale_range(STALE_ETCD_OPERATIONS))?,
+        _ => eprintln!("register or etcd, not {model}"),
     }
     out.flush()
 }
 
-fn register(out: &mut impl Write, count: u64, stale: Option<u64>) -> std::io::Result<()> {
-    let mut dice = Dice(0x5eed);
-    let mut free = [0u64; PROCESSES];
-    let (mut value, mut old) = (0u64, 0u64);
-    for i in 0..count {
-        let (process, start, end) = interval(&mut dice, &mut free, i);
-        if dice.below(2) == 0 {
-            if i % 1000 == 0 {
-                old = value;
+/// Writes `count` operations on one register, half of them writes. A read is stale if its index is
+/// in `stale`.
+fn write_register(out: &mut impl Write, count: u64, stale: Range<u64>) -> io::Result<()> {
+    let mut dice = Dice(SEED);
+    let mut schedule = Schedule::default();
+    // The value 0 stands for a register that was never written.
+    let mut value = 0;
+    let mut old_value = 0;
+    for index in 0..count {
+        let Interval { process, start, end } = schedule.draw(&mut dice, index);
+        let is_write = dice.below(2) == 0;
+        if is_write {
+            if index % SAVE_OLD_VALUE_EVERY == 0 {
+                old_value = value;
             }
-            value = i + 1;
-            writeln!(
-                out,
-                r#"{{"process":{process},"f":"write","key":"x","value":{value},"start":{start},"end":{end}}}"#
-            )?;
-        } else {
-            let read = if stale.is_some_and(|at| i >= at && i < at + 20 && old != value) {
-                old
-            } else {
-                value
-            };
-            let read = if read == 0 { "null".to_string() } else { read.to_string() };
-            writeln!(
-                out,
-                r#"{{"process":{process},"f":"read","key":"x","value":{read},"start":{start},"end":{end}}}"#
-            )?;
+            // Every write has its own value, so that a read identifies the write that it saw.
+            value = index + 1;
         }
+        let function = if is_write { "write" } else { "read" };
+        let is_stale_read = !is_write && stale.contains(&index);
+        let reported = if is_stale_read { old_value } else { value };
+
+        write!(out, r#"{{"process":{process},"f":"{function}","key":"x","value":"#)?;
+        match reported {
+            0 => write!(out, "null")?,
+            _ => write!(out, "{reported}")?,
+        }
+        writeln!(out, r#","start":{start},"end":{end}}}"#)?;
     }
     Ok(())
 }
 
-fn etcd(out: &mut impl Write, count: u64, stale: Option<u64>) -> std::io::Result<()> {
-    let mut dice = Dice(0x5eed);
-    let mut free = [0u64; PROCESSES];
-    let mut slots: Vec<Option<Slot>> = vec![None; KEYS];
-    let mut revision = 1u64;
-    for i in 0..count {
-        let (process, start, end) = interval(&mut dice, &mut free, i);
+/// Writes `count` operations on etcd's store: 40% puts, 40% reads, 10% deletes and 10%
+/// transactions. A read is stale if its index is in `stale`.
+fn write_etcd(out: &mut impl Write, count: u64, stale: Range<u64>) -> io::Result<()> {
+    let mut dice = Dice(SEED);
+    let mut schedule = Schedule::default();
+    // An empty etcd is at revision 1.
+    let mut store = EtcdStore { entries: vec![None; KEYS], revision: 1 };
+    for index in 0..count {
+        let Interval { process, start, end } = schedule.draw(&mut dice, index);
         let key = dice.below(KEYS as u64) as usize;
-        let begin = format!(r#"{{"process":{process},"start":{start},"end":{end}"#);
-        let pairs = |slot: Option<Slot>| match slot {
-            Some(Slot { value, create, modified, version }) => format!(
-                r#""pairs":[{{"key":"k{key}","value":"{value}","create":{create},"mod":{modified},"version":{version}}}],"count":1"#
-            ),
-            None => r#""pairs":[],"count":0"#.to_string(),
-        };
-        let put = |slots: &mut Vec<Option<Slot>>, revision: u64| {
-            let (create, version) =
-                slots[key].map_or((revision, 0), |slot| (slot.create, slot.version));
-            slots[key] = Some(Slot { value: i, create, modified: revision, version: version + 1 });
-        };
+        write!(out, r#"{{"process":{process},"start":{start},"end":{end},"#)?;
         match dice.below(10) {
-            0..4 => {
-                revision += 1;
-                put(&mut slots, revision);
-                writeln!(
-                    out,
-                    r#"{begin},"request":{{"put":{{"key":"k{key}","value":"{i}"}}}},"reply":{{"revision":{revision}}}}}"#
-                )?;
-            }
+            0..4 => store.put(out, key, index)?,
             4..8 => {
-                // A stale read says an old revision: the store as it was before most of what is
-                // complete.
-                let said = if stale.is_some_and(|at| i >= at && i < at + 5) {
-                    revision - 100
-                } else {
-                    revision
-                };
-                let pairs = pairs(slots[key]);
-                writeln!(
-                    out,
-                    r#"{begin},"request":{{"range":{{"key":"k{key}"}}}},"reply":{{"revision":{said},{pairs}}}}}"#
-                )?;
+                let lag = if stale.contains(&index) { STALE_REVISIONS } else { 0 };
+                store.range(out, key, lag)?;
             }
-            8 => {
-                let deleted = u64::from(slots[key].take().is_some());
-                revision += deleted;
-                writeln!(
-                    out,
-                    r#"{begin},"request":{{"delete":{{"key":"k{key}"}}}},"reply":{{"revision":{revision},"deleted":{deleted}}}}}"#
-                )?;
-            }
+            8 => store.delete(out, key)?,
             _ => {
-                let to = slots[key].map_or(0, |slot| slot.modified);
-                let holds = dice.below(4) > 0;
-                let (to, reply) = if holds {
-                    revision += 1;
-                    put(&mut slots, revision);
-                    (to, r#"{"put":{}}"#.to_string())
+                let should_succeed = dice.below(4) > 0;
+                if should_succeed {
+                    store.successful_txn(out, key, index)?;
                 } else {
-                    (to + 1_000_000_000, format!(r#"{{"range":{{{}}}}}"#, pairs(slots[key])))
-                };
-                writeln!(
-                    out,
-                    r#"{begin},"request":{{"txn":{{"compare":[{{"key":"k{key}","target":"mod","to":{to}}}],"then":[{{"put":{{"key":"k{key}","value":"{i}"}}}}],"else":[{{"range":{{"key":"k{key}"}}}}]}}}},"reply":{{"revision":{revision},"succeeded":{holds},"replies":[{reply}]}}}}"#
-                )?;
+                    store.failed_txn(out, key, index)?;
+                }
             }
         }
+        writeln!(out, "}}")?;
     }
     Ok(())
+}
+
+/// A key's value, with the metadata that etcd reports for it.
+#[derive(Clone, Copy)]
+struct Entry {
+    value: u64,
+    create_revision: u64,
+    mod_revision: u64,
+    /// The number of puts since the key was created.
+    version: u64,
+}
+
+/// A sequential model of etcd. Each method that takes `out` performs one operation, and writes the
+/// fields `request` and `reply` of its line.
+struct EtcdStore {
+    /// The entry of each key. The key with the index 7 is called `k7`.
+    entries: Vec<Option<Entry>>,
+    /// The store's revision, which grows by one with each change.
+    revision: u64,
+}
+
+impl EtcdStore {
+    fn put(&mut self, out: &mut impl Write, key: usize, value: u64) -> io::Result<()> {
+        self.set(key, value);
+        write!(out, r#""request":{{"put":{{"key":"k{key}","value":"{value}"}}}},"#)?;
+        write!(out, r#""reply":{{"revision":{}}}"#, self.revision)
+    }
+
+    /// Reads a key. The reply claims a revision that is `lag` behind the true one.
+    fn range(&self, out: &mut impl Write, key: usize, lag: u64) -> io::Result<()> {
+        let revision = self.revision - lag;
+        write!(out, r#""request":{{"range":{{"key":"k{key}"}}}},"#)?;
+        write!(out, r#""reply":{{"revision":{revision},{}}}"#, self.range_result(key))
+    }
+
+    fn delete(&mut self, out: &mut impl Write, key: usize) -> io::Result<()> {
+        let deleted = u64::from(self.entries[key].take().is_some());
+        // Deleting a missing key changes nothing, and so creates no revision.
+        self.revision += deleted;
+        write!(out, r#""request":{{"delete":{{"key":"k{key}"}}}},"#)?;
+        write!(out, r#""reply":{{"revision":{},"deleted":{deleted}}}"#, self.revision)
+    }
+
+    /// A compare-and-swap that expects the key's true revision, and so puts the value.
+    fn successful_txn(&mut self, out: &mut impl Write, key: usize, value: u64) -> io::Result<()> {
+        write_txn_request(out, key, self.mod_revision(key), value)?;
+        self.set(key, value);
+        write!(out, r#""reply":{{"revision":{},"succeeded":true,"#, self.revision)?;
+        write!(out, r#""replies":[{{"put":{{}}}}]}}"#)
+    }
+
+    /// A compare-and-swap that expects a wrong revision, and so only reads the key.
+    fn failed_txn(&self, out: &mut impl Write, key: usize, value: u64) -> io::Result<()> {
+        write_txn_request(out, key, self.mod_revision(key) + UNREACHED_REVISIONS, value)?;
+        write!(out, r#""reply":{{"revision":{},"succeeded":false,"#, self.revision)?;
+        write!(out, r#""replies":[{{"range":{{{}}}}}]}}"#, self.range_result(key))
+    }
+
+    /// Stores a value in a new revision.
+    fn set(&mut self, key: usize, value: u64) {
+        self.revision += 1;
+        let mod_revision = self.revision;
+        self.entries[key] = Some(match self.entries[key] {
+            Some(old) => Entry { value, mod_revision, version: old.version + 1, ..old },
+            None => Entry { value, mod_revision, create_revision: mod_revision, version: 1 },
+        });
+    }
+
+    /// The revision of the key's last change. As in etcd, it is 0 for a missing key.
+    fn mod_revision(&self, key: usize) -> u64 {
+        self.entries[key].map_or(0, |entry| entry.mod_revision)
+    }
+
+    /// The fields `pairs` and `count` of the reply to a read of this key.
+    fn range_result(&self, key: usize) -> String {
+        let Some(entry) = self.entries[key] else {
+            return r#""pairs":[],"count":0"#.to_string();
+        };
+        format!(
+            concat!(
+                r#""pairs":[{{"key":"k{}","value":"{}","create":{},"mod":{},"version":{}}}],"#,
+                r#""count":1"#,
+            ),
+            key, entry.value, entry.create_revision, entry.mod_revision, entry.version,
+        )
+    }
+}
+
+/// Writes the request "if the key was last changed in the revision `expected`, put the value, or
+/// else read the key".
+fn write_txn_request(
+    out: &mut impl Write,
+    key: usize,
+    expected: u64,
+    value: u64,
+) -> io::Result<()> {
+    write!(out, r#""request":{{"txn":{{"#)?;
+    write!(out, r#""compare":[{{"key":"k{key}","target":"mod","to":{expected}}}],"#)?;
+    write!(out, r#""then":[{{"put":{{"key":"k{key}","value":"{value}"}}}}],"#)?;
+    write!(out, r#""else":[{{"range":{{"key":"k{key}"}}}}]"#)?;
+    write!(out, "}}}},")
 }

@@ -1,15 +1,21 @@
-//! Checks a cache against a model of its own, and writes the page:
+//! Shows how to check a system against a model that you write yourself. The system here is a cache.
+//!
 //! `cargo run --example own_model -- [PAGE.html]`
 //!
-//! The model is nondeterministic, because a cache may evict a value at any time, and it is
-//! partitioned by key. The cache has a bug: a `put` that replaces a value does not update the copy
-//! that `get` keeps.
+//! There are three steps: write the model ([`KeyModel`]), record the calls of the real system
+//! ([`record_history`]), and give both to a [`Checker`]. The cache has a bug, so the checker prints
+//! a counter-example. With an argument, it also draws it as an HTML page.
+//!
+//! The model is *nondeterministic*: a cache may evict a value at any time, so a call can lead to
+//! several states. [`PowerSet`] makes an ordinary model of it, whose state is the set of all states
+//! that are still possible. After `put a=1` that set is "1 or nothing". If `get a` then returns
+//! nothing, only "nothing" remains, and a later `get a` must not return 1.
 
 use std::collections::HashMap;
 use std::error::Error;
 
 use synod_check::budget::Budget;
-use synod_check::custom::{Checker, NondeterministicModel, PowerSet, Recorder};
+use synod_check::custom::{Checker, NondeterministicModel, Operation, PowerSet, Recorder};
 use synod_check::generate::Random;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
@@ -18,28 +24,33 @@ enum Call {
     Get(char),
 }
 
-/// The specification of one key.
-struct Entry;
+/// A key's value, or `None` if the key is not cached. It is also the reply to a call; a `put`
+/// always replies `None`.
+type Cached = Option<u32>;
 
-impl NondeterministicModel for Entry {
+/// The specification of one key. Keys are independent, so the checker can take them one at a time,
+/// which is much cheaper than taking all together.
+struct KeyModel;
+
+impl NondeterministicModel for KeyModel {
     type Call = Call;
-    type Reply = Option<u32>;
-    type State = Option<u32>;
+    type Reply = Cached;
+    type State = Cached;
 
-    fn initial(&self) -> Vec<Option<u32>> {
+    fn initial(&self) -> Vec<Cached> {
         vec![None]
     }
 
-    fn step(
-        &self,
-        state: &Option<u32>,
-        call: &Call,
-        reply: Option<&Option<u32>>,
-    ) -> Vec<Option<u32>> {
+    /// Returns every state that can follow the call. The value may be evicted right after any call,
+    /// so `None` is always among them. No state at all means that the reply is impossible.
+    fn step(&self, state: &Cached, call: &Call, reply: Option<&Cached>) -> Vec<Cached> {
         match call {
             Call::Put(_, value) => vec![Some(*value), None],
-            Call::Get(_) if reply.is_none_or(|reply| reply == state) => vec![*state, None],
-            Call::Get(_) => Vec::new(),
+            Call::Get(_) => {
+                // A call without a reply, as after a timeout, fits every state.
+                let is_possible = reply.is_none_or(|reply| reply == state);
+                if is_possible { vec![*state, None] } else { Vec::new() }
+            }
         }
     }
 }
@@ -48,53 +59,83 @@ impl NondeterministicModel for Entry {
 #[derive(Default)]
 struct Cache {
     values: HashMap<char, u32>,
+    /// A copy of the key and value that the last `get` found, to answer a repeated `get` faster.
     last_hit: Option<(char, u32)>,
 }
 
 impl Cache {
-    fn apply(&mut self, call: Call) -> Option<u32> {
-        match (call, self.last_hit) {
-            (Call::Put(key, value), _) => {
+    fn apply(&mut self, call: Call) -> Cached {
+        match call {
+            Call::Put(key, value) => {
+                // The bug: `last_hit` keeps the key's old value.
                 self.values.insert(key, value);
                 None
             }
-            (Call::Get(key), Some((last, value))) if key == last => Some(value),
-            (Call::Get(key), _) => {
-                self.last_hit = self.values.get(&key).map(|value| (key, *value));
-                self.values.get(&key).copied()
+            Call::Get(key) => {
+                if let Some((last_key, value)) = self.last_hit
+                    && last_key == key
+                {
+                    return Some(value);
+                }
+                let found = self.values.get(&key).copied();
+                self.last_hit = found.map(|value| (key, value));
+                found
             }
         }
     }
 }
 
-fn main() -> Result<(), Box<dyn Error>> {
-    let (mut cache, mut random, recorder) = (Cache::default(), Random::new(1), Recorder::default());
+/// Runs random calls against the cache, and records when each was invoked and completed.
+fn record_history() -> Vec<Operation<Call, Cached>> {
+    const CLIENTS: u32 = 3;
+    const KEYS: [char; 4] = ['a', 'b', 'c', 'd'];
+
+    let mut cache = Cache::default();
+    let mut random = Random::new(1);
+    let recorder = Recorder::default();
     for round in 0..100 {
-        // Three clients have a call in flight at the same time.
-        let calls = [0, 1, 2].map(|client| {
-            let key = ['a', 'b', 'c', 'd'][random.below(4)];
-            let call = if random.percent(50) {
-                Call::Put(key, 3 * round + client)
-            } else {
-                Call::Get(key)
-            };
-            (recorder.invoke(client.into(), call), call)
-        });
-        for (pending, call) in calls {
+        // All clients invoke their calls before any completes, so the calls are concurrent.
+        let mut in_flight = Vec::new();
+        for client in 0..CLIENTS {
+            let key = KEYS[random.below(KEYS.len())];
+            // Every `put` has its own value, so that a `get` identifies the `put` that it saw.
+            let value = CLIENTS * round + client;
+            let call = if random.percent(50) { Call::Put(key, value) } else { Call::Get(key) };
+            let pending = recorder.invoke(client.into(), call);
+            in_flight.push((pending, call));
+        }
+        for (pending, call) in in_flight {
             pending.complete(cache.apply(call));
         }
     }
-    let operations = recorder.finish();
+    recorder.finish()
+}
 
-    let value =
-        |value: &Option<u32>| value.map_or("nothing".to_string(), |value| value.to_string());
-    let checker = Checker::new(&PowerSet(Entry))
+fn describe_value(value: &Cached) -> String {
+    match value {
+        Some(value) => value.to_string(),
+        None => "nothing".to_string(),
+    }
+}
+
+fn describe_operation(call: &Call, reply: Option<&Cached>) -> String {
+    match (call, reply) {
+        (Call::Put(key, value), _) => format!("put {key}={value}"),
+        (Call::Get(key), Some(value)) => format!("got {key}={}", describe_value(value)),
+        (Call::Get(key), None) => format!("got {key}=?"),
+    }
+}
+
+fn main() -> Result<(), Box<dyn Error>> {
+    let operations = record_history();
+    // The descriptions do not affect the verdict. They are the words of the explanation.
+    let checker = Checker::new(&PowerSet(KeyModel))
         .partition_by(|(Call::Put(key, _) | Call::Get(key))| key.to_string())
-        .describe_operation(|call, reply| match call {
-            Call::Put(key, new) => format!("put {key}={new}"),
-            Call::Get(key) => format!("got {key}={}", reply.map_or("?".to_string(), value)),
-        })
-        .describe_state(|states| states.iter().map(value).collect::<Vec<String>>().join(" or "));
+        .describe_operation(describe_operation)
+        .describe_state(|states| {
+            let values: Vec<String> = states.iter().map(describe_value).collect();
+            values.join(" or ")
+        });
     let report = checker.check(&operations, &Budget::default())?;
     print!("{}", report.explain());
     if let Some(path) = std::env::args().nth(1) {

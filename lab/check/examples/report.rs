@@ -1,5 +1,10 @@
-//! Reports the consistency levels of each history in the given files, and why the others fail:
+//! Reports which consistency levels each history in the given files satisfies, and explains a
+//! violation. With `--json`, it prints one line of JSON for each history instead.
+//!
 //! `cargo run --example report -- [--json] FILE..`
+//!
+//! This is the shortest way through the library: a [`Reader`] detects the format and parses the
+//! file, and an [`Assessment`] checks each history in it.
 
 use std::error::Error;
 use std::fs::File;
@@ -10,9 +15,11 @@ use synod_check::budget::Budget;
 use synod_check::formats::Reader;
 
 fn main() -> Result<(), Box<dyn Error>> {
-    let json = std::env::args().any(|argument| argument == "--json");
-    for path in std::env::args().skip(1).filter(|argument| argument != "--json") {
+    let wants_json = std::env::args().any(|argument| argument == "--json");
+    let paths = std::env::args().skip(1).filter(|argument| argument != "--json");
+    for path in paths {
         let input = BufReader::new(File::open(&path)?);
+        // A file may hold several histories. A malformed file does not stop the other files.
         let recordings = match Reader::default().read_all(input, &path) {
             Ok(recordings) => recordings,
             Err(error) => {
@@ -21,21 +28,22 @@ fn main() -> Result<(), Box<dyn Error>> {
             }
         };
         for recording in recordings {
+            // The budget bounds the search. A level that it cannot decide is reported as unknown.
             let assessment = Assessment::of(&recording, &Budget::default());
-            if json {
+            if wants_json {
                 println!("{}", synod_check::json::assessment_line(&assessment));
-                continue;
-            }
-            println!(
-                "{}: {} ({})",
-                assessment.report.name,
-                assessment.summary(),
-                assessment.report.model
-            );
-            if let Some(explanation) = assessment.explanation(None) {
-                println!("{explanation}");
+            } else {
+                print_text(&assessment);
             }
         }
     }
     Ok(())
+}
+
+fn print_text(assessment: &Assessment) {
+    let report = &assessment.report;
+    println!("{}: {} ({})", report.name, assessment.summary(), report.model);
+    if let Some(explanation) = assessment.explanation(None) {
+        println!("{explanation}");
+    }
 }

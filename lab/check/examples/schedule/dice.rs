@@ -1,13 +1,16 @@
-//! The same random numbers every time, for histories that are drawn here and in the tests.
+//! The same random numbers every time, for the histories that the examples and the tests generate.
 
-/// A small deterministic generator (xorshift).
+/// The 64-bit xorshift generator (Marsaglia, "Xorshift RNGs", 2003). The field is its state, and
+/// starts as the seed. The seed must not be 0, or every number is 0.
 pub(crate) struct Dice(pub(crate) u64);
 
 impl Dice {
-    pub(crate) fn below(&mut self, n: u64) -> u64 {
+    /// Returns a number in `0..limit`. The limit must not be 0.
+    pub(crate) fn below(&mut self, limit: u64) -> u64 {
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;
-        (self.0 >> 11) % n
+        // Only the upper 53 bits are used. Another choice would change every generated history.
+        (self.0 >> 11) % limit
     }
 }

@@ -1,27 +1,58 @@
-//! When the operations of a generated history happen: processes are at work at once, and each
-//! operation takes effect at a moment of its own between its call and its answer.
+//! Gives each operation of a generated history a process, a start time and an end time.
+//!
+//! The generators apply one operation after another to a sequential store, and give each the next
+//! *effect time*. This module then stretches that instant into an interval around it. For example,
+//! operations with the effect times 100 and 102 may get the intervals 95..=110 and 90..=104. They
+//! overlap, so the checker has to find their order. But an order always exists, because every
+//! interval contains its effect time: the history is linearizable by construction.
 
 mod dice;
 
 pub(crate) use dice::Dice;
 
-/// How many processes are at work at once.
-pub(crate) const PROCESSES: usize = 20;
+/// The number of processes. Each runs one operation at a time.
+const PROCESSES: usize = 20;
 
-/// The next operation in the order of effect: its process, when it was called and when answered.
-///
-/// Effects happen at the even moments 2i; an operation begins after its process's last one ended
-/// and ends later than its effect.
-pub(crate) fn interval(dice: &mut Dice, free: &mut [u64; PROCESSES], i: u64) -> (usize, u64, u64) {
-    let moment = 100 + 2 * i;
-    // A process whose last operation is over; with twenty of them and short operations there always
-    // is one.
-    let mut process = dice.below(PROCESSES as u64) as usize;
-    while free[process] >= moment {
-        process = (process + 1) % PROCESSES;
+/// The effect time of the first operation. It leaves room for a start before it.
+const FIRST_EFFECT_TIME: u64 = 100;
+
+/// The time from one operation's effect to the next operation's effect.
+const EFFECT_SPACING: u64 = 2;
+
+/// An operation starts less than this long before its effect, and ends less than this long after
+/// it. A larger number makes more operations overlap, and the history harder to check.
+const SPREAD: u64 = 16;
+
+/// Who runs an operation, and when.
+pub(crate) struct Interval {
+    pub(crate) process: usize,
+    pub(crate) start: u64,
+    pub(crate) end: u64,
+}
+
+/// The processes of one history.
+#[derive(Default)]
+pub(crate) struct Schedule {
+    /// The end time of each process's latest operation.
+    busy_until: [u64; PROCESSES],
+}
+
+impl Schedule {
+    /// Draws the interval of the operation that takes effect as number `index`, counted from 0.
+    /// Call it for each index in turn.
+    pub(crate) fn draw(&mut self, dice: &mut Dice, index: u64) -> Interval {
+        let effect_time = FIRST_EFFECT_TIME + EFFECT_SPACING * index;
+        // This loop ends: fewer than `SPREAD / EFFECT_SPACING` earlier operations can still be
+        // running, and there are more processes than that.
+        let mut process = dice.below(PROCESSES as u64) as usize;
+        while self.busy_until[process] >= effect_time {
+            process = (process + 1) % PROCESSES;
+        }
+        // The operations of one process must not overlap.
+        let earliest_start = self.busy_until[process] + 1;
+        let start = earliest_start.max(effect_time.saturating_sub(dice.below(SPREAD)));
+        let end = effect_time + dice.below(SPREAD);
+        self.busy_until[process] = end;
+        Interval { process, start, end }
     }
-    let start = (free[process] + 1).max(moment.saturating_sub(dice.below(16)));
-    let end = moment + dice.below(16);
-    free[process] = end;
-    (process, start, end)
 }
