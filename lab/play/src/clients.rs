@@ -1,7 +1,16 @@
 //! The clients of a game: what they have requested, and which answers they have got.
 //!
-//! A script has no client objects. Its commands `submit`, `read` and `state NODE` are the requests,
-//! and its effects name the answers.
+//! A script has no client objects, so the requests are reconstructed from its commands, and the
+//! answers from its effects:
+//!
+//! | command | request | the effect that answers it |
+//! |---|---|---|
+//! | `submit n1 x` | a write | `n1 replies to 1#1: ...` |
+//! | `read n1` | a linearizable read | `n1 serves read 1` |
+//! | `state n1` | a local read | none: it is answered at once |
+//!
+//! An effect names a request by a number that the cluster gave it. The command does not show that
+//! number, so [`Clients`] counts the requests in the same way as the cluster.
 
 use std::collections::BTreeMap;
 
@@ -9,12 +18,12 @@ use serde::Serialize;
 use synod_core::{CommandId, NodeId, Order};
 use synod_sim::script::Cluster;
 
-use crate::excerpt::short;
+use crate::excerpt::shorten;
 
 /// The requests in a frame: the latest ones.
 const REQUESTS_MAX: usize = 8;
 
-/// A client's request at one replica.
+/// A client's request at one replica. The page depends on the serialized names of the fields.
 #[derive(Clone, Debug, Serialize)]
 pub(crate) struct Request {
     /// The replica that the client asks.
@@ -23,7 +32,7 @@ pub(crate) struct Request {
     /// The value that is written, or the result of a read once it is answered.
     pub(crate) value: String,
     pub(crate) state: RequestState,
-    /// The request's name in the effects, such as `1#2` or `read 1`.
+    /// The request's name in the effects, such as `1#2` or `read 1`. A local read has none.
     #[serde(skip)]
     name: String,
 }
@@ -55,15 +64,15 @@ pub(crate) enum RequestState {
 pub(crate) struct Clients {
     /// The latest requests, oldest first.
     pub(crate) requests: Vec<Request>,
-    /// The number of writes at each replica. The script's cluster numbers its commands in the same
-    /// way.
-    writes: BTreeMap<NodeId, u64>,
-    /// The number of linearizable reads at each replica.
-    reads: BTreeMap<NodeId, u64>,
+    /// The number of writes that each replica has got, which is also the number of its last write.
+    write_counts: BTreeMap<NodeId, u64>,
+    /// The number of linearizable reads that each replica has got.
+    read_counts: BTreeMap<NodeId, u64>,
 }
 
 impl Clients {
-    /// Takes note of a command that has run, and of its effects.
+    /// Takes note of a command that has run, and of its effects. `cluster` is the state after the
+    /// command, and `order` is the order in which its protocol applies writes.
     pub(crate) fn observe(
         &mut self,
         command: &str,
@@ -73,26 +82,22 @@ impl Clients {
     ) {
         let words: Vec<&str> = command.split_whitespace().collect();
         match words[..] {
+            // A new cluster numbers its requests from 1 again.
             ["cluster", ..] => *self = Clients::default(),
             [verb, node, ref arguments @ ..] => {
-                if let Some(id) = cluster.nodes.keys().find(|id| format!("{id:?}") == node) {
-                    self.observe_command(verb, *id, arguments, cluster);
+                if let Some(id) = find_node(cluster, node) {
+                    self.observe_command(verb, id, arguments, cluster);
                 }
             }
             _ => {}
         }
-        for request in
-            self.requests.iter_mut().filter(|request| request.state == RequestState::Waiting)
-        {
-            request.state = request.state_after(effects);
-            if request.state == RequestState::Answered && request.kind != RequestKind::Write {
-                request.value = visible_values(cluster, &request.node, order);
-            }
-        }
+        self.observe_answers(effects, cluster, order);
+
         let excess = self.requests.len().saturating_sub(REQUESTS_MAX);
         self.requests.drain(..excess);
     }
 
+    /// Adds the requests that a command makes at replica `id`, or ends those that it interrupts.
     fn observe_command(&mut self, verb: &str, id: NodeId, arguments: &[&str], cluster: &Cluster) {
         let node = format!("{id:?}");
         let is_running = cluster.nodes[&id].replica.is_some() && !cluster.nodes[&id].paused;
@@ -101,24 +106,23 @@ impl Clients {
         match verb {
             "submit" => {
                 for value in arguments {
-                    let number = self.writes.entry(id).or_default();
-                    *number += 1;
-                    let name = format!("{:?}", CommandId { origin: id, number: *number });
-                    self.requests.push(request(RequestKind::Write, short(value), name));
+                    let count = self.write_counts.entry(id).or_default();
+                    *count += 1;
+                    let name = format!("{:?}", CommandId { origin: id, number: *count });
+                    self.requests.push(request(RequestKind::Write, shorten(value), name));
                 }
             }
             "read" => {
-                let number = self.reads.entry(id).or_default();
-                *number += 1;
-                self.requests.push(request(
-                    RequestKind::Read,
-                    String::new(),
-                    format!("read {number}"),
-                ));
+                let count = self.read_counts.entry(id).or_default();
+                *count += 1;
+                let name = format!("read {count}");
+                self.requests.push(request(RequestKind::Read, String::new(), name));
             }
+            // `state n1 n2` is the user's look at several replicas, not a client's read.
             "state" if arguments.is_empty() => {
                 self.requests.push(request(RequestKind::LocalRead, String::new(), String::new()));
             }
+            // The replica forgets its clients, even if it later applies their writes.
             "crash" | "restart" | "wipe" => {
                 for request in &mut self.requests {
                     if request.node == node && request.state == RequestState::Waiting {
@@ -127,6 +131,21 @@ impl Clients {
                 }
             }
             _ => {}
+        }
+    }
+
+    /// Ends the waiting requests that these effects answer or refuse.
+    fn observe_answers(&mut self, effects: &str, cluster: &Cluster, order: Order) {
+        for request in &mut self.requests {
+            if request.state != RequestState::Waiting {
+                continue;
+            }
+            request.state = request.state_after(effects);
+            // The effect says only that a read is served, so its result comes from the replica.
+            let is_read = request.kind != RequestKind::Write;
+            if is_read && request.state == RequestState::Answered {
+                request.value = visible_values(cluster, &request.node, order);
+            }
         }
     }
 }
@@ -153,26 +172,31 @@ impl Request {
     }
 }
 
-/// What a read at this replica returns: the values that it has applied.
+/// Returns the ID of the cluster's replica with this name, such as `n1`.
+fn find_node(cluster: &Cluster, name: &str) -> Option<NodeId> {
+    cluster.nodes.keys().copied().find(|id| format!("{id:?}") == name)
+}
+
+/// Returns the result of a read at this replica: the values that it has applied.
 ///
 /// With one order of all writes, `x=2` replaces an earlier `x=1`. Without one, the position in a
 /// replica's log does not say which of two writes wins, so the read shows both.
 fn visible_values(cluster: &Cluster, node: &str, order: Order) -> String {
-    let found = cluster.nodes.iter().find(|(id, _)| format!("{id:?}") == node);
-    let Some(replica) = found.and_then(|(_, node)| node.replica.as_ref()) else {
-        return String::new();
-    };
+    let Some(id) = find_node(cluster, node) else { return String::new() };
+    let Some(replica) = &cluster.nodes[&id].replica else { return String::new() };
     let mut values: Vec<String> = Vec::new();
     for (_, _, payload) in &replica.machine().applied {
         let value = String::from_utf8_lossy(payload).into_owned();
         if order == Order::Total
             && let Some(equals_sign) = value.find('=')
         {
-            values.retain(|earlier| !earlier.starts_with(&value[..=equals_sign]));
+            // The prefix includes the `=`, so that `x=2` does not replace `xy=1`.
+            let key_prefix = &value[..=equals_sign];
+            values.retain(|earlier| !earlier.starts_with(key_prefix));
         }
         values.push(value);
     }
-    short(&values.join(", "))
+    shorten(&values.join(", "))
 }
 
 #[cfg(test)]
@@ -180,8 +204,8 @@ mod tests {
     use synod_sim::families::RaftFamily;
 
     use super::RequestState::{self, Answered, Refused, Unanswered, Waiting};
-    use crate::frames::play;
-    use crate::protocols::WHYS;
+    use crate::game::play;
+    use crate::whys::WHYS;
 
     /// The value and the state of each request, after these commands in a cluster whose leader is
     /// n1.

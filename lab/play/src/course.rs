@@ -1,8 +1,8 @@
 //! The course: lessons that are written for a student, and are read in order.
 //!
-//! A lesson is a [script](synod_sim::script) in `course/`. Each block of the script is one step of
-//! the lesson, and the block's comment is the text of that step. A comment that begins with one of
-//! these tags is not part of that text:
+//! A lesson is a [script](synod_sim::script) in `course/`. Blank lines divide it into *blocks*.
+//! A block is one step of the lesson, and its comment is the text of that step. A comment that
+//! begins with one of these *tags* is not part of that text:
 //!
 //! | tag | meaning |
 //! |---|---|
@@ -10,11 +10,24 @@
 //! | `question:` | the question; it is asked at the end of its block |
 //! | `right:`, `wrong:` | the choices, in the order in which they are offered |
 //! | `answer:` | a paragraph of the explanation that follows the last step |
-//! | `level:` | the consistency level that the lesson defines, as `synod check --require` names it |
-//! | `allowed:`, `forbidden:` | an example of that level: a history in textbook notation, a vertical bar, and a remark; a test gives it to the checker |
-//! | `check:` | a fact that holds at the end of the block; `course/tests.rs` compares it with the run |
+//! | `level:` | the consistency level that is taught, as `synod check --require` names it |
+//! | `allowed:`, `forbidden:` | a history that this level allows or forbids, and a remark |
+//! | `check:` | a fact that holds at the end of the block |
 //!
-//! An indented comment continues the tag before it.
+//! An indented comment continues the tag before it. For example, this block is one step:
+//!
+//! ```text
+//! # The leader crashes.
+//! crash n1
+//! # check: n1 is down
+//! # question: Can the two other replicas
+//! #   elect a leader?
+//! # right: Yes
+//! # wrong: No
+//! ```
+//!
+//! Tests keep the lessons true when the protocols change: `course/tests.rs` compares each `check:`
+//! with the run, and another test gives each example history to the checker.
 
 use std::sync::LazyLock;
 
@@ -23,6 +36,7 @@ use serde::Serialize;
 #[cfg(test)]
 mod tests;
 
+/// Embeds the files of `course/`, from lists of the form `"CHAPTER": "LESSON" "LESSON";`.
 macro_rules! chapters {
     ($($title:literal: $($name:literal)*;)*) => {
         &[$(($title, &[$(($name, include_str!(concat!("course/", $name, ".trace")))),*])),*]
@@ -50,7 +64,6 @@ pub(crate) static CHAPTERS: LazyLock<Vec<Chapter>> = LazyLock::new(|| {
     chapters
 });
 
-/// A chapter of the course.
 pub(crate) struct Chapter {
     pub(crate) title: &'static str,
     pub(crate) lessons: Vec<Lesson>,
@@ -97,13 +110,16 @@ pub(crate) fn lessons() -> impl Iterator<Item = &'static Lesson> {
 }
 
 impl Lesson {
+    /// Separates the tags of a lesson's file from its script.
     fn parse(name: &'static str, text: &str) -> Lesson {
         let mut lesson = Lesson { name, story: name, ..Lesson::default() };
         let mut steps = Vec::new();
         for block in text.split("\n\n").map(Block::parse) {
+            let step = steps.len();
             for (tag, value) in block.tags {
-                lesson.set(tag, value, steps.len());
+                lesson.set(tag, value, step);
             }
+            // A block that has only tags, such as the title, is not a step.
             if !block.script.is_empty() {
                 steps.push(block.script);
             }
@@ -134,6 +150,7 @@ impl Lesson {
             }
             Tag::Level => self.level = value,
             Tag::Allowed | Tag::Forbidden => {
+                // The value is `HISTORY | REMARK`, or only a history.
                 let (history, remark) = value.split_once(" | ").unwrap_or((&value, ""));
                 self.examples.push(Example {
                     is_allowed: tag == Tag::Allowed,
@@ -141,12 +158,13 @@ impl Lesson {
                     remark: remark.to_owned(),
                 });
             }
+            // Only the tests read checks.
             Tag::Check => {}
         }
     }
 }
 
-/// The tags of a lesson's file.
+/// The tags of a lesson's file. The table at the top of this file has their meanings.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Tag {
     Protocol,
@@ -162,7 +180,8 @@ enum Tag {
 }
 
 impl Tag {
-    /// The tag that a line begins with, and the text after the tag.
+    /// Splits a line `# TAG: VALUE`. Returns `None` for any other line, so an ordinary comment may
+    /// contain a colon.
     fn split(line: &str) -> Option<(Tag, &str)> {
         let (name, value) = line.strip_prefix("# ")?.split_once(": ")?;
         let tag = match name {
@@ -184,6 +203,7 @@ impl Tag {
 
 /// The lines between two blank lines of a lesson's file.
 struct Block {
+    /// Each tag with its value, in the order of the file.
     tags: Vec<(Tag, String)>,
     /// The lines without a tag: the step's text and its commands.
     script: String,

@@ -1,10 +1,11 @@
-//! Shortens long texts for the page.
+//! Shortens long texts for the page. One packet can carry a whole log, and every frame repeats each
+//! packet that is still in flight.
 
 /// The characters of one text in a frame.
 const TEXT_MAX: usize = 300;
 
-/// The beginning of a text, with an ellipsis if the rest is left out.
-pub(super) fn short(text: &str) -> String {
+/// Returns the text, or its first [`TEXT_MAX`] characters and an ellipsis if it is longer.
+pub(crate) fn shorten(text: &str) -> String {
     match text.char_indices().nth(TEXT_MAX) {
         Some((end, _)) => format!("{} …", &text[..end]),
         None => text.to_owned(),

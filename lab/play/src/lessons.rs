@@ -1,105 +1,137 @@
-//! The contents of the playground: the [course](crate::course), and then the traces that
-//! `lessons.txt` lists with a question each. The traces are not on the menu, and open by their names.
+//! Lists everything that the page can open by name, and finds the script for a name.
+//!
+//! The lessons of the [course](crate::course) come first. Then come the *stories*: the scripts of
+//! [`crate::scripts`], to each of which `lessons.txt` gives a title, a question and its answer.
+//! Stories are not on the page's menu, and open only by name, as in `synod play raft/figure-8`.
 
 use serde_json::{Value, json};
 use synod_sim::script::plain;
 
-use super::course;
-use super::scripts::{GOLDEN, OWN};
+use crate::course;
+use crate::scripts::{GOLDEN_TRACES, OWN_STORIES};
 
-/// A line of the contents.
-struct Lesson {
-    /// Directory and name of its script; the directory begins with the protocol's name.
-    story: &'static str,
+/// A chapter of `lessons.txt`. It begins with a line `== TITLE`.
+struct StoryChapter {
+    title: &'static str,
+    stories: Vec<Story>,
+}
+
+/// A line of `lessons.txt`, of the form `NAME | TITLE | QUESTION | ANSWER`.
+struct Story {
+    /// The directory and the file of the script, such as `raft/figure-8`.
+    name: &'static str,
     title: &'static str,
     question: &'static str,
     answer: &'static str,
 }
 
-impl Lesson {
-    fn parse(line: &'static str) -> Option<Lesson> {
-        let mut parts = line.split(" | ");
-        let mut next = || parts.next();
-        Some(Lesson { story: next()?, title: next()?, question: next()?, answer: next()? })
+impl Story {
+    /// Returns `None` for a line with fewer than four columns, such as an empty line.
+    fn parse(line: &'static str) -> Option<Story> {
+        let mut columns = line.split(" | ");
+        Some(Story {
+            name: columns.next()?,
+            title: columns.next()?,
+            question: columns.next()?,
+            answer: columns.next()?,
+        })
     }
 
-    /// Asynchronous primary-backup has a directory of its own, and is no protocol of its own.
+    /// The protocol that runs the story. The script's directory is named after it.
     fn protocol(&self) -> &'static str {
-        let folder = self.story.split('/').next().unwrap_or_default();
-        folder.strip_suffix("-async").unwrap_or(folder)
+        let directory = self.name.split('/').next().unwrap_or_default();
+        // Asynchronous primary-backup has its own directory, but is only a mode of primary-backup.
+        directory.strip_suffix("-async").unwrap_or(directory)
     }
 
-    /// The lesson's entry in the page's contents.
-    fn entry(&self) -> Value {
+    /// The story's entry in the page's contents. The page gets the script from the route
+    /// `story/NAME`, with the name in the field `story`.
+    fn to_json(&self) -> Value {
         json!({
-            "name": self.story, "story": self.story, "protocol": self.protocol(), "title": self.title,
-            "question": self.question, "answer": self.answer,
+            "name": self.name,
+            "story": self.name,
+            "protocol": self.protocol(),
+            "title": self.title,
+            "question": self.question,
+            "answer": self.answer,
         })
     }
 }
 
-/// The chapters with their lessons.
-fn contents() -> Vec<(&'static str, Vec<Lesson>)> {
-    let mut chapters: Vec<(&str, Vec<Lesson>)> = Vec::new();
+/// Parses `lessons.txt`.
+fn story_chapters() -> Vec<StoryChapter> {
+    let mut chapters: Vec<StoryChapter> = Vec::new();
     for line in include_str!("lessons.txt").lines().filter(|line| !line.starts_with('#')) {
         if let Some(title) = line.strip_prefix("== ") {
-            chapters.push((title, Vec::new()));
-        } else if let (Some(lesson), Some((_, lessons))) =
-            (Lesson::parse(line), chapters.last_mut())
+            chapters.push(StoryChapter { title, stories: Vec::new() });
+        } else if let Some(story) = Story::parse(line)
+            && let Some(chapter) = chapters.last_mut()
         {
-            lessons.push(lesson);
+            chapter.stories.push(story);
         }
     }
     chapters
 }
 
-/// The chapters for the page. Those of the course come first, and have `course` set.
-pub(super) fn chapters() -> Value {
+/// Lists all chapters for the page. The chapters of the course come first, and have `course` set.
+pub(crate) fn chapters() -> Value {
     let mut chapters = Vec::new();
     for chapter in course::CHAPTERS.iter() {
         chapters.push(json!({"title": chapter.title, "course": true, "lessons": chapter.lessons}));
     }
-    for (title, lessons) in contents() {
-        let entries: Vec<Value> = lessons.iter().map(Lesson::entry).collect();
-        chapters.push(json!({"title": title, "course": false, "lessons": entries}));
+    for chapter in story_chapters() {
+        let stories: Vec<Value> = chapter.stories.iter().map(Story::to_json).collect();
+        chapters.push(json!({"title": chapter.title, "course": false, "lessons": stories}));
     }
     chapters.into()
 }
 
-/// The script of a lesson, without the tags of the course or the effects of a golden trace.
-pub(super) fn script(story: &str) -> Option<String> {
-    if let Some(lesson) = course::lessons().find(|lesson| lesson.name == story) {
+/// Returns the script of the lesson or story with this name. It has only commands and comments:
+/// neither the tags of a lesson, nor the expected effects of a golden trace.
+pub(crate) fn script(name: &str) -> Option<String> {
+    if let Some(lesson) = course::lessons().find(|lesson| lesson.name == name) {
         return Some(lesson.script.clone());
     }
-    GOLDEN.iter().chain(OWN).find(|(name, _)| *name == story).map(|(_, text)| plain(text))
+    let mut stories = GOLDEN_TRACES.iter().chain(OWN_STORIES);
+    let (_, text) = stories.find(|(story_name, _)| *story_name == name)?;
+    Some(plain(text))
 }
 
 #[cfg(test)]
 mod tests {
     use std::collections::BTreeSet;
 
-    use crate::whys::{Whys, subject};
-
-    use super::super::protocols::ROWS;
     use super::*;
+    use crate::protocols;
+    use crate::whys::{WHYS, subject};
 
-    /// Every golden trace is one lesson, and every lesson has a script and a protocol.
+    fn stories() -> Vec<Story> {
+        story_chapters().into_iter().flat_map(|chapter| chapter.stories).collect()
+    }
+
+    /// Counts the golden traces in the repository, which has a directory for each protocol.
+    fn count_golden_files() -> usize {
+        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../consensus/protocols/tests/golden");
+        let mut count = 0;
+        for directory in std::fs::read_dir(golden).expect("the golden traces") {
+            let directory = directory.expect("a directory").path();
+            count += std::fs::read_dir(directory).expect("traces").count();
+        }
+        count
+    }
+
+    /// Every golden trace is listed once, and every story has a script and a protocol.
     #[test]
     fn every_story_is_one_lesson() {
-        let lessons: Vec<Lesson> =
-            contents().into_iter().flat_map(|(_, lessons)| lessons).collect();
-        let listed: BTreeSet<&str> = lessons.iter().map(|lesson| lesson.story).collect();
-        assert_eq!(listed.len(), lessons.len(), "a story is listed twice");
-        let known: BTreeSet<&str> = GOLDEN.iter().chain(OWN).map(|(name, _)| *name).collect();
-        assert_eq!(listed, known);
-        let golden = concat!(env!("CARGO_MANIFEST_DIR"), "/../../consensus/protocols/tests/golden");
-        let folders = std::fs::read_dir(golden).expect("the golden traces");
-        let files = folders.flat_map(|folder| {
-            std::fs::read_dir(folder.expect("a folder").path()).expect("traces")
-        });
-        assert_eq!(files.count(), GOLDEN.len());
-        for lesson in &lessons {
-            assert!(ROWS.iter().any(|row| row.name == lesson.protocol()), "{}", lesson.story);
+        let stories = stories();
+        let listed: BTreeSet<&str> = stories.iter().map(|story| story.name).collect();
+        assert_eq!(listed.len(), stories.len(), "a story is listed twice");
+        let embedded: BTreeSet<&str> =
+            GOLDEN_TRACES.iter().chain(OWN_STORIES).map(|(name, _)| *name).collect();
+        assert_eq!(listed, embedded);
+        assert_eq!(count_golden_files(), GOLDEN_TRACES.len());
+        for story in &stories {
+            assert!(protocols::find(story.protocol()).is_some(), "{}", story.name);
         }
     }
 
@@ -129,21 +161,24 @@ mod tests {
     /// hash is the one of `synod simulate script`.
     #[test]
     fn every_story_can_be_played_and_explained() {
-        let whys = Whys::parse(include_str!("whys.txt"));
+        // These effects only report a replica's state, so they need no reason.
+        let reports = ["is", "holds", "applied"];
         let mut unexplained = BTreeSet::new();
-        for lesson in contents().into_iter().flat_map(|(_, lessons)| lessons) {
-            let row = ROWS.iter().find(|row| row.name == lesson.protocol()).expect("a protocol");
-            let text = script(lesson.story).expect("a script");
-            let played = (row.play)(&text, 0, &whys);
-            assert!(played.error.is_none(), "{}: {:?}", lesson.story, played.error);
-            let (_, hash) = (row.replay)(&text).expect("the same script");
+        for story in stories() {
+            let protocol = protocols::find(story.protocol()).expect("a protocol");
+            let text = script(story.name).expect("a script");
+            let played = (protocol.play)(&text, 0, &WHYS);
+            assert!(played.error.is_none(), "{}: {:?}", story.name, played.error);
+
+            let (_, hash) = (protocol.replay)(&text).expect("the same script");
             let last = played.frames.last().expect("a frame");
-            assert_eq!(last.hash, format!("{hash:016x}"), "{}", lesson.story);
-            for effect in played.frames.iter().flat_map(|frame| &frame.step.effects) {
-                let what = subject(effect)
-                    .filter(|what| !["is", "holds", "applied"].contains(&what.as_str()));
-                if let Some(what) = what.filter(|what| whys.of(row.name, what).is_none()) {
-                    unexplained.insert(format!("{} {what}", row.name));
+            assert_eq!(last.hash, format!("{hash:016x}"), "{}", story.name);
+
+            for effect in played.frames.iter().flat_map(|frame| &frame.explanation.effects) {
+                let Some(subject) = subject(effect) else { continue };
+                let needs_reason = !reports.contains(&subject.as_str());
+                if needs_reason && WHYS.of(protocol.name, &subject).is_none() {
+                    unexplained.insert(format!("{} {subject}", protocol.name));
                 }
             }
         }

@@ -1,14 +1,19 @@
 //! `synod play`: the playground, a page on loopback in which every protocol runs step by step, and
 //! which shows how a simulated run ends.
 //!
-//! The state of a game is its [script](synod_sim::script). Every click appends a command, going
-//! back is a shorter script, and sharing it is sharing the text; so there is nothing else to keep,
-//! and each picture can be computed again. `frames` computes them, `picture` is what they show of a
-//! replica's log, and `whys` explains what happened. `course` holds the lessons for a student, and
-//! `lessons` lists them together with the traces that open only by name.
+//! A *game* is what the user does with one cluster, and its whole state is its
+//! [script](synod_sim::script). Every click appends a command, going back shortens the script, and
+//! sharing a game is sharing that text. The page sends the script, and gets back *frames*: the
+//! state of the cluster after each command. So nothing is kept between requests.
 //!
-//! `requests` answers the page. It has two hosts: the server of `command`, and `wasm`, which runs
-//! in the browser.
+//! | modules | job |
+//! |---|---|
+//! | `command`, `wasm` | receive the page's requests: in a server, or in the browser itself |
+//! | `requests`, `protocols` | answer a request, with the protocol that it names |
+//! | `game`, `frames` | play a script, and define the frames that result |
+//! | `replicas`, `picture`, `shown` | draw a replica and its log |
+//! | `clients`, `whys` | follow the clients' requests, and explain each step |
+//! | `course`, `lessons`, `scripts` | hold the lessons, and the other scripts that open by name |
 
 mod clients;
 #[cfg(not(target_family = "wasm"))]
@@ -16,9 +21,11 @@ mod command;
 mod course;
 mod excerpt;
 mod frames;
+mod game;
 mod lessons;
 mod picture;
 mod protocols;
+mod replicas;
 mod requests;
 mod scripts;
 mod shown;

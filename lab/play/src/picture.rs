@@ -1,4 +1,11 @@
-//! The picture of a replica's log: a cell for each position, drawn from the records on its disk.
+//! The picture of a replica's log, in a form that fits every protocol.
+//!
+//! A *picture* has a *cell* for each entry of the log. It is drawn by replaying the records on the
+//! replica's disk, oldest first. Each protocol has its own records, so it implements [`Shown`] to
+//! say what a record does to the picture; the implementations are in `shown`.
+//!
+//! Most logs have one entry at a position. A chain of blocks can fork, so cells at the same
+//! position are told apart by their *branch*.
 
 use std::collections::BTreeMap;
 
@@ -7,23 +14,30 @@ use synod_core::{Batch, Command, Members, Protocol};
 use synod_protocols::ElectionTimer;
 use synod_sim::family::Family;
 
+/// The branch of every entry of a log without forks, and of the blocks of the best chain.
+pub(crate) const MAIN_BRANCH: u32 = 0;
+
+/// The text of an entry without commands. Such an entry fills a gap, or begins a term.
+pub(crate) const NO_COMMANDS: &str = "∅";
+
 /// How the playground shows a protocol.
 pub(crate) trait Shown: Family {
-    /// The name of what [`Status::term`](synod_core::Status::term) counts; empty if that is
-    /// nothing.
-    const TERM: &'static str;
+    /// The protocol's word for [`Status::term`](synod_core::Status::term), such as `ballot` or
+    /// `view`. It is empty if the protocol has no terms.
+    const TERM_NAME: &'static str;
 
-    /// The script of a new game: a cluster that works.
-    const BEGINNING: &'static str;
+    /// The script with which free play begins: a healthy cluster that has got its first command.
+    const FIRST_SCRIPT: &'static str;
 
-    /// Whether two entries of different terms at one position differ although their content is the
-    /// same. In Paxos a value keeps its identity from ballot to ballot.
-    const TERMS_TELL_APART: bool = false;
+    /// Whether entries with the same position and content, but of different terms, are different
+    /// entries. In Raft they are. In Paxos a value keeps its identity from ballot to ballot.
+    const TERM_IDENTIFIES_ENTRY: bool = false;
 
-    /// Draws one record, in the order of the disk.
+    /// Applies one record to the picture. Records come in the order in which they were written.
     fn draw(record: &<Self::Protocol as Protocol>::Record, picture: &mut Picture);
 
-    /// Completes the picture with what only the running replica knows; `None` while it is down.
+    /// Completes the picture after the last record, with what only the running replica knows. The
+    /// protocol is `None` while the replica is down.
     fn finish(_protocol: Option<&Self::Protocol>, _picture: &mut Picture) {}
 
     /// The timer with which a replica watches its leader, if one is running.
@@ -32,108 +46,110 @@ pub(crate) trait Shown: Family {
     }
 }
 
-/// A replica's log as its disk describes it.
+/// A replica's log as the records so far describe it.
 #[derive(Default)]
 pub(crate) struct Picture {
-    /// The last position that a snapshot covers.
+    /// The last position that the snapshot covers, or 0 without a snapshot.
     pub(crate) base: u64,
-    /// The latest promise to others, in words: a vote, or the lowest ballot that is still accepted.
+    /// The latest promise to other replicas, in words: a vote, or the lowest ballot that is still
+    /// accepted.
     pub(crate) promise: String,
-    /// The cells by position and branch; only a chain with forks has several branches.
+    /// The cells after the snapshot, by position and branch.
     pub(crate) cells: BTreeMap<(u64, u32), Cell>,
-    /// Whether the records that are being drawn are on the disk already.
-    pub(crate) is_written: bool,
+    /// The state that a new cell gets: `Written` while records from the disk are drawn, and
+    /// `Pending` for the records that still wait for the disk.
+    pub(crate) new_cell_state: CellState,
 }
 
-/// One position of a log.
+/// One entry of a log. The page depends on the serialized names of the fields.
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize)]
 pub(crate) struct Cell {
-    /// The position.
+    /// The position in the log, or the height of a block.
     pub(crate) at: u64,
-    /// The branch: 0 for the one that counts.
+    /// [`MAIN_BRANCH`], or a higher number for a block of a fork.
     pub(crate) branch: u32,
-    /// The term, ballot or view of the entry, or the name of a block.
+    /// The cell's label: the term, ballot or view of an entry, or the hash of a block.
     pub(crate) mark: String,
-    /// Its content.
+    /// The entry's commands or configuration, in words.
     pub(crate) text: String,
-    /// What became of it.
-    pub(crate) state: State,
-    /// The cell before it, if that is not simply the position before.
-    #[serde(skip_serializing_if = "String::is_empty")]
-    pub(crate) after: String,
+    pub(crate) state: CellState,
+    /// The `mark` of the block that this block extends. It is empty in a log without forks.
+    #[serde(rename = "after", skip_serializing_if = "String::is_empty")]
+    pub(crate) parent: String,
 }
 
-/// What became of an entry at one replica.
+/// How far an entry has come at one replica.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize)]
 #[serde(rename_all = "lowercase")]
-pub(crate) enum State {
-    /// In memory: a crash loses it.
+pub(crate) enum CellState {
+    /// The entry is only in memory, so a crash loses it.
     #[default]
     Pending,
-    /// On disk, but not known to be decided.
+    /// The entry is on the disk, but the replica does not know whether it is decided.
     Written,
-    /// Known to be decided.
+    /// The replica knows that the entry is decided.
     Decided,
-    /// Something else was decided in its place: it will be overwritten.
+    /// The entry has lost its position: another one was decided there, or is on the best chain.
     Doomed,
 }
 
 impl Picture {
-    /// The state of an entry that a record puts there now.
-    #[must_use]
-    pub(crate) fn state(&self) -> State {
-        if self.is_written { State::Written } else { State::Pending }
-    }
-
-    /// Puts an entry at its position.
+    /// Puts an entry at a position of the main branch, in place of any entry that was there.
     pub(crate) fn put(&mut self, at: u64, mark: String, text: String) {
-        let cell = Cell { at, mark, text, state: self.state(), ..Cell::default() };
-        self.cells.insert((at, 0), cell);
+        let state = self.new_cell_state;
+        let cell = Cell { at, branch: MAIN_BRANCH, mark, text, state, parent: String::new() };
+        self.cells.insert((at, MAIN_BRANCH), cell);
     }
 
-    /// Removes the entries from a position on.
-    pub(crate) fn cut(&mut self, from: u64) {
-        self.cells.split_off(&(from, 0));
+    /// Removes the entries at `first` and at all later positions.
+    pub(crate) fn truncate_from(&mut self, first: u64) {
+        self.cells.split_off(&(first, MAIN_BRANCH));
     }
 
-    /// Marks an entry as decided.
+    /// Marks the entry at a position as decided, if there is one.
     pub(crate) fn decide(&mut self, at: u64) {
-        if let Some(cell) = self.cells.get_mut(&(at, 0)) {
-            cell.state = State::Decided;
+        if let Some(cell) = self.cells.get_mut(&(at, MAIN_BRANCH)) {
+            cell.state = CellState::Decided;
         }
     }
 
-    /// A snapshot covers everything up to here.
-    pub(crate) fn cover(&mut self, upto: u64) {
-        self.base = upto;
-        self.cells = self.cells.split_off(&(upto + 1, 0));
+    /// Replaces the entries up to and including `last` by a snapshot.
+    pub(crate) fn compact_to(&mut self, last: u64) {
+        self.base = last;
+        self.cells = self.cells.split_off(&(last + 1, MAIN_BRANCH));
     }
 }
 
-/// The commands of a batch as a client typed them, or by their IDs if they are not text; an empty
-/// batch fills a gap or begins a term.
+/// The text of a cell that holds a batch, such as `x=1 y=2`.
 #[must_use]
-pub(crate) fn batch_words(batch: &Batch) -> String {
-    let word = |command: &Command| match std::str::from_utf8(&command.payload) {
-        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
-        _ => format!("{:?}", command.id),
-    };
-    let words: Vec<String> = batch.iter().map(word).collect();
-    if words.is_empty() { "∅".to_owned() } else { words.join(" ") }
+pub(crate) fn batch_text(batch: &Batch) -> String {
+    let commands: Vec<String> = batch.iter().map(command_text).collect();
+    if commands.is_empty() { NO_COMMANDS.to_owned() } else { commands.join(" ") }
 }
 
-/// The voters of a configuration, the outgoing voters if it is joint, and its learners.
+/// A command as the user typed it. A binary command, as in a simulated run, is shown by its ID.
+fn command_text(command: &Command) -> String {
+    match std::str::from_utf8(&command.payload) {
+        Ok(text) if !text.chars().any(char::is_control) => text.to_owned(),
+        _ => format!("{:?}", command.id),
+    }
+}
+
+/// The text of a cell that holds a configuration, such as `members n1 n2, learners n3`. A joint
+/// configuration also lists its outgoing voters.
 #[must_use]
-pub(crate) fn member_words(members: &Members) -> String {
-    let mut words = "members".to_owned();
+pub(crate) fn members_text(members: &Members) -> String {
     let groups = [
         ("", &members.voters),
         (", joint with", &members.outgoing),
         (", learners", &members.learners),
     ];
-    for (title, ids) in groups.into_iter().filter(|(_, ids)| !ids.is_empty()) {
-        words += title;
-        words.extend(ids.iter().map(|id| format!(" {id:?}")));
+    let mut text = "members".to_owned();
+    for (heading, ids) in groups {
+        if !ids.is_empty() {
+            text.push_str(heading);
+            text.extend(ids.iter().map(|id| format!(" {id:?}")));
+        }
     }
-    words
+    text
 }

@@ -1,48 +1,57 @@
-//! The protocols in the playground.
-
-use std::sync::LazyLock;
+//! The table of the playground's protocols.
+//!
+//! The code that plays a script is generic over the protocol, but a request names its protocol by a
+//! string. The table leads from that name to the code for that protocol.
 
 use synod_core::Described as _;
 use synod_sim::families::Simulated;
 
-use crate::frames::{ScriptResult, play};
+use crate::game::{ScriptResult, play};
 use crate::picture::Shown;
 use crate::whys::Whys;
 
 /// A protocol in the playground.
-pub(super) struct Row {
-    pub(super) name: &'static str,
-    pub(super) about: &'static str,
-    pub(super) beginning: &'static str,
-    pub(super) play: fn(&str, usize, &Whys) -> ScriptResult,
-    /// `synod simulate script`, for comparison.
+pub(crate) struct PlayableProtocol {
+    /// The name in requests and in `--protocol`, such as `raft`.
+    pub(crate) name: &'static str,
+    /// The protocol's description for the user.
+    pub(crate) about: &'static str,
+    /// The script with which free play begins.
+    pub(crate) first_script: &'static str,
+    /// [`play`] for this protocol.
+    pub(crate) play: fn(&str, usize, &Whys) -> ScriptResult,
+    /// Runs a script as `synod simulate script` does, and returns its trace and its hash. A test
+    /// compares the playground with it.
     #[cfg(test)]
-    pub(super) replay: fn(&str) -> Result<(String, u64), synod_sim::script::ScriptError>,
+    pub(crate) replay: fn(&str) -> Result<(String, u64), synod_sim::script::ScriptError>,
 }
 
-impl Row {
-    const fn of<S: Shown>() -> Row {
-        let (name, about) = (S::NAME, S::Protocol::ABOUT);
-        Row {
-            name,
-            about,
-            beginning: S::BEGINNING,
+impl PlayableProtocol {
+    const fn of<S: Shown>() -> PlayableProtocol {
+        PlayableProtocol {
+            name: S::NAME,
+            about: S::Protocol::ABOUT,
+            first_script: S::FIRST_SCRIPT,
             play: play::<S>,
             #[cfg(test)]
-            replay: |text| {
-                synod_sim::script::replay_with_hash(text, synod_sim::script::Runner::of::<S>())
+            replay: |script| {
+                synod_sim::script::replay_with_hash(script, synod_sim::script::Runner::of::<S>())
             },
         }
     }
 }
 
-macro_rules! rows {
+/// Makes the table from a list of the form `raft: Raft, paxos: Paxos,`.
+macro_rules! protocol_table {
     ($($module:ident: $protocol:ident,)*) => {
-        &[$(Row::of::<Simulated<synod_protocols::$module::$protocol>>()),*]
+        &[$(PlayableProtocol::of::<Simulated<synod_protocols::$module::$protocol>>()),*]
     };
 }
 
-pub(super) const ROWS: &[Row] = synod_protocols::each_protocol!(rows);
+/// All of Synod's protocols. A new one does not compile here until it implements [`Shown`].
+pub(crate) const PROTOCOLS: &[PlayableProtocol] = synod_protocols::each_protocol!(protocol_table);
 
-/// What a step means, in words.
-pub(super) static WHYS: LazyLock<Whys> = LazyLock::new(|| Whys::parse(include_str!("whys.txt")));
+/// Returns the protocol with this name, if there is one.
+pub(crate) fn find(name: &str) -> Option<&'static PlayableProtocol> {
+    PROTOCOLS.iter().find(|protocol| protocol.name == name)
+}

@@ -1,28 +1,43 @@
-//! Answers the page's requests, for the server and for the WebAssembly module alike.
+//! Answers the page's requests `contents` and `play`, for the server and for the WebAssembly module
+//! alike. An answer depends only on its request: nothing is kept from one request to the next.
 
 use serde_json::{Value, json};
 
-use crate::frames::COMMANDS_MAX;
+use crate::game::COMMANDS_MAX;
 use crate::lessons;
-use crate::protocols::{ROWS, WHYS};
+use crate::protocols::{self, PROTOCOLS};
+use crate::whys::WHYS;
 
 /// Lists what the page can open: protocols with their first scripts, and the lessons.
 pub(crate) fn contents() -> Value {
-    let protocols = ROWS
-        .iter()
-        .map(|row| json!({"name": row.name, "about": row.about, "beginning": row.beginning}));
-    json!({"protocols": protocols.collect::<Vec<_>>(), "chapters": lessons::chapters()})
+    let mut protocols = Vec::new();
+    for protocol in PROTOCOLS {
+        protocols.push(json!({
+            "name": protocol.name,
+            "about": protocol.about,
+            "beginning": protocol.first_script,
+        }));
+    }
+    json!({"protocols": protocols, "chapters": lessons::chapters()})
 }
 
-/// Plays `{"protocol": ..., "script": ..., "known": N}`, and returns the frames as JSON.
+/// Plays `{"protocol": ..., "script": ..., "known": N}`, and returns the frames as JSON. The page
+/// has the first N frames already, so they are left out.
+///
+/// # Errors
+/// If the request is malformed. A script that fails is not an error here: its failure is part of
+/// the answer.
 pub(crate) fn play(body: &[u8]) -> Result<String, String> {
     let request: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
     let name = request["protocol"].as_str().unwrap_or_default();
-    let row = ROWS
-        .iter()
-        .find(|row| row.name == name)
-        .ok_or_else(|| format!("there is no protocol `{name}`"))?;
+    let Some(protocol) = protocols::find(name) else {
+        return Err(format!("there is no protocol `{name}`"));
+    };
     let script = request["script"].as_str().ok_or("`script`: a text expected")?;
-    let known = request["known"].as_u64().unwrap_or(0).min(COMMANDS_MAX as u64) as usize;
-    Ok(serde_json::to_string(&(row.play)(script, known, &WHYS)).expect("a frame is plain data"))
+    let known_frames = request["known"].as_u64().unwrap_or(0);
+    // No game has more frames, and a huge number would overflow when the next frame is counted.
+    let known_frames = known_frames.min(COMMANDS_MAX as u64) as usize;
+
+    let result = (protocol.play)(script, known_frames, &WHYS);
+    Ok(serde_json::to_string(&result).expect("a frame is plain data"))
 }

@@ -1,22 +1,31 @@
-//! The scripts of all lessons: the protocols' golden traces, and stories of the playground's own.
+//! The scripts of the *stories*, which the playground opens by name, as in
+//! `synod play raft/figure-8`. They are embedded, so the program needs no files beside it.
+//!
+//! Most stories are the protocols' *golden traces*: scripts with their expected effects, which the
+//! protocols' tests replay. Each story also needs a line in `lessons.txt`. A test in `lessons`
+//! fails if a golden trace is missing here or there.
 
-macro_rules! golden {
-    ($($folder:literal: $($name:literal)*;)*) => {
+/// Embeds golden traces, from lists of the form `"DIRECTORY": "FILE" "FILE";`.
+macro_rules! golden_traces {
+    ($($directory:literal: $($name:literal)*;)*) => {
         &[$($((
-            concat!($folder, "/", $name),
-            include_str!(concat!("../../../consensus/protocols/tests/golden/", $folder, "/", $name, ".trace")),
+            concat!($directory, "/", $name),
+            include_str!(concat!(
+                "../../../consensus/protocols/tests/golden/", $directory, "/", $name, ".trace"
+            )),
         )),*),*]
     };
 }
 
-macro_rules! own {
+/// Embeds files of `stories/`, from a list of their names.
+macro_rules! own_stories {
     ($($name:literal)*) => {
         &[$(($name, include_str!(concat!("stories/", $name, ".trace")))),*]
     };
 }
 
-/// The golden traces by directory and file.
-pub(super) const GOLDEN: &[(&str, &str)] = golden! {
+/// The name (`DIRECTORY/FILE`) and the text of each golden trace.
+pub(crate) const GOLDEN_TRACES: &[(&str, &str)] = golden_traces! {
     "causal":
         "concurrent" "crash-restart" "dependencies" "doubled" "durable" "fifo" "foreign-durable"
         "join-snapshot" "join" "partition" "pass-on" "refusals" "remove" "snapshot-own" "snapshot"
@@ -49,8 +58,12 @@ pub(super) const GOLDEN: &[(&str, &str)] = golden! {
         "figure-8" "figure-8e" "forward" "higher-term" "joint-snapshot" "joint" "leader-removed"
         "learner" "lease-read" "lease-transfer" "lost-disk" "pipelining" "pre-vote" "read-index"
         "follower-read" "read-five-voters" "read-joint" "read-slow-link"
-        "early-election" "hint-under-lease" "read-new-leader" "restart-all" "slow-follower" "snapshot" "stuck-disk" "transfer";
+        "early-election" "hint-under-lease" "read-new-leader" "restart-all" "slow-follower"
+        "snapshot" "stuck-disk" "transfer";
 };
 
-/// The playground's own.
-pub(super) const OWN: &[(&str, &str)] = own! { "causal/available" "causal/two-cinemas" "pbft/four-generals" "raft/consistent" "raft/sequential" "causal/not-sequential" "raft/three-offices" };
+/// The name and the text of each story that was written for the playground.
+pub(crate) const OWN_STORIES: &[(&str, &str)] = own_stories! {
+    "causal/available" "causal/two-cinemas" "pbft/four-generals" "raft/consistent"
+    "raft/sequential" "causal/not-sequential" "raft/three-offices"
+};

@@ -1,5 +1,8 @@
-//! How the playground draws each protocol's log: which record puts what into which cell, and which
-//! is a promise.
+//! How the playground draws each protocol's log.
+//!
+//! A protocol's `draw` applies one record of the disk to a [`Picture`]. A record puts an entry into
+//! a cell, marks cells as decided, replaces cells by a snapshot, or is a promise to other replicas,
+//! such as a vote. The picture shows only the latest promise. Other records are not shown.
 
 use synod_core::Index;
 use synod_protocols::ElectionTimer;
@@ -12,25 +15,21 @@ use synod_protocols::pow::{self, Pow};
 use synod_protocols::raft::{self, Body, Raft};
 use synod_sim::families::Simulated;
 
-use crate::picture::{Cell, Picture, Shown, State, batch_words, member_words};
+use crate::picture::{
+    Cell, CellState, MAIN_BRANCH, NO_COMMANDS, Picture, Shown, batch_text, members_text,
+};
 
-/// An entry of a log that has one writer at a time: what stood from there on is gone.
-fn enter(picture: &mut Picture, at: Index, term: String, body: &Body) {
-    picture.cut(at.0);
-    let text = match body {
-        Body::Batch(batch) => batch_words(batch),
-        Body::Members(members) => member_words(members),
-    };
-    picture.put(at.0, term, text);
-}
-
-/// Five replicas, of which one leads when the first command comes.
-const FIVE_WITH_A_LEADER: &str = "cluster 5 heartbeat=50ms election_timeout=200ms election_jitter=200ms\nrun 600ms\nsubmit n1 hello\n";
+/// Five replicas, which run long enough to elect a leader before the first command comes.
+const FIVE_WITH_A_LEADER: &str = concat!(
+    "cluster 5 heartbeat=50ms election_timeout=200ms election_jitter=200ms\n",
+    "run 600ms\n",
+    "submit n1 hello\n",
+);
 
 impl Shown for Simulated<Raft> {
-    const TERM: &'static str = "term";
-    const TERMS_TELL_APART: bool = true;
-    const BEGINNING: &'static str = FIVE_WITH_A_LEADER;
+    const TERM_NAME: &'static str = "term";
+    const TERM_IDENTIFIES_ENTRY: bool = true;
+    const FIRST_SCRIPT: &'static str = FIVE_WITH_A_LEADER;
 
     fn election_timer(protocol: &Raft) -> Option<ElectionTimer> {
         protocol.election_timer()
@@ -39,21 +38,35 @@ impl Shown for Simulated<Raft> {
     fn draw(record: &raft::Record, picture: &mut Picture) {
         match record {
             raft::Record::Vote { term, voted_for } => {
-                let vote = voted_for.map_or("no vote".to_owned(), |to| format!("voted for {to:?}"));
+                let vote = match voted_for {
+                    Some(candidate) => format!("voted for {candidate:?}"),
+                    None => "no vote".to_owned(),
+                };
                 picture.promise = format!("{vote} in term {}", term.0);
             }
             raft::Record::Entry { at, entry } => {
-                enter(picture, *at, format!("{:?}", entry.term), &entry.body);
+                replace_tail(picture, *at, format!("{:?}", entry.term), &entry.body);
             }
-            raft::Record::SnapshotBase { last, .. } => picture.cover(last.index.0),
+            raft::Record::SnapshotBase { last, .. } => picture.compact_to(last.index.0),
             raft::Record::Life(_) => {}
         }
     }
 }
 
+/// Draws an entry of Raft or primary-backup. A replica writes an entry into the middle of its log
+/// only if the log conflicts with the leader's from there on, so all later entries are gone.
+fn replace_tail(picture: &mut Picture, at: Index, term: String, body: &Body) {
+    picture.truncate_from(at.0);
+    let text = match body {
+        Body::Batch(batch) => batch_text(batch),
+        Body::Members(members) => members_text(members),
+    };
+    picture.put(at.0, term, text);
+}
+
 impl Shown for Simulated<MultiPaxos> {
-    const TERM: &'static str = "ballot";
-    const BEGINNING: &'static str = FIVE_WITH_A_LEADER;
+    const TERM_NAME: &'static str = "ballot";
+    const FIRST_SCRIPT: &'static str = FIVE_WITH_A_LEADER;
 
     fn election_timer(protocol: &MultiPaxos) -> Option<ElectionTimer> {
         protocol.election_timer()
@@ -66,50 +79,56 @@ impl Shown for Simulated<MultiPaxos> {
             }
             multipaxos::Record::Accepted(pvalue) => {
                 let text = match &pvalue.value {
-                    multipaxos::Value::Batch(batch) => batch_words(batch),
-                    multipaxos::Value::Members(members) => member_words(members),
+                    multipaxos::Value::Batch(batch) => batch_text(batch),
+                    multipaxos::Value::Members(members) => members_text(members),
                 };
                 picture.put(pvalue.at.0, format!("{:?}", pvalue.ballot), text);
             }
-            multipaxos::Record::Decided(upto) => {
-                (picture.base + 1..=upto.0).for_each(|at| picture.decide(at));
+            multipaxos::Record::Decided(last) => {
+                for at in picture.base + 1..=last.0 {
+                    picture.decide(at);
+                }
             }
-            multipaxos::Record::Base { at, .. } => picture.cover(at.0),
+            multipaxos::Record::Base { at, .. } => picture.compact_to(at.0),
             multipaxos::Record::Life(_) => {}
         }
     }
 }
 
 impl Shown for Simulated<Paxos> {
-    const TERM: &'static str = "round";
-    const BEGINNING: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
+    const TERM_NAME: &'static str = "round";
+    const FIRST_SCRIPT: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
 
     fn draw(record: &paxos::Record, picture: &mut Picture) {
-        let words = |value: &paxos::Value| match value {
-            paxos::Value::Batch(batch) => batch_words(batch),
-            paxos::Value::Members { members, .. } => member_words(members),
-        };
         match record {
             paxos::Record::Promised { slot, ballot } => {
                 picture.promise = format!("promised {ballot:?} in slot {}", slot.0);
             }
             paxos::Record::Accepted { slot, ballot, value } => {
-                picture.put(slot.0, format!("{ballot:?}"), words(value));
+                picture.put(slot.0, format!("{ballot:?}"), paxos_value_text(value));
             }
             paxos::Record::Chosen { slot } => picture.decide(slot.0),
+            // This replica has not accepted the chosen value itself, so the cell has no ballot.
             paxos::Record::Learned { slot, value } => {
-                picture.put(slot.0, "learned".to_owned(), words(value));
+                picture.put(slot.0, "learned".to_owned(), paxos_value_text(value));
                 picture.decide(slot.0);
             }
-            paxos::Record::Base { at, .. } => picture.cover(at.0),
+            paxos::Record::Base { at, .. } => picture.compact_to(at.0),
             paxos::Record::Life(_) => {}
         }
     }
 }
 
+fn paxos_value_text(value: &paxos::Value) -> String {
+    match value {
+        paxos::Value::Batch(batch) => batch_text(batch),
+        paxos::Value::Members { members, .. } => members_text(members),
+    }
+}
+
 impl Shown for Simulated<Pbft> {
-    const TERM: &'static str = "view";
-    const BEGINNING: &'static str =
+    const TERM_NAME: &'static str = "view";
+    const FIRST_SCRIPT: &'static str =
         "cluster 4 view_timeout=400ms heartbeat=100ms\nrun 50ms\nsubmit n1 hello\n";
 
     fn election_timer(protocol: &Pbft) -> Option<ElectionTimer> {
@@ -117,34 +136,41 @@ impl Shown for Simulated<Pbft> {
     }
 
     fn draw(record: &pbft::Record, picture: &mut Picture) {
-        let words = |proposal: &pbft::Proposal| {
-            let requests = proposal.requests.iter().map(|request| batch_words(&request.batch));
-            let words = requests.collect::<Vec<_>>().join(" ");
-            if words.is_empty() { "∅".to_owned() } else { words }
-        };
         match record {
             pbft::Record::View(view) => picture.promise = format!("left for view {}", view.0),
             pbft::Record::PrePrepare { view, at, proposal } => {
-                picture.put(at.0, format!("{view:?}"), words(proposal));
+                picture.put(at.0, format!("{view:?}"), pbft_proposal_text(proposal));
             }
             pbft::Record::Learned { at, proposal } => {
-                picture.put(at.0, "learned".to_owned(), words(proposal));
+                picture.put(at.0, "learned".to_owned(), pbft_proposal_text(proposal));
                 picture.decide(at.0);
             }
             pbft::Record::Prepared { at, .. } => {
                 picture.promise = format!("prepared number {}", at.0)
             }
             pbft::Record::Decided { at, .. } => picture.decide(at.0),
-            pbft::Record::Base(base) => picture.cover(base.point.at.0),
+            pbft::Record::Base(base) => picture.compact_to(base.point.at.0),
             pbft::Record::Life(_) | pbft::Record::NewView(_) | pbft::Record::Stable(_) => {}
         }
     }
 }
 
+fn pbft_proposal_text(proposal: &pbft::Proposal) -> String {
+    let batches: Vec<String> =
+        proposal.requests.iter().map(|request| batch_text(&request.batch)).collect();
+    let text = batches.join(" ");
+    if text.is_empty() { NO_COMMANDS.to_owned() } else { text }
+}
+
 impl Shown for Simulated<PrimaryBackup> {
-    const TERM: &'static str = "view";
-    const TERMS_TELL_APART: bool = true;
-    const BEGINNING: &'static str = "cluster 3 heartbeat=50ms election_timeout=200ms election_jitter=100ms backup_timeout=200ms\nrun 300ms\nsubmit n1 hello\n";
+    const TERM_NAME: &'static str = "view";
+    const TERM_IDENTIFIES_ENTRY: bool = true;
+    const FIRST_SCRIPT: &'static str = concat!(
+        "cluster 3 heartbeat=50ms election_timeout=200ms election_jitter=100ms ",
+        "backup_timeout=200ms\n",
+        "run 300ms\n",
+        "submit n1 hello\n",
+    );
 
     fn election_timer(protocol: &PrimaryBackup) -> Option<ElectionTimer> {
         protocol.election_timer()
@@ -157,29 +183,32 @@ impl Shown for Simulated<PrimaryBackup> {
                 picture.promise = format!("promised {ballot:?} for the next view")
             }
             backup::Record::Accepted { next, .. } => picture.promise = format!("accepted {next:?}"),
-            backup::Record::Base(last) => picture.cover(last.index.0),
+            backup::Record::Base(last) => picture.compact_to(last.index.0),
             backup::Record::Entry { at, entry } => {
-                enter(picture, *at, format!("{:?}", entry.view), &entry.body);
+                replace_tail(picture, *at, format!("{:?}", entry.view), &entry.body);
             }
             backup::Record::Life(_) => {}
         }
     }
 }
 
+/// Causal broadcast has no positions that replicas share. A replica's cells are numbered in the
+/// order of its own records, and its vector clock is shown in place of a promise.
 impl Shown for Simulated<Causal> {
-    const TERM: &'static str = "";
-    const BEGINNING: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
+    const TERM_NAME: &'static str = "";
+    const FIRST_SCRIPT: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
 
     fn draw(record: &causal::Record, picture: &mut Picture) {
         match record {
             causal::Record::Base { vector, .. } => {
-                picture.cover(vector.iter().map(|(_, count)| count).sum());
+                let casts_in_snapshot = vector.iter().map(|(_, count)| count).sum();
+                picture.compact_to(casts_in_snapshot);
                 picture.promise = format!("has seen {vector:?}");
             }
             causal::Record::Cast(cast) => {
-                let last = picture.cells.last_key_value().map_or(picture.base, |((at, _), _)| *at);
+                let last = picture.cells.values().next_back().map_or(picture.base, |cell| cell.at);
                 let text = match &cast.body {
-                    causal::Body::Batch(batch) => batch_words(batch),
+                    causal::Body::Batch(batch) => batch_text(batch),
                     causal::Body::Members(members) => format!("{members:?}"),
                 };
                 picture.put(last + 1, format!("{:?}:{}", cast.origin, cast.number), text);
@@ -190,57 +219,82 @@ impl Shown for Simulated<Causal> {
     }
 }
 
+/// A replica keeps the blocks of all forks, so a height may have several cells. The records do not
+/// say which chain is the best one: `draw` puts each block on any free branch, and `finish` moves
+/// the best chain to the main branch.
 impl Shown for Simulated<Pow> {
-    const TERM: &'static str = "height";
-    const BEGINNING: &'static str = "cluster 3 spacing=1s drawn=2s gossip_every=2s retarget_blocks=1000 confirmations=2\nrun 5s\nsubmit n1 hello\n";
+    const TERM_NAME: &'static str = "height";
+    const FIRST_SCRIPT: &'static str = concat!(
+        "cluster 3 spacing=1s drawn=2s gossip_every=2s retarget_blocks=1000 confirmations=2\n",
+        "run 5s\n",
+        "submit n1 hello\n",
+    );
 
     fn draw(record: &pow::Record, picture: &mut Picture) {
         match record {
             pow::Record::Block(block) => {
-                let branch =
-                    (0..).find(|branch| !picture.cells.contains_key(&(block.height, *branch)));
-                let branch = branch.expect("there are fewer blocks than numbers");
+                let mut branch = MAIN_BRANCH;
+                while picture.cells.contains_key(&(block.height, branch)) {
+                    branch += 1;
+                }
                 let cell = Cell {
                     at: block.height,
                     branch,
                     mark: format!("{:?}", block.header.hash()),
-                    text: format!("{} by {:?}", batch_words(&block.batch), block.miner),
-                    state: picture.state(),
-                    after: format!("{:?}", block.header.previous),
+                    text: format!("{} by {:?}", batch_text(&block.batch), block.miner),
+                    state: picture.new_cell_state,
+                    parent: format!("{:?}", block.header.previous),
                 };
                 picture.cells.insert((block.height, branch), cell);
             }
-            pow::Record::Root(root) => picture.cover(root.height),
+            pow::Record::Root(root) => picture.compact_to(root.height),
         }
     }
 
-    /// The best chain becomes branch 0; everything else has left it.
     fn finish(protocol: Option<&Pow>, picture: &mut Picture) {
-        let highest = || picture.cells.values().next_back().map(|cell| cell.mark.clone());
-        let tip = protocol.map(|pow| format!("{:?}", pow.tip().1)).or_else(highest);
-        let mut wanted = tip.unwrap_or_default();
-        let heights: Vec<u64> = picture.cells.keys().map(|(height, _)| *height).collect();
-        for height in heights.into_iter().rev() {
-            let mut at_height = picture.cells.range((height, 0)..(height + 1, 0));
-            let Some(((_, branch), _)) = at_height.find(|(_, cell)| cell.mark == wanted) else {
-                continue;
-            };
-            let branch = *branch;
-            wanted = picture.cells[&(height, branch)].after.clone();
-            if branch > 0 {
-                let best = picture.cells.remove(&(height, branch));
-                let other = picture.cells.remove(&(height, 0));
-                for (cell, branch) in [(best, 0), (other, branch)] {
-                    picture
-                        .cells
-                        .extend(cell.map(|cell| ((height, branch), Cell { branch, ..cell })));
-                }
+        let tip = match protocol {
+            Some(pow) => {
+                let (_height, hash, _work) = pow.tip();
+                format!("{hash:?}")
+            }
+            // A replica that is down cannot name its tip, so its highest block stands in.
+            None => match picture.cells.values().next_back() {
+                Some(highest) => highest.mark.clone(),
+                None => return,
+            },
+        };
+        move_chain_to_main_branch(picture, tip);
+        for cell in picture.cells.values_mut() {
+            if cell.branch != MAIN_BRANCH {
+                cell.state = CellState::Doomed;
             }
         }
-        picture
-            .cells
-            .values_mut()
-            .filter(|cell| cell.branch > 0)
-            .for_each(|cell| cell.state = State::Doomed);
+    }
+}
+
+/// Moves the block with the hash `tip`, and all of its ancestors, to the main branch.
+fn move_chain_to_main_branch(picture: &mut Picture, tip: String) {
+    let heights: Vec<u64> = picture.cells.keys().map(|(height, _)| *height).collect();
+    let mut wanted_hash = tip;
+    for height in heights.into_iter().rev() {
+        let mut rivals = picture.cells.range((height, MAIN_BRANCH)..(height + 1, MAIN_BRANCH));
+        let Some((_, block)) = rivals.find(|(_, cell)| cell.mark == wanted_hash) else { continue };
+        let branch = block.branch;
+        wanted_hash = block.parent.clone();
+        if branch != MAIN_BRANCH {
+            swap_with_main_branch(picture, height, branch);
+        }
+    }
+}
+
+/// Exchanges the block on `branch` with the block of the same height on the main branch.
+fn swap_with_main_branch(picture: &mut Picture, height: u64, branch: u32) {
+    let promoted = picture.cells.remove(&(height, branch));
+    let demoted = picture.cells.remove(&(height, MAIN_BRANCH));
+    if let Some(cell) = promoted {
+        picture.cells.insert((height, MAIN_BRANCH), Cell { branch: MAIN_BRANCH, ..cell });
+    }
+    if let Some(cell) = demoted {
+        picture.cells.insert((height, branch), Cell { branch, ..cell });
     }
 }

@@ -1,15 +1,26 @@
-//! The exports of the WebAssembly module, for `page/offline.js`. Request and response pass through
-//! one buffer.
+//! The exports of the WebAssembly module, which answers the page when there is no server.
+//!
+//! A WebAssembly function takes and returns only numbers, so the request and the response pass
+//! through one buffer in the module's memory. For each request, `page/offline.js`:
+//!
+//! 1. calls [`resize_buffer`], and writes the request to the address that it gets;
+//! 2. calls [`answer_request`];
+//! 3. calls [`buffer_length`], then [`resize_buffer`] with that length to learn the new address,
+//!    and reads the response there.
 
 use std::cell::RefCell;
 
 use crate::{lessons, requests};
 
+const HTTP_OK: u32 = 200;
+const HTTP_BAD_REQUEST: u32 = 400;
+
 thread_local! {
     static BUFFER: RefCell<Vec<u8>> = const { RefCell::new(Vec::new()) };
 }
 
-/// Sets the buffer's length, and returns its address.
+/// Sets the buffer's length in bytes, and returns its address. The address is valid until the next
+/// call of this function or of [`answer_request`].
 #[cfg_attr(target_family = "wasm", unsafe(no_mangle))]
 pub extern "C" fn resize_buffer(length: usize) -> *mut u8 {
     BUFFER.with_borrow_mut(|buffer| {
@@ -18,27 +29,35 @@ pub extern "C" fn resize_buffer(length: usize) -> *mut u8 {
     })
 }
 
-/// The buffer's length.
+/// Returns the buffer's length in bytes. After [`answer_request`], that is the response's length.
 #[cfg_attr(target_family = "wasm", unsafe(no_mangle))]
 pub extern "C" fn buffer_length() -> usize {
     BUFFER.with_borrow(Vec::len)
 }
 
 /// Replaces the request in the buffer (a path, a line feed, a body) by its response, and returns
-/// the HTTP status.
+/// the HTTP status. After a failure, the response is the error message.
 #[cfg_attr(target_family = "wasm", unsafe(no_mangle))]
 pub extern "C" fn answer_request() -> u32 {
+    // A malformed request gets the empty path, which `route` refuses.
     let request = String::from_utf8(BUFFER.take()).unwrap_or_default();
-    let response = match request.split_once('\n').unwrap_or_default() {
-        ("contents", _) => Ok(requests::contents().to_string()),
-        ("play", body) => requests::play(body.as_bytes()),
-        (path, _) => path
-            .strip_prefix("story/")
-            .and_then(lessons::script)
-            .ok_or_else(|| "there is no such page".to_owned()),
+    let (path, body) = request.split_once('\n').unwrap_or_default();
+    let (status, response) = match route(path, body) {
+        Ok(response) => (HTTP_OK, response),
+        Err(problem) => (HTTP_BAD_REQUEST, problem),
     };
-    let status = if response.is_ok() { 200 } else { 400 };
-    let (Ok(text) | Err(text)) = response;
-    BUFFER.set(text.into_bytes());
+    BUFFER.set(response.into_bytes());
     status
+}
+
+/// Answers a request by its path, which has no leading slash.
+fn route(path: &str, body: &str) -> Result<String, String> {
+    match path {
+        "contents" => Ok(requests::contents().to_string()),
+        "play" => requests::play(body.as_bytes()),
+        _ => {
+            let script = path.strip_prefix("story/").and_then(lessons::script);
+            script.ok_or_else(|| "there is no such page".to_owned())
+        }
+    }
 }

@@ -1,74 +1,112 @@
-//! Why something happened, in a sentence, with the place in the paper.
+//! The explanations beside each step: why something happens, and where a paper says so.
+//!
+//! The sentences are in `whys.txt`. They are found by the protocol and a *subject*, which is the
+//! first word of a command, or is taken from an effect by [`subject`]. For example, the effect
+//! `n1 records Vote { term: t1 }` of Raft is explained by the line that begins with
+//! `raft records Vote`.
 
 use std::collections::BTreeMap;
+use std::sync::LazyLock;
 
 use serde::Serialize;
 
-/// An explanation.
+/// The explanations of `whys.txt`.
+pub(crate) static WHYS: LazyLock<Whys> = LazyLock::new(|| Whys::parse(include_str!("whys.txt")));
+
+/// Stands in place of a protocol's name, in a line that holds for all protocols.
+const ANY_PROTOCOL: &str = "*";
+
+/// One explanation. The page depends on the serialized names of the fields.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize)]
 pub(crate) struct Why {
-    /// What it explains: a message, a record, a command.
-    pub(crate) what: String,
-    /// The sentence.
-    pub(crate) because: String,
+    #[serde(rename = "what")]
+    subject: String,
+    #[serde(rename = "because")]
+    sentence: String,
     /// The paper and its section.
-    pub(crate) place: String,
+    #[serde(rename = "place")]
+    source: String,
 }
 
-/// The explanations of all protocols.
+/// The explanations of all protocols, by the protocol's name and the subject.
 #[derive(Debug, Default)]
 pub(crate) struct Whys(BTreeMap<(String, String), Why>);
 
 impl Whys {
-    /// Reads lines of the form `protocol what | sentence | place`; `*` stands for every protocol.
-    /// Empty lines and those that begin with `#` are skipped, and so is what has another form.
-    #[must_use]
-    pub(crate) fn parse(text: &str) -> Whys {
+    /// Reads lines of the form `PROTOCOL SUBJECT | SENTENCE | SOURCE`. It skips lines that begin
+    /// with `#`, and lines of any other form.
+    fn parse(text: &str) -> Whys {
         let mut whys = BTreeMap::new();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
-            let parts: Vec<&str> = line.split(" | ").map(str::trim).collect();
-            let [head, because, place] = parts[..] else { continue };
-            let Some((protocol, what)) = head.split_once(' ') else { continue };
-            let why =
-                Why { what: what.to_owned(), because: because.to_owned(), place: place.to_owned() };
-            whys.insert((protocol.to_owned(), what.to_owned()), why);
+            let columns: Vec<&str> = line.split(" | ").map(str::trim).collect();
+            let [key, sentence, source] = columns[..] else { continue };
+            let Some((protocol, subject)) = key.split_once(' ') else { continue };
+            let why = Why {
+                subject: subject.to_owned(),
+                sentence: sentence.to_owned(),
+                source: source.to_owned(),
+            };
+            whys.insert((protocol.to_owned(), subject.to_owned()), why);
         }
         Whys(whys)
     }
 
-    /// The explanation of something that happened with this protocol.
+    /// Returns the protocol's own explanation of a subject, or else the one for all protocols.
     #[must_use]
-    pub(crate) fn of(&self, protocol: &str, what: &str) -> Option<&Why> {
-        let find = |protocol: &str| self.0.get(&(protocol.to_owned(), what.to_owned()));
-        find(protocol).or_else(|| find("*"))
+    pub(crate) fn of(&self, protocol: &str, subject: &str) -> Option<&Why> {
+        let find = |protocol: &str| self.0.get(&(protocol.to_owned(), subject.to_owned()));
+        find(protocol).or_else(|| find(ANY_PROTOCOL))
     }
 
-    /// The explanations of a command and its effects, each once, in their order.
+    /// Explains a command, and then its effects, of which each line of `effects` has one.
     #[must_use]
     pub(crate) fn of_step(&self, protocol: &str, command: &str, effects: &str) -> Vec<Why> {
-        let mut found: Vec<Why> = Vec::new();
-        let effects = effects.lines().filter_map(subject);
-        for what in
-            std::iter::once(command.split(' ').next().unwrap_or_default().to_owned()).chain(effects)
-        {
-            if let Some(why) = self.of(protocol, &what).filter(|why| !found.contains(why)) {
-                found.push(why.clone());
+        let verb = command.split(' ').next().unwrap_or_default();
+        let mut whys: Vec<Why> = Vec::new();
+        if let Some(why) = self.of(protocol, verb) {
+            whys.push(why.clone());
+        }
+        for subject in effects.lines().filter_map(subject) {
+            // A broadcast has the same effect at every replica, and one explanation is enough.
+            if let Some(why) = self.of(protocol, &subject)
+                && !whys.contains(why)
+            {
+                whys.push(why.clone());
             }
         }
-        found
+        whys
     }
 }
 
-/// What an effect is about: the kind of a message that arrived, `records` and the kind of a record,
-/// or the verb.
+/// Returns the subject under which an effect is explained.
+///
+/// | effect | meaning | subject |
+/// |---|---|---|
+/// | `n1 => n2 Append { .. }` | a message arrived | `Append` |
+/// | `n1 -> n2 Append { .. }` | a message was sent | none: it is explained when it arrives |
+/// | `n1 -> n2 lost Append { .. }` | a message was lost | `lost` |
+/// | `n1 records Vote { .. }` | a record was written | `records Vote` |
+/// | `n1 notes: a reorganisation` | anything else | the verb, `notes` |
 #[must_use]
 pub(crate) fn subject(effect: &str) -> Option<String> {
     let mut words = effect.split([' ', '(', '{']).filter(|word| !word.is_empty());
-    let (_, verb) = (words.next()?, words.next()?);
+    let _replica = words.next()?;
+    let verb = words.next()?;
     match verb {
-        "=>" => words.nth(1).map(str::to_owned),
-        "->" => words.nth(1).filter(|word| *word == "lost").map(str::to_owned),
-        "records" => words.next().map(|record| format!("records {record}")),
+        "=>" => {
+            let _receiver = words.next()?;
+            let message_kind = words.next()?;
+            Some(message_kind.to_owned())
+        }
+        "->" => {
+            let _receiver = words.next()?;
+            let is_lost = words.next() == Some("lost");
+            if is_lost { Some("lost".to_owned()) } else { None }
+        }
+        "records" => {
+            let record_kind = words.next()?;
+            Some(format!("records {record_kind}"))
+        }
         _ => Some(verb.trim_end_matches(':').to_owned()),
     }
 }

@@ -1,8 +1,13 @@
-//! The end of a simulated run as frames: the last steps before a violation, or before the end of a
-//! run that passed.
+//! Records a *film*: the last steps of a simulated run, as [frames](crate::frames) for the page. If
+//! the run violates a property, the violation is the last step.
 //!
-//! A random run is no script, so it can be watched, not changed. It runs twice: the first time
-//! tells where it ends, and the second time, which is the same, draws the events there.
+//! The simulator handles one *event* at a time, such as the arrival of a packet, and writes what
+//! happens in it to a *trace*. A *step* is an event that has left something in the trace. A random
+//! run is not a script, so the user can watch it, but cannot change it.
+//!
+//! Drawing a frame reads every replica's log, which is too much work for each event of a long run.
+//! But nobody knows in advance which events are the last ones. So the seed runs twice: the first
+//! run counts the events, and the second, which is identical, draws only those near the end.
 
 use std::cell::{Cell, RefCell};
 use std::collections::VecDeque;
@@ -19,199 +24,255 @@ use synod_sim::world::{Logs, MachineView, PacketInFlight, World};
 use synod_store_sim::protocols::Simulator;
 use synod_store_sim::store::StoreSubject;
 
-use crate::excerpt::short;
-use crate::frames::{
-    EFFECTS_MAX, Explanation, Frame, Network, Packet, ReplicaView, compared, draw,
-};
+use crate::excerpt::shorten;
+use crate::frames::{EFFECTS_MAX, Explanation, Frame, Network, Packet, ReplicaView, to_micros};
 use crate::picture::Shown;
+use crate::replicas;
 use crate::whys::Whys;
 
 /// The steps of a run that the playground shows: the latest ones.
-pub(crate) const STEPS_MAX: usize = 300;
+pub(super) const STEPS_MAX: usize = 300;
 
 /// The events in which these steps are looked for; in the others nothing happens that could be
-/// seen.
+/// seen. It is larger than [`STEPS_MAX`], because not every event is a step.
 const EVENTS_DRAWN_MAX: u64 = 600;
 
 /// The characters of a step's title.
 const TITLE_MAX: usize = 60;
 
-/// The end of a run.
+/// The end of a simulated run.
 #[derive(Debug)]
-pub(crate) struct Film {
-    /// The protocol.
-    pub(crate) protocol: &'static str,
-    /// The command that runs it.
-    pub(crate) command: String,
-    /// The violated property, if any.
-    pub(crate) property: Option<&'static str>,
-    /// What violates it.
-    pub(crate) evidence: String,
-    /// The latest steps; a violation is the last one.
-    pub(crate) steps: Vec<Step>,
-    /// Whether the run had more steps before these.
-    pub(crate) cut: bool,
+pub(super) struct Film {
+    pub(super) protocol: &'static str,
+    /// The `synod simulate` command that repeats the run.
+    pub(super) command: String,
+    /// The violated property, or `None` if the run passed.
+    pub(super) property: Option<&'static str>,
+    /// The description of the violation. It is empty if the run passed.
+    pub(super) evidence: String,
+    /// The latest steps, oldest first.
+    pub(super) steps: Vec<Step>,
+    /// Whether the film leaves out the beginning of the run.
+    pub(super) is_truncated: bool,
 }
 
-/// An event that did something.
+/// An event in which something happened.
 #[derive(Clone, Debug, Serialize)]
-pub(crate) struct Step {
-    /// What happened first.
-    pub(crate) title: String,
-    /// The simulation after it.
-    pub(crate) frame: Frame,
+pub(super) struct Step {
+    /// The violated property, or else the first thing that happened in the event.
+    title: String,
+    /// The cluster after the event.
+    frame: Frame,
 }
 
-type Camera = fn(u64, &RunOptions, &'static Whys) -> Result<Film, RunOptionsError>;
+/// The type of [`film`] for one protocol.
+type FilmFn = fn(u64, &RunOptions, &'static Whys) -> Result<Film, RunOptionsError>;
 
-macro_rules! cameras {
+/// Makes [`FILM_BY_PROTOCOL`] from a list of the form `raft: Raft, paxos: Paxos,`.
+macro_rules! film_table {
     ($($module:ident: $protocol:ident,)*) => {
-        &[$((synod_protocols::$module::$protocol::NAME, film::<Simulated<synod_protocols::$module::$protocol>>)),*]
+        &[$((
+            synod_protocols::$module::$protocol::NAME,
+            film::<Simulated<synod_protocols::$module::$protocol>>,
+        )),*]
     };
 }
 
-/// [`film`] for each protocol.
-pub(super) const CAMERAS: &[(&str, Camera)] = synod_protocols::each_protocol!(cameras);
+/// Each protocol's name, and [`film`] for that protocol.
+pub(super) const FILM_BY_PROTOCOL: &[(&str, FilmFn)] = synod_protocols::each_protocol!(film_table);
 
 /// Runs a seed, and keeps its last steps.
 ///
 /// # Errors
 /// If the options are invalid.
-pub(crate) fn film<S: Shown>(
+fn film<S: Shown>(
     seed: u64,
-    wishes: &RunOptions,
+    options: &RunOptions,
     whys: &'static Whys,
 ) -> Result<Film, RunOptionsError> {
-    let events = Rc::new(Cell::new(0));
-    let count = events.clone();
-    let count = Box::new(move |world: &World<StoreSubject>| count.set(world.events_handled()));
-    Simulator::of::<S>().run_observed(seed, wishes, Recorder::default(), count)?;
+    let skipped_events = count_events::<S>(seed, options)?.saturating_sub(EVENTS_DRAWN_MAX);
 
-    let first = events.get().saturating_sub(EVENTS_DRAWN_MAX);
-    let reel = Rc::new(RefCell::new(Reel::default()));
+    // The simulator owns its observer, so the observer gets shared handles.
+    let latest = Rc::new(RefCell::new(LatestSteps::default()));
     let recorder = Recorder::recording();
-    let (film, recording) = (reel.clone(), recorder.clone());
-    let mut logs = Logs::new();
-    let see = Box::new(move |world: &World<StoreSubject>| {
-        let happenings = recording.take();
-        if world.events_handled() > first && !happenings.is_empty() {
-            film.borrow_mut()
-                .add(step::<S>(world, &mut logs, &happenings, whys), world.violation().is_some());
-        }
-    });
-    let outcome = Simulator::of::<S>().run_observed(seed, wishes, recorder, see)?;
+    let observer = {
+        let latest = latest.clone();
+        let recorder = recorder.clone();
+        let mut log_cache = Logs::new();
+        Box::new(move |world: &World<StoreSubject>| {
+            // Take the trace of a skipped event too, or it would appear in the first step.
+            let trace = recorder.take();
+            if world.events_handled() > skipped_events && !trace.is_empty() {
+                let step = draw_step::<S>(world, &mut log_cache, &trace, whys);
+                let mut latest = latest.borrow_mut();
+                latest.push(step);
+                latest.ends_with_violation = world.violation().is_some();
+            }
+        })
+    };
+    let outcome = Simulator::of::<S>().run_observed(seed, options, recorder, observer)?;
+    let mut latest = latest.take();
 
-    let mut reel = reel.take();
+    // The observer misses a violation that is found after the last event, as by a check of the
+    // whole history. It also misses a panic, which ends the simulator in the middle of an event.
     let violation = outcome.violation.as_ref();
-    if let Some(violation) = violation.filter(|_| !reel.ends_with_violation)
-        && let Some(Step { frame, .. }) = reel.steps.back().cloned()
+    if let Some(violation) = violation
+        && !latest.ends_with_violation
+        && let Some(last) = latest.steps.back()
     {
-        // It was found after the last event, in the whole history for instance, or it ended the
-        // simulator.
-        let told = outcome.happenings.iter().filter_map(effect).take(EFFECTS_MAX);
-        let step = Explanation { effects: told.collect(), whys: Vec::new() };
-        let network = Network { lost: Vec::new(), ..frame.network };
-        let frame = Frame { step, network, ..frame };
-        reel.add(Step { title: violated(violation.property), frame }, true);
+        let step = late_violation_step(&last.frame, violation.property, &outcome.happenings);
+        latest.push(step);
     }
     Ok(Film {
         protocol: S::NAME,
-        command: report::command(S::NAME, seed, wishes),
+        command: report::command(S::NAME, seed, options),
         property: violation.map(|violation| violation.property),
         evidence: violation.map_or_else(String::new, |violation| violation.what.clone()),
-        cut: reel.cut || first > 0,
-        steps: reel.steps.into(),
+        is_truncated: latest.has_dropped_steps || skipped_events > 0,
+        steps: latest.steps.into(),
     })
 }
 
+/// Runs a seed without drawing it, and returns the number of its events.
+fn count_events<S: Shown>(seed: u64, options: &RunOptions) -> Result<u64, RunOptionsError> {
+    let count = Rc::new(Cell::new(0));
+    let observer = {
+        let count = count.clone();
+        Box::new(move |world: &World<StoreSubject>| count.set(world.events_handled()))
+    };
+    Simulator::of::<S>().run_observed(seed, options, Recorder::default(), observer)?;
+    Ok(count.get())
+}
+
+/// The last [`STEPS_MAX`] steps of the run so far.
 #[derive(Default)]
-struct Reel {
+struct LatestSteps {
     steps: VecDeque<Step>,
-    cut: bool,
+    has_dropped_steps: bool,
+    /// Whether a property was violated when the observer drew its last step.
     ends_with_violation: bool,
 }
 
-impl Reel {
-    fn add(&mut self, step: Step, is_violation: bool) {
+impl LatestSteps {
+    fn push(&mut self, step: Step) {
         if self.steps.len() == STEPS_MAX {
             self.steps.pop_front();
-            self.cut = true;
+            self.has_dropped_steps = true;
         }
         self.steps.push_back(step);
-        self.ends_with_violation = is_violation;
     }
 }
 
-fn step<S: Shown>(
+/// Draws the cluster after an event that has left this `trace`.
+fn draw_step<S: Shown>(
     world: &World<StoreSubject>,
-    logs: &mut Logs,
-    happenings: &[TraceEvent],
+    log_cache: &mut Logs,
+    trace: &[TraceEvent],
     whys: &Whys,
 ) -> Step {
-    let effects: Vec<String> = happenings.iter().filter_map(effect).collect();
-    let packets = world.under_way();
-    let lost = happenings.iter().filter_map(|it| match it.what {
-        TraceKind::Lost { flight, .. } => Some(flight),
-        _ => None,
-    });
+    let mut effects: Vec<String> = trace.iter().filter_map(effect_text).collect();
+    // An event has no command, so only its effects are explained.
+    let whys = whys.of_step(S::NAME, "", &effects.join("\n"));
+    effects.truncate(EFFECTS_MAX);
+
+    let mut nodes: Vec<ReplicaView> =
+        world.stills(log_cache).map(|machine| draw_replica::<S>(&machine)).collect();
+    replicas::finish_logs::<S>(&mut nodes);
+
+    let flights = world.under_way();
+    let mut lost = Vec::new();
+    for entry in trace {
+        if let TraceKind::Lost { flight, .. } = entry.what {
+            lost.push(flight);
+        }
+    }
+
     let frame = Frame {
-        time: world.now().0 / 1_000,
+        time: to_micros(world.now()),
         hash: format!("{:016x}", world.trace_hash()),
-        step: Explanation {
-            whys: whys.of_step(S::NAME, "", &effects.join("\n")),
-            effects: effects.into_iter().take(EFFECTS_MAX).collect(),
-        },
-        nodes: compared::<S>(world.stills(logs).map(|still| node::<S>(&still)).collect()),
-        network: Network::new(packets.iter().map(packet), lost.collect(), world.cut_links()),
-        told: Vec::new(),
+        explanation: Explanation { effects, whys },
+        nodes,
+        network: Network::new(flights.iter().map(draw_packet), lost, world.cut_links()),
+        lies: Vec::new(),
         requests: Vec::new(),
     };
-    let violated = world.violation().map(|violation| violated(violation.property));
-    Step { title: violated.unwrap_or_else(|| title(happenings)), frame }
+    let title = match world.violation() {
+        Some(violation) => violation_title(violation.property),
+        None => event_title(trace),
+    };
+    Step { title, frame }
 }
 
-fn node<S: Shown>(still: &MachineView<'_, StoreSubject>) -> ReplicaView {
-    let (written, unsynced) = still.records.split_at(still.durable);
-    let pending = unsynced.iter().chain(still.waiting.iter().copied());
-    let drawn = draw::<S, _>(still.id, still.replica, written, pending);
-    ReplicaView {
-        is: if still.paused { "paused" } else { drawn.is },
-        lies: still.lies,
-        stuck: still.stuck,
-        applied: still.replica.map_or(0, |replica| replica.machine().count as usize),
-        ..drawn
+/// Makes a step for a violation that the observer did not see. The simulation is gone by then, so
+/// the step repeats the `last` frame, with the rest of the `trace` as its effects.
+fn late_violation_step(last: &Frame, property: &str, trace: &[TraceEvent]) -> Step {
+    let effects = trace.iter().filter_map(effect_text).take(EFFECTS_MAX).collect();
+    let mut frame = last.clone();
+    frame.explanation = Explanation { effects, whys: Vec::new() };
+    // The page would otherwise show the losses of the previous step a second time.
+    frame.network.lost.clear();
+    Step { title: violation_title(property), frame }
+}
+
+/// Draws a machine's replica together with the faults that the simulator has given it.
+fn draw_replica<S: Shown>(machine: &MachineView<'_, StoreSubject>) -> ReplicaView {
+    let (durable, unsynced) = machine.records.split_at(machine.durable);
+    let pending = unsynced.iter().chain(machine.waiting.iter().copied());
+    let mut view = replicas::draw::<S, _>(machine.id, machine.replica, durable, pending);
+    if machine.paused {
+        view.process = "paused";
     }
-}
-
-fn packet(packet: &PacketInFlight) -> Packet {
-    let text = packet.packet.as_ref().map_or_else(|| "Damaged".to_owned(), show_envelope);
-    Packet::new(packet.flight, [packet.from, packet.to], &text)
-}
-
-/// An event in the words of a script's effects. What is sent can be seen in progress.
-fn effect(happening: &TraceEvent) -> Option<String> {
-    let node = happening.node.map(|node| format!("{node:?} ")).unwrap_or_default();
-    match &happening.what {
-        TraceKind::Sent { .. } => None,
-        TraceKind::Arrived { from, text, .. } => Some(short(&format!("{from:?} => {node}{text}"))),
-        what => Some(short(&format!("{node}{}", what.text()))),
+    view.is_liar = machine.lies;
+    view.is_disk_stuck = machine.stuck;
+    if let Some(replica) = machine.replica {
+        view.applied = replica.machine().count as usize;
     }
+    view
 }
 
-fn violated(property: &str) -> String {
+fn draw_packet(in_flight: &PacketInFlight) -> Packet {
+    let text = match &in_flight.packet {
+        Some(envelope) => show_envelope(envelope),
+        None => "Damaged".to_owned(),
+    };
+    Packet::new(in_flight.flight, in_flight.from, in_flight.to, &text)
+}
+
+/// Words an entry of the trace like an effect of a script, so that the same explanations apply.
+/// Sending has no effect line, because the frame shows the packet in flight.
+fn effect_text(entry: &TraceEvent) -> Option<String> {
+    let node = node_prefix(entry);
+    let text = match &entry.what {
+        TraceKind::Sent { .. } => return None,
+        TraceKind::Arrived { from, text, .. } => format!("{from:?} => {node}{text}"),
+        other => format!("{node}{}", other.text()),
+    };
+    Some(shorten(&text))
+}
+
+fn violation_title(property: &str) -> String {
     format!("violated: {property}")
 }
 
-fn title(happenings: &[TraceEvent]) -> String {
-    let Some(first) = happenings.first() else { return String::new() };
-    let node = first.node.map(|node| format!("{node:?} ")).unwrap_or_default();
-    let text = match &first.what {
+/// Names an event after the first entry of its trace, such as `n1 → n2 Append`.
+fn event_title(trace: &[TraceEvent]) -> String {
+    let Some(first) = trace.first() else { return String::new() };
+    let node = node_prefix(first);
+    let title = match &first.what {
         TraceKind::Arrived { from, text, .. } => format!("{from:?} → {node}{}", kind_of(text)),
         TraceKind::Sent { to, text, .. } => format!("{node}sends {} to {to:?}", kind_of(text)),
-        what => format!("{node}{}", what.text()),
+        other => format!("{node}{}", other.text()),
     };
-    match text.char_indices().nth(TITLE_MAX) {
-        Some((end, _)) => format!("{}…", &text[..end]),
-        None => text,
+    match title.char_indices().nth(TITLE_MAX) {
+        Some((end, _)) => format!("{}…", &title[..end]),
+        None => title,
+    }
+}
+
+/// The name of the entry's replica and a space, or nothing if the entry belongs to no replica.
+fn node_prefix(entry: &TraceEvent) -> String {
+    match entry.node {
+        Some(node) => format!("{node:?} "),
+        None => String::new(),
     }
 }

@@ -1,12 +1,16 @@
-//! The command: it serves the page, or writes it as a static file. `film` shows the end of a
-//! simulated run in the page's pictures.
+//! The command `synod play`, in its three modes:
+//!
+//! - Without flags, `server` serves the playground, and a lesson's name selects where it opens.
+//! - With the flags of `synod simulate`, it also serves the last steps of that run. `film` records
+//!   them, and `run` encodes them for the page.
+//! - With `--embed`, it prints a `page` that needs no server.
 
 mod film;
 mod page;
 mod run;
 mod server;
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::ExitCode;
 
 use anyhow::Context as _;
@@ -38,10 +42,11 @@ pub struct Options {
     run: Option<RunArgs>,
 }
 
-/// Runs the command.
+/// Runs `synod play`. It serves until the process is stopped, unless the options only ask for
+/// output. After an error, it prints the message and returns the exit status 2.
 #[must_use]
 pub fn run(options: &Options) -> ExitCode {
-    match serve(options) {
+    match try_run(options) {
         Ok(()) => ExitCode::SUCCESS,
         Err(error) => {
             eprintln!("synod play: {error:#}");
@@ -50,33 +55,39 @@ pub fn run(options: &Options) -> ExitCode {
     }
 }
 
-/// Prints the offline page, or serves the page with a lesson or with the end of a simulated run.
-fn serve(options: &Options) -> anyhow::Result<()> {
-    if let Some(path) = &options.embed {
-        let module =
-            std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
-        anyhow::ensure!(
-            module.starts_with(b"\0asm"),
-            "{} is not a WebAssembly module",
-            path.display()
-        );
-        print!("{}", page::offline(&module));
-        return Ok(());
+fn try_run(options: &Options) -> anyhow::Result<()> {
+    if let Some(module_path) = &options.embed {
+        return print_offline_page(module_path);
     }
-    let Some(run) = &options.run else {
-        let fragment = match &options.lesson {
-            Some(name) => lesson_fragment(name)?,
-            None => String::new(),
-        };
-        return server::serve(options.port, &fragment, None);
+    if let Some(run_args) = &options.run {
+        // With `--faults help`, this call prints the list of faults, and nothing is to be run.
+        if run_args.lists_faults() {
+            return Ok(());
+        }
+        let film = run::film_as_json(run_args)?;
+        return server::serve(options.port, "", Some(film));
+    }
+    let fragment = match &options.lesson {
+        Some(name) => lesson_fragment(name)?,
+        None => String::new(),
     };
-    if run.lists_faults() {
-        return Ok(());
-    }
-    server::serve(options.port, "", Some(run::film(run)?))
+    server::serve(options.port, &fragment, None)
 }
 
-/// The fragment of the address at which the page opens this lesson.
+/// Prints the playground as one page that contains the WebAssembly module at `path`.
+fn print_offline_page(path: &Path) -> anyhow::Result<()> {
+    let module = std::fs::read(path).with_context(|| format!("cannot read {}", path.display()))?;
+    // A wrong file would otherwise fail only later, in the browser.
+    let has_wasm_magic = module.starts_with(b"\0asm");
+    anyhow::ensure!(has_wasm_magic, "{} is not a WebAssembly module", path.display());
+    print!("{}", page::offline(&module));
+    Ok(())
+}
+
+/// Returns the URL fragment at which the page opens the lesson that the user has typed.
+///
+/// # Errors
+/// If there is no such lesson. The message lists the course.
 fn lesson_fragment(typed: &str) -> anyhow::Result<String> {
     let name = typed.to_lowercase();
     if lessons::script(&name).is_some() {

@@ -1,16 +1,20 @@
-//! The playground's page as one file.
+//! Assembles the files of `page/` into one HTML document. It loads no other file, so it works
+//! without internet access.
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
+/// The page without its scripts.
 const DOCUMENT: &str = concat!(
     "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n",
-    "<meta name=\"viewport\" content=\"width=device-width\">\n<title>Synod playground</title>\n<link rel=\"icon\" href=\"data:,\">\n<style>\n",
+    "<meta name=\"viewport\" content=\"width=device-width\">\n",
+    "<title>Synod playground</title>\n<link rel=\"icon\" href=\"data:,\">\n<style>\n",
     include_str!("../page/style.css"),
     "</style>\n",
     include_str!("../page/page.html"),
 );
 
-const GAME: &str = concat!(
+/// The scripts of the page. They form one element, and share its scope.
+const SCRIPTS: &str = concat!(
     "<script>\n\"use strict\";\n",
     include_str!("../page/words.js"),
     include_str!("../page/stage.js"),
@@ -21,17 +25,21 @@ const GAME: &str = concat!(
     "</script>\n"
 );
 
-/// The page that asks its server.
+/// Returns the page that sends its requests to the server from which it came.
 pub(super) fn served() -> String {
-    [DOCUMENT, GAME].concat()
+    [DOCUMENT, SCRIPTS].concat()
 }
 
-/// The page that asks a WebAssembly module. It contains the module, because a page at `file:` may
-/// not fetch one.
+/// Returns the page that needs no server, because a WebAssembly module answers its requests. The
+/// page contains the module, because a page at `file:` may not fetch one.
 pub(super) fn offline(module: &[u8]) -> String {
+    let module = BASE64_STANDARD.encode(module);
+    // This script redirects `fetch` to the module, so it must run before the other scripts.
+    let redirect = include_str!("../page/offline.js");
     format!(
-        "{DOCUMENT}<script id=\"module\" type=\"application/wasm\">{}</script>\n<script>\n{}</script>\n{GAME}",
-        BASE64_STANDARD.encode(module),
-        include_str!("../page/offline.js")
+        "{DOCUMENT}\
+         <script id=\"module\" type=\"application/wasm\">{module}</script>\n\
+         <script>\n{redirect}</script>\n\
+         {SCRIPTS}"
     )
 }

@@ -1,4 +1,5 @@
-//! The end of a simulated run for the page.
+//! Runs the seed that the flags of `synod simulate` name, and encodes its [film](super::film),
+//! which is its last steps, as the JSON that the page gets from `/run`.
 
 use std::collections::VecDeque;
 
@@ -6,49 +7,60 @@ use bytes::Bytes;
 use serde_json::json;
 use synod_simulate::RunArgs;
 
-use super::film::CAMERAS;
-use crate::protocols::WHYS;
+use super::film::{FILM_BY_PROTOCOL, Film, Step};
+use crate::whys::WHYS;
 
 /// The bytes of the steps that a page gets: the browser keeps all of them.
 const STEPS_BYTES_MAX: usize = 16 << 20;
 
-/// Runs a seed, and returns its last steps as JSON.
-pub(super) fn film(args: &RunArgs) -> anyhow::Result<Bytes> {
-    let wishes = args.wishes()?;
-    let (name, camera) =
-        CAMERAS.iter().find(|(name, _)| *name == args.protocol).ok_or_else(|| {
-            let names: Vec<&str> = CAMERAS.iter().map(|(name, _)| *name).collect();
-            anyhow::anyhow!(
-                "there is no protocol `{}`; there are: {}",
-                args.protocol,
-                names.join(", ")
-            )
-        })?;
+/// Runs a seed, and returns `{"about": {...}, "steps": [...]}`.
+pub(super) fn film_as_json(args: &RunArgs) -> anyhow::Result<Bytes> {
+    let film = record_film(args)?;
+    let steps = encode_latest_steps(&film.steps)?;
+    let is_truncated = film.is_truncated || steps.len() < film.steps.len();
+    let about = json!({
+        "protocol": film.protocol,
+        "seed": args.seed,
+        "command": film.command,
+        "property": film.property,
+        "evidence": film.evidence,
+        "cut": is_truncated,
+    });
+    // The steps are JSON already, because they had to be measured.
+    Ok(format!("{{\"about\": {about}, \"steps\": [{}]}}", steps.join(",")).into())
+}
+
+fn record_film(args: &RunArgs) -> anyhow::Result<Film> {
+    let options = args.wishes()?;
+    let found = FILM_BY_PROTOCOL.iter().find(|(name, _)| *name == args.protocol);
+    let Some((name, record)) = found else {
+        let names: Vec<&str> = FILM_BY_PROTOCOL.iter().map(|(name, _)| *name).collect();
+        anyhow::bail!("there is no protocol `{}`; there are: {}", args.protocol, names.join(", "));
+    };
     println!("Running seed {} of {name} ...", args.seed);
+
     // A failed assertion is a finding, which the page shows. It needs no backtrace in the terminal.
     std::panic::set_hook(Box::new(|_| {}));
-    let film = camera(args.seed, &wishes, &WHYS);
-    let _ = std::panic::take_hook();
-    let film = film?;
-    // If not all steps fit, the latest ones are kept: they lead to the violation.
-    let mut room = STEPS_BYTES_MAX;
-    let mut is_cut = film.cut;
-    let mut steps = VecDeque::new();
-    for step in film.steps.iter().rev() {
-        let step = serde_json::to_string(step)?;
-        if step.len() > room {
-            is_cut = true;
+    let film = record(args.seed, &options, &WHYS);
+    // Taking the silent hook restores the default one.
+    drop(std::panic::take_hook());
+    Ok(film?)
+}
+
+/// Encodes as many steps as fit into [`STEPS_BYTES_MAX`], and returns them oldest first. It keeps
+/// the latest steps, because they lead to the violation.
+fn encode_latest_steps(steps: &[Step]) -> serde_json::Result<Vec<String>> {
+    let mut bytes_left = STEPS_BYTES_MAX;
+    let mut encoded = VecDeque::new();
+    for step in steps.iter().rev() {
+        let json = serde_json::to_string(step)?;
+        if json.len() > bytes_left {
             break;
         }
-        room -= step.len();
-        steps.push_front(step);
+        bytes_left -= json.len();
+        encoded.push_front(json);
     }
-    let about = json!({
-        "protocol": film.protocol, "seed": args.seed, "command": film.command, "property": film.property,
-        "evidence": film.evidence, "cut": is_cut,
-    });
-    let steps: Vec<String> = steps.into();
-    Ok(format!("{{\"about\": {about}, \"steps\": [{}]}}", steps.join(",")).into())
+    Ok(encoded.into())
 }
 
 #[cfg(test)]
@@ -61,70 +73,74 @@ mod tests {
     use super::*;
     use crate::command::film::STEPS_MAX;
 
-    fn args(words: &str) -> RunArgs {
-        RunArgs::typed(words.split(' ')).expect("options of a run")
+    fn args(flags: &str) -> RunArgs {
+        RunArgs::typed(flags.split(' ')).expect("options of a run")
     }
 
-    fn filmed(words: &str) -> Value {
-        serde_json::from_slice(&film(&args(words)).expect("it runs")).expect("JSON")
+    fn filmed(flags: &str) -> Value {
+        serde_json::from_slice(&film_as_json(&args(flags)).expect("it runs")).expect("JSON")
     }
 
     const TWO_LIARS: &str = "--protocol pbft --nodes 4 --faults none --seconds 1 --liars 2";
 
-    /// The options with the first seed that violates a property, and the trace hash of that run.
-    fn violating<F: synod_sim::family::Family>(words: &str, property: &str) -> (String, u64) {
-        let options = args(words).wishes().expect("options of a run");
-        let found = (1..2000).find_map(|seed| {
+    /// Finds the first seed with which these flags violate a property. Returns the flags with that
+    /// seed, and the trace hash of its run.
+    fn violating<F: synod_sim::family::Family>(flags: &str, property: &str) -> (String, u64) {
+        let options = args(flags).wishes().expect("options of a run");
+        for seed in 1..2000 {
             let outcome = Simulator::of::<F>()
                 .run_observed(seed, &options, Recorder::default(), Box::new(|_| {}))
                 .expect("it runs");
-            outcome.violation.filter(|it| it.property == property)?;
-            Some((format!("{words} --seed {seed}"), outcome.hash))
-        });
-        found.unwrap_or_else(|| panic!("no seed violates {property} with {words}"))
+            if outcome.violation.is_some_and(|violation| violation.property == property) {
+                return (format!("{flags} --seed {seed}"), outcome.hash);
+            }
+        }
+        panic!("no seed violates {property} with {flags}")
+    }
+
+    fn is_violation(step: &Value) -> bool {
+        step["title"].as_str().expect("a title").starts_with("violated: ")
+    }
+
+    fn has_log(node: &Value) -> bool {
+        node["log"].as_array().is_some_and(|log| !log.is_empty())
     }
 
     /// A run that fails ends with the violation, one that passes does not; either way the steps are
     /// the latest ones, in their order, and the replicas have logs.
     #[test]
     fn a_film_shows_how_a_run_ends() {
-        let (failed, _) = violating::<PbftFamily>(TWO_LIARS, "agreement");
-        // Found when the time is over, not at an event.
-        let (never, _) = violating::<RaftFamily>(
+        let (disagrees, _) = violating::<PbftFamily>(TWO_LIARS, "agreement");
+        // This violation is found when the time is over, so the observer does not see it.
+        let (hangs, _) = violating::<RaftFamily>(
             "--nodes 3 --faults wipe,members --seconds 3 --liars 2",
             "termination",
         );
-        let passed = "--seed 1 --nodes 3 --seconds 1";
-        for (words, property) in
-            [(&*failed, Some("agreement")), (&never, Some("termination")), (passed, None)]
+        let passes = "--seed 1 --nodes 3 --seconds 1";
+        for (flags, property) in
+            [(&*disagrees, Some("agreement")), (&hangs, Some("termination")), (passes, None)]
         {
-            let film = filmed(words);
+            let film = filmed(flags);
             assert_eq!(film["about"]["property"].as_str(), property);
             let steps = film["steps"].as_array().expect("steps");
             // A run may fail before it has that many steps.
             let fewest = if property.is_some() { 1 } else { STEPS_MAX };
-            assert!((fewest..=STEPS_MAX).contains(&steps.len()), "{words}: {}", steps.len());
-            let violated =
-                |step: &Value| step["title"].as_str().expect("a title").starts_with("violated: ");
-            assert_eq!(steps.iter().position(violated), property.map(|_| steps.len() - 1));
+            assert!((fewest..=STEPS_MAX).contains(&steps.len()), "{flags}: {}", steps.len());
+            assert_eq!(steps.iter().position(is_violation), property.map(|_| steps.len() - 1));
             let times: Vec<u64> =
                 steps.iter().filter_map(|step| step["frame"]["time"].as_u64()).collect();
             assert!(times.len() == steps.len() && times.is_sorted());
-            let nodes = steps.last().expect("a step")["frame"]["nodes"]
-                .as_array()
-                .expect("replicas")
-                .clone();
-            assert!(
-                nodes.iter().any(|node| node["log"].as_array().is_some_and(|log| !log.is_empty()))
-            );
+            let last = steps.last().expect("a step");
+            let nodes = last["frame"]["nodes"].as_array().expect("replicas");
+            assert!(nodes.iter().any(has_log));
         }
     }
 
     /// Looking at a run does not change it: its last step has the run's trace hash.
     #[test]
     fn a_film_is_the_run_itself() {
-        let (words, hash) = violating::<PbftFamily>(TWO_LIARS, "agreement");
-        let film = filmed(&words);
+        let (flags, hash) = violating::<PbftFamily>(TWO_LIARS, "agreement");
+        let film = filmed(&flags);
         let last = film["steps"].as_array().and_then(|steps| steps.last()).expect("a step");
         assert_eq!(last["frame"]["hash"], json!(format!("{hash:016x}")));
     }

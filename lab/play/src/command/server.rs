@@ -1,13 +1,24 @@
-//! The playground's server: one page, and the answers to its scripts. It listens on loopback and
-//! keeps nothing.
+//! The playground's HTTP server. It listens on loopback, and keeps no state between requests.
+//!
+//! | request | response |
+//! |---|---|
+//! | `GET /` | the page |
+//! | `GET /contents` | the protocols and the lessons |
+//! | `GET /story/NAME` | the script of a lesson |
+//! | `GET /run` | the *film*: the last steps of the simulated run that the flags named |
+//! | `POST /play` | the frames of the script in the request |
+//!
+//! Loopback keeps other machines out, but any site that is open in the user's browser can send
+//! requests to it. [`check_source`] refuses those.
 
 use std::convert::Infallible;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
+use std::time::Duration;
 
 use anyhow::Context as _;
 use bytes::Bytes;
-use http::{HeaderValue, Method, Request, Response, StatusCode, header};
+use http::{HeaderName, HeaderValue, Method, Request, Response, StatusCode, header};
 use http_body_util::{BodyExt as _, Full, Limited};
 use hyper::body::Incoming;
 use hyper_util::rt::{TokioIo, TokioTimer};
@@ -18,147 +29,205 @@ use super::page;
 use crate::{lessons, requests};
 
 /// The page may run its own code and talk to its own server, and nothing else.
-const POLICY: &str = "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; connect-src 'self'; \
-                      img-src data:; frame-ancestors 'none'; base-uri 'none'; form-action 'none'";
+const CONTENT_SECURITY_POLICY: &str = concat!(
+    "default-src 'none'; script-src 'unsafe-inline'; style-src 'unsafe-inline'; ",
+    "connect-src 'self'; img-src data:; frame-ancestors 'none'; base-uri 'none'; ",
+    "form-action 'none'",
+);
 
 /// The bytes of a request: more than the longest script needs.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
-/// Scripts that are played at once.
+/// Scripts that are played at once. Each occupies a thread, and further scripts wait their turn.
 const GAMES_MAX: usize = 2;
 
-/// Serves the playground until the process ends. It prints its address with `fragment` at the end;
-/// `run` is the end of a simulated run as JSON.
-pub(super) fn serve(port: u16, fragment: &str, run: Option<Bytes>) -> anyhow::Result<()> {
+/// The pause after a failed `accept`: it avoids a busy loop, and is too short for a user to mind.
+const ACCEPT_RETRY_PAUSE: Duration = Duration::from_millis(50);
+
+const HTML: &str = "text/html; charset=utf-8";
+const JSON: &str = "application/json";
+const PLAIN_TEXT: &str = "text/plain; charset=utf-8";
+
+/// What all connections share.
+struct Server {
+    /// Has [`GAMES_MAX`] permits. A script holds one while it is played.
+    game_permits: Arc<Semaphore>,
+    /// The film as JSON, if the command was started with a simulated run.
+    film: Option<Bytes>,
+}
+
+/// The body of a successful response.
+struct Content {
+    content_type: &'static str,
+    body: Bytes,
+}
+
+impl Content {
+    fn new(content_type: &'static str, body: impl Into<Bytes>) -> Content {
+        Content { content_type, body: body.into() }
+    }
+}
+
+/// A response with an error status. The message is for the user, and is sent as plain text.
+struct HttpError {
+    status: StatusCode,
+    message: String,
+}
+
+impl HttpError {
+    fn new(status: StatusCode, message: impl Into<String>) -> HttpError {
+        HttpError { status, message: message.into() }
+    }
+}
+
+/// Serves the playground until the process exits. It prints its URL, with `fragment` at the end.
+///
+/// # Errors
+/// If the server cannot start, as when the port is in use.
+pub(super) fn serve(port: u16, fragment: &str, film: Option<Bytes>) -> anyhow::Result<()> {
+    // One worker is enough, because scripts are played on other threads.
     let runtime =
         tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
-    runtime.block_on(async {
-        let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
-        let listener = TcpListener::bind(address).await;
-        let listener = listener
-            .with_context(|| format!("cannot listen on {address}; choose another --port"))?;
-        println!(
-            "The playground is open at http://{}/{fragment} (Ctrl-C closes it)",
-            listener.local_addr()?
-        );
-        let games = Arc::new(Semaphore::new(GAMES_MAX));
-        loop {
-            let Ok((stream, _)) = listener.accept().await else {
-                // The error is temporary, such as too many open files. The pause avoids a busy
-                // loop.
-                tokio::time::sleep(std::time::Duration::from_millis(50)).await;
-                continue;
-            };
-            tokio::spawn(serve_connection(stream, games.clone(), run.clone()));
-        }
-    })
+    runtime.block_on(listen(port, fragment, film))
 }
 
-async fn serve_connection(stream: TcpStream, games: Arc<Semaphore>, run: Option<Bytes>) {
+async fn listen(port: u16, fragment: &str, film: Option<Bytes>) -> anyhow::Result<()> {
+    let address = SocketAddr::from((Ipv4Addr::LOCALHOST, port));
+    let listener = TcpListener::bind(address)
+        .await
+        .with_context(|| format!("cannot listen on {address}; choose another --port"))?;
+    // With port 0, only the listener knows the real port.
+    let address = listener.local_addr()?;
+    println!("The playground is open at http://{address}/{fragment} (Ctrl-C closes it)");
+
+    let server = Arc::new(Server { game_permits: Arc::new(Semaphore::new(GAMES_MAX)), film });
+    loop {
+        let Ok((stream, _)) = listener.accept().await else {
+            // The error is temporary, such as too many open files.
+            tokio::time::sleep(ACCEPT_RETRY_PAUSE).await;
+            continue;
+        };
+        tokio::spawn(serve_connection(server.clone(), stream));
+    }
+}
+
+async fn serve_connection(server: Arc<Server>, stream: TcpStream) {
     let service = hyper::service::service_fn(move |request| {
-        let games = games.clone();
-        let run = run.clone();
-        async move { Ok::<_, Infallible>(into_response(answer(request, &games, run).await)) }
+        let server = server.clone();
+        async move {
+            let result = route(&server, request).await;
+            Ok::<_, Infallible>(into_response(result))
+        }
     });
-    let mut server = hyper::server::conn::http1::Builder::new();
+    let mut http = hyper::server::conn::http1::Builder::new();
+    http.timer(TokioTimer::new());
     // The browser may leave at any time, so an error is not worth reporting.
-    let _ = server.timer(TokioTimer::new()).serve_connection(TokioIo::new(stream), service).await;
+    let _ = http.serve_connection(TokioIo::new(stream), service).await;
 }
 
-/// A body with its content type, or an error status with its message.
-type Answer = Result<(Bytes, &'static str), (StatusCode, String)>;
-
-/// Routes a request by its method and path.
-async fn answer(request: Request<Incoming>, games: &Arc<Semaphore>, run: Option<Bytes>) -> Answer {
+/// Answers a request by its method and path.
+async fn route(server: &Server, request: Request<Incoming>) -> Result<Content, HttpError> {
     check_source(&request)?;
-    let path = request.uri().path().to_owned();
-    if request.method() == Method::POST && path == "/play" {
-        return play(request, games.clone()).await;
+    if request.method() == Method::POST && request.uri().path() == "/play" {
+        return play(server, request).await;
     }
     if request.method() != Method::GET {
-        return Err((StatusCode::METHOD_NOT_ALLOWED, "GET, or POST to /play".to_owned()));
+        return Err(HttpError::new(StatusCode::METHOD_NOT_ALLOWED, "GET, or POST to /play"));
     }
-    match path.as_str() {
-        "/" => Ok((page::served().into(), "text/html; charset=utf-8")),
+    match request.uri().path() {
+        "/" => Ok(Content::new(HTML, page::served())),
         "/contents" => {
             let mut contents = requests::contents();
-            contents["run"] = run.is_some().into();
-            Ok((contents.to_string().into(), "application/json"))
+            // This field tells the page whether to ask for `/run`.
+            contents["run"] = server.film.is_some().into();
+            Ok(Content::new(JSON, contents.to_string()))
         }
-        "/run" => match run {
-            Some(run) => Ok((run, "application/json")),
-            None => Err((
-                StatusCode::NOT_FOUND,
-                "start `synod play` with the --seed of a run".to_owned(),
-            )),
+        "/run" => match &server.film {
+            Some(film) => Ok(Content::new(JSON, film.clone())),
+            None => {
+                let message = "start `synod play` with the --seed of a run";
+                Err(HttpError::new(StatusCode::NOT_FOUND, message))
+            }
         },
-        _ => match path.strip_prefix("/story/").and_then(lessons::script) {
-            Some(script) => Ok((script.into(), "text/plain; charset=utf-8")),
-            None => Err((StatusCode::NOT_FOUND, "there is no such page".to_owned())),
+        path => match path.strip_prefix("/story/").and_then(lessons::script) {
+            Some(script) => Ok(Content::new(PLAIN_TEXT, script)),
+            None => Err(HttpError::new(StatusCode::NOT_FOUND, "there is no such page")),
         },
     }
 }
 
-/// Refuses requests from other sites' pages. Such a request has a foreign origin or, after DNS
-/// rebinding, a foreign host name.
-fn check_source<T>(request: &Request<T>) -> Result<(), (StatusCode, String)> {
-    let text =
-        |name| request.headers().get(name).and_then(|value: &HeaderValue| value.to_str().ok());
-    let host = text(header::HOST).unwrap_or_default();
-    let name = host.rsplit_once(':').map_or(host, |(name, _)| name);
-    if !["localhost", "127.0.0.1"].contains(&name.to_ascii_lowercase().as_str()) {
-        let problem = "the playground answers to 127.0.0.1 and localhost alone";
-        return Err((StatusCode::MISDIRECTED_REQUEST, problem.to_owned()));
+/// Refuses requests from the pages of other sites.
+fn check_source<T>(request: &Request<T>) -> Result<(), HttpError> {
+    // DNS rebinding: a site can point its own name at 127.0.0.1, and the browser then treats this
+    // server as part of that site. The site's name remains in the Host header.
+    let host = header_text(request, header::HOST).unwrap_or_default();
+    let host_name = host.rsplit_once(':').map_or(host, |(name, _port)| name);
+    let is_loopback = host_name.eq_ignore_ascii_case("localhost") || host_name == "127.0.0.1";
+    if !is_loopback {
+        let message = "the playground answers to 127.0.0.1 and localhost alone";
+        return Err(HttpError::new(StatusCode::MISDIRECTED_REQUEST, message));
     }
-    match text(header::ORIGIN) {
-        Some(origin) if !origin.eq_ignore_ascii_case(&format!("http://{host}")) => {
-            Err((StatusCode::FORBIDDEN, "the playground answers to its own page alone".to_owned()))
+
+    // A site can also post to 127.0.0.1 directly, and keep the CPU busy with scripts. The browser
+    // then names that site as the origin. Opening the page itself sends no origin.
+    if let Some(origin) = header_text(request, header::ORIGIN) {
+        let is_own_page = origin.eq_ignore_ascii_case(&format!("http://{host}"));
+        if !is_own_page {
+            let message = "the playground answers to its own page alone";
+            return Err(HttpError::new(StatusCode::FORBIDDEN, message));
         }
-        _ => Ok(()),
     }
+    Ok(())
 }
 
-/// Plays a script on another thread.
-async fn play(request: Request<Incoming>, games: Arc<Semaphore>) -> Answer {
-    let wrong = |problem: String| (StatusCode::BAD_REQUEST, problem);
-    let body = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await;
-    let body = body.map_err(|_| {
-        (
-            StatusCode::PAYLOAD_TOO_LARGE,
-            format!("a game's script has at most {BODY_BYTES_MAX} bytes"),
-        )
-    })?;
+/// Returns a header's value, or `None` if the header is missing or is not ASCII text.
+fn header_text<T>(request: &Request<T>, name: HeaderName) -> Option<&str> {
+    request.headers().get(name)?.to_str().ok()
+}
+
+/// Plays the request's script on another thread, so that a long script delays no other request.
+async fn play(server: &Server, request: Request<Incoming>) -> Result<Content, HttpError> {
+    let Ok(body) = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await else {
+        let message = format!("a game's script has at most {BODY_BYTES_MAX} bytes");
+        return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
+    };
     // The script keeps running if the browser disconnects, so its thread must own the permit.
-    let permit = games.acquire_owned().await;
-    let played = tokio::task::spawn_blocking(move || {
+    let permit = server.game_permits.clone().acquire_owned().await;
+    let task = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         requests::play(&body.to_bytes())
     });
-    // A panic is a bug of the protocol: its message is on standard error, and the server continues.
-    let played = played.await.map_err(|_| {
-        let problem = "the protocol failed; standard error says where. Please report the script";
-        (StatusCode::INTERNAL_SERVER_ERROR, problem.to_owned())
-    })?;
-    Ok((played.map_err(wrong)?.into(), "application/json"))
+    match task.await {
+        Ok(Ok(frames)) => Ok(Content::new(JSON, frames)),
+        Ok(Err(problem)) => Err(HttpError::new(StatusCode::BAD_REQUEST, problem)),
+        // A panic is a bug of the protocol. It ends only this script, and the server continues.
+        Err(_panic) => {
+            let message =
+                "the protocol failed; standard error says where. Please report the script";
+            Err(HttpError::new(StatusCode::INTERNAL_SERVER_ERROR, message))
+        }
+    }
 }
 
-/// Adds the status, the content type and the security headers to an answer.
-fn into_response(answer: Answer) -> Response<Full<Bytes>> {
-    let (status, body, kind) = match answer {
-        Ok((body, kind)) => (StatusCode::OK, body, kind),
-        Err((status, problem)) => (status, problem.into(), "text/plain; charset=utf-8"),
+/// Makes the HTTP response for a result, with the headers that every response has.
+fn into_response(result: Result<Content, HttpError>) -> Response<Full<Bytes>> {
+    let (status, content) = match result {
+        Ok(content) => (StatusCode::OK, content),
+        Err(error) => (error.status, Content::new(PLAIN_TEXT, error.message)),
     };
-    let mut response = Response::new(Full::new(body));
+    let mut response = Response::new(Full::new(content.body));
     *response.status_mut() = status;
-    let headers = response.headers_mut();
-    for (name, value) in [
-        (header::CONTENT_TYPE, kind),
-        (header::CONTENT_SECURITY_POLICY, POLICY),
+    let headers = [
+        (header::CONTENT_TYPE, content.content_type),
+        (header::CONTENT_SECURITY_POLICY, CONTENT_SECURITY_POLICY),
+        // The next `synod play` on this port may serve another film, or another version.
         (header::CACHE_CONTROL, "no-store"),
+        // An error message can repeat text of the request, which must not be taken for HTML.
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
         (header::REFERRER_POLICY, "no-referrer"),
-    ] {
-        headers.insert(name, HeaderValue::from_static(value));
+    ];
+    for (name, value) in headers {
+        response.headers_mut().insert(name, HeaderValue::from_static(value));
     }
     response
 }

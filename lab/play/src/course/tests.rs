@@ -4,11 +4,13 @@
 //!
 //! | fact | meaning |
 //! |---|---|
-//! | `n1 is leader`, `n1 is down`, `n1 is in term 2`, `n1 voted for n2 in term 2` | a replica's role, term and promise |
+//! | `n1 is leader`, `n1 is down` | a replica's role, or the state of its process |
+//! | `n1 is in term 2`, `n1 voted for n2 in term 2` | its term, or its promise |
 //! | `n1 has [a] (b) !c!` | its log: `a` is decided, `b` is not, and `c` has lost its position |
 //! | `n1 has a snapshot up to 4` | the end of its snapshot |
 //! | `n2 times out first` | its election timer has the least time left |
-//! | `write x at n1: answered`, `read at n3: waiting`, `local read at n3: answered x=1` | a client's request |
+//! | `write x at n1: answered` | a client's write |
+//! | `read at n3: waiting`, `local read at n3: answered x=1` | a client's read, with its result |
 //! | `n1 -> n2 Prepare`, `n1 -> n2 forged Promise`, `2 in flight` | the messages in flight |
 //! | `agreement is violated` | the script's oracle has stopped the run |
 
@@ -16,26 +18,29 @@ use std::collections::BTreeSet;
 
 use super::{Block, FILES, Lesson, Tag, lessons};
 use crate::clients::{Request, RequestKind};
-use crate::frames::{FRAMES_MAX, Frame, ReplicaView, ScriptResult};
-use crate::picture::State;
-use crate::protocols::{ROWS, WHYS};
+use crate::frames::{Frame, ReplicaView};
+use crate::game::{FRAMES_MAX, ScriptResult};
+use crate::picture::{CellState, MAIN_BRANCH};
+use crate::protocols;
+use crate::whys::WHYS;
 
 fn play(lesson: &Lesson) -> ScriptResult {
-    let row = ROWS.iter().find(|row| row.name == lesson.protocol).expect("a protocol");
-    (row.play)(&lesson.script, 0, &WHYS)
+    let protocol = protocols::find(&lesson.protocol).expect("a protocol");
+    (protocol.play)(&lesson.script, 0, &WHYS)
 }
 
 fn count_commands(script: &str) -> usize {
     script.lines().filter(|line| !line.is_empty() && !line.starts_with('#')).count()
 }
 
+/// Describes the main branch of a log, as in `n1 has [a] (b) !c!`.
 fn log_fact(node: &ReplicaView) -> String {
     let mut fact = format!("{} has", node.id);
-    for cell in node.log.cells.iter().filter(|cell| cell.branch == 0) {
+    for cell in node.log.cells.iter().filter(|cell| cell.branch == MAIN_BRANCH) {
         let (open, close) = match cell.state {
-            State::Decided => ('[', ']'),
-            State::Pending | State::Written => ('(', ')'),
-            State::Doomed => ('!', '!'),
+            CellState::Decided => ('[', ']'),
+            CellState::Pending | CellState::Written => ('(', ')'),
+            CellState::Doomed => ('!', '!'),
         };
         fact.push_str(&format!(" {open}{}{close}", cell.text));
     }
@@ -45,6 +50,7 @@ fn log_fact(node: &ReplicaView) -> String {
     fact
 }
 
+/// Describes a request, as in `write x at n1: answered`.
 fn request_fact(request: &Request) -> String {
     let Request { node, kind, value, state, .. } = request;
     let state = format!("{state:?}").to_lowercase();
@@ -61,10 +67,10 @@ fn facts(frame: &Frame) -> BTreeSet<String> {
     let mut facts = BTreeSet::new();
     for node in &frame.nodes {
         let id = &node.id;
-        facts.insert(format!("{id} is {}", node.is));
-        facts.insert(format!("{id} is {}", node.standing.role));
-        facts.insert(format!("{id} is in {}", node.standing.term));
-        facts.insert(format!("{id} {}", node.standing.promise));
+        facts.insert(format!("{id} is {}", node.process));
+        facts.insert(format!("{id} is {}", node.status.role));
+        facts.insert(format!("{id} is in {}", node.status.term));
+        facts.insert(format!("{id} {}", node.status.promise));
         facts.insert(format!("{id} has a snapshot up to {}", node.log.base));
         facts.insert(log_fact(node));
     }
@@ -77,42 +83,48 @@ fn facts(frame: &Frame) -> BTreeSet<String> {
         let forged = if packet.truth.is_some() { "forged " } else { "" };
         facts.insert(format!("{} -> {} {forged}{}", packet.from, packet.to, packet.kind));
     }
-    facts.insert(format!("{} in flight", frame.network.under_way));
+    facts.insert(format!("{} in flight", frame.network.flight_count));
     facts
 }
 
+/// Asserts that every `check:` of a lesson's file holds in the lesson's run.
+fn assert_checks_hold(lesson: &Lesson, file: &str) {
+    let name = lesson.name;
+    let played = play(lesson);
+    assert_eq!(played.frames.len(), count_commands(&lesson.script), "{name}: {:?}", played.error);
+
+    let mut commands_run = 0;
+    let mut expects_violation = false;
+    for block in file.split("\n\n").map(Block::parse) {
+        if block.script.is_empty() {
+            continue;
+        }
+        commands_run += count_commands(&block.script);
+        let mut facts = facts(&played.frames[commands_run - 1]);
+        if let Some(error) = &played.error
+            && error.command == commands_run
+        {
+            // The message is `PROPERTY is violated: DETAILS`, and the fact is its first part.
+            let violation = error.problem.split(':').next().unwrap_or_default();
+            facts.insert(violation.to_owned());
+        }
+
+        let checks: Vec<_> = block.tags.iter().filter(|(tag, _)| *tag == Tag::Check).collect();
+        assert!(!checks.is_empty(), "{name}: this step checks nothing:\n{}", block.script);
+        for (_, check) in checks {
+            assert!(facts.contains(check), "{name}: `{check}` is not among {facts:#?}");
+            expects_violation |= check.ends_with("is violated");
+        }
+    }
+    assert_eq!(played.error.is_some(), expects_violation, "{name}: {:?}", played.error);
+}
+
+/// Every step has a check, all checks hold, and a run fails only where its lesson says so.
 #[test]
 fn every_step_does_what_its_lesson_says() {
     let files = FILES.iter().flat_map(|(_, files)| *files);
-    for (lesson, (name, text)) in lessons().zip(files) {
-        let played = play(lesson);
-        assert_eq!(
-            played.frames.len(),
-            count_commands(&lesson.script),
-            "{name}: {:?}",
-            played.error
-        );
-        let mut commands = 0;
-        let mut expects_violation = false;
-        for block in text.split("\n\n").map(Block::parse) {
-            if block.script.is_empty() {
-                continue;
-            }
-            commands += count_commands(&block.script);
-            let mut facts = facts(&played.frames[commands - 1]);
-            if let Some(error) = &played.error
-                && error.command == commands
-            {
-                facts.extend(error.problem.split(':').next().map(str::to_owned));
-            }
-            let checks: Vec<_> = block.tags.iter().filter(|(tag, _)| *tag == Tag::Check).collect();
-            assert!(!checks.is_empty(), "{name}: this step checks nothing:\n{}", block.script);
-            for (_, check) in checks {
-                assert!(facts.contains(check), "{name}: `{check}` is not among {facts:#?}");
-                expects_violation |= check.ends_with("is violated");
-            }
-        }
-        assert_eq!(played.error.is_some(), expects_violation, "{name}: {:?}", played.error);
+    for (lesson, (_, file)) in lessons().zip(files) {
+        assert_checks_hold(lesson, file);
     }
 }
 
@@ -126,6 +138,7 @@ fn every_lesson_asks_before_its_run_answers() {
         for step in &steps {
             assert!(step.starts_with("# ") && count_commands(step) > 0, "{name}: {step}");
         }
+        // One answer must hold all frames of the lesson.
         assert!(count_commands(&lesson.script) <= FRAMES_MAX, "{name}");
         assert!(lesson.question.ends_with('?') && lesson.question_step + 1 < steps.len(), "{name}");
         assert!(lesson.choices.len() >= 2 && lesson.right_choice.is_some(), "{name}");

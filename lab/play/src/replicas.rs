@@ -1,0 +1,116 @@
+//! Draws the replicas of a [frame](crate::frames), for games and for simulated runs alike.
+//!
+//! It takes two passes. [`draw`] looks at one replica: it builds the log from the records on the
+//! disk, so a replica that is down has a log too. [`finish_logs`] then compares all logs, which
+//! shows what no single replica knows. For example, if n1 has decided `x` at position 3, then the
+//! undecided `y` at position 3 of n2 is *doomed*: it will be overwritten.
+
+use std::collections::BTreeMap;
+
+use synod_core::{AnyRecord, Machine, NodeId, Order, Role};
+use synod_replica::Replica;
+
+use crate::excerpt::shorten;
+use crate::frames::{Log, ReplicaStatus, ReplicaView};
+use crate::picture::{Cell, CellState, MAIN_BRANCH, Picture, Shown};
+
+/// The cells of a log in a frame: the latest ones.
+const CELLS_MAX: usize = 24;
+
+/// Draws one replica, which is `None` while it is down. The `written` records are on its disk, and
+/// a crash would lose the `pending` ones.
+///
+/// The view has no faults, no applied commands and no timer: only the caller knows those.
+pub(crate) fn draw<'a, S: Shown, M: Machine>(
+    id: NodeId,
+    replica: Option<&Replica<M>>,
+    written: impl IntoIterator<Item = &'a AnyRecord>,
+    pending: impl IntoIterator<Item = &'a AnyRecord>,
+) -> ReplicaView {
+    let mut picture = Picture { new_cell_state: CellState::Written, ..Picture::default() };
+    for record in written {
+        S::draw(record.typed(), &mut picture);
+    }
+    picture.new_cell_state = CellState::Pending;
+    for record in pending {
+        S::draw(record.typed(), &mut picture);
+    }
+    S::finish(replica.map(|replica| replica.protocol().typed()), &mut picture);
+
+    let mut status = ReplicaStatus { promise: picture.promise, ..ReplicaStatus::default() };
+    let mut last_decided = 0;
+    if let Some(replica) = replica {
+        let reported = replica.status();
+        status.role = role_name(reported.role);
+        if !S::TERM_NAME.is_empty() {
+            status.term = format!("{} {}", S::TERM_NAME, reported.term);
+        }
+        status.leader = reported.leader.map(|leader| format!("{leader:?}"));
+        last_decided = reported.decided.0;
+    }
+
+    let mut cells: Vec<Cell> = picture.cells.into_values().collect();
+    for cell in &mut cells {
+        // The records alone may not show a decision: Raft keeps its commit index only in memory.
+        if cell.branch == MAIN_BRANCH && cell.at <= last_decided {
+            cell.state = CellState::Decided;
+        }
+        cell.text = shorten(&cell.text);
+    }
+
+    ReplicaView {
+        id: format!("{id:?}"),
+        process: if replica.is_some() { "up" } else { "down" },
+        is_liar: false,
+        is_disk_stuck: false,
+        status,
+        log: Log { base: picture.base, hidden: 0, cells },
+        applied: 0,
+        timer: None,
+    }
+}
+
+/// Spells a role for the page: `PreCandidate` becomes `pre-candidate`.
+fn role_name(role: Role) -> String {
+    let mut name = String::new();
+    for letter in format!("{role:?}").chars() {
+        if letter.is_uppercase() && !name.is_empty() {
+            name.push('-');
+        }
+        name.extend(letter.to_lowercase());
+    }
+    name
+}
+
+/// Marks the doomed entries, and then cuts each log down to its latest cells.
+pub(crate) fn finish_logs<S: Shown>(replicas: &mut [ReplicaView]) {
+    // Without a total order, replicas may rightly hold different entries at one position.
+    if S::SCRIPTS == Order::Total {
+        mark_doomed::<S>(replicas);
+    }
+    for replica in replicas {
+        let log = &mut replica.log;
+        log.hidden = log.cells.len().saturating_sub(CELLS_MAX);
+        log.cells.drain(..log.hidden);
+    }
+}
+
+/// Marks each undecided entry at whose position some replica has decided a different entry.
+fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
+    let mut decided_at: BTreeMap<u64, Cell> = BTreeMap::new();
+    for cell in replicas.iter().flat_map(|replica| &replica.log.cells) {
+        if cell.branch == MAIN_BRANCH && cell.state == CellState::Decided {
+            decided_at.insert(cell.at, cell.clone());
+        }
+    }
+    for cell in replicas.iter_mut().flat_map(|replica| &mut replica.log.cells) {
+        if cell.branch != MAIN_BRANCH || cell.state == CellState::Decided {
+            continue;
+        }
+        let Some(decided) = decided_at.get(&cell.at) else { continue };
+        let has_other_term = S::TERM_IDENTIFIES_ENTRY && cell.mark != decided.mark;
+        if has_other_term || cell.text != decided.text {
+            cell.state = CellState::Doomed;
+        }
+    }
+}
