@@ -87,11 +87,10 @@ pub(super) fn run(options: &Options) -> anyhow::Result<ExitCode> {
     }
     found.sort_by_key(|(place, _)| *place);
     let found: Vec<Finding> = found.into_iter().map(|(_, found)| found).collect();
-    let table = hunt.page(simulator.name(), &found);
     if options.into.as_os_str() == "-" {
-        print!("{table}");
+        print!("{}", hunt.report(simulator.name(), &found));
     } else {
-        std::fs::write(&options.into, table)
+        std::fs::write(&options.into, hunt.page(simulator.name(), &found))
             .map_err(|error| anyhow::anyhow!("{}: {error}", options.into.display()))?;
     }
     let all = found.iter().all(Finding::is_found);

@@ -12,7 +12,7 @@
 //! | `search` | random runs, aimed by their options |
 //! | `script` | scripts that control every message |
 //! | `harmless` | the mutants that cannot break safety, and why |
-//! | `page` | the results as a page of the manual |
+//! | `page` | the results as a report, and as a page of the manual |
 
 mod aims;
 mod harmless;
@@ -57,6 +57,8 @@ pub struct Finding {
     pub mutant: Mutant,
     /// How it was searched for, in Markdown.
     pub method: String,
+    /// The method without its details, such as "aimed runs".
+    pub method_kind: &'static str,
     /// What shows it.
     pub evidence: Evidence,
 }
@@ -111,7 +113,14 @@ impl Hunt {
     /// # Errors
     /// If a run or a script fails without the mutant.
     pub fn find(&self, simulator: &'static Simulator, mutant: Mutant) -> anyhow::Result<Finding> {
-        let (method, evidence) = match methods::of(mutant) {
+        let method = methods::of(mutant);
+        let method_kind = match method {
+            Method::Random => "random runs",
+            Method::Aimed(_) | Method::AimedUnderPbft(_) => "aimed runs",
+            Method::Scenario { .. } => "scenarios",
+            Method::Script(_) => "scripts",
+        };
+        let (method, evidence) = match method {
             Method::Random => {
                 let search = Search::new(simulator, &format!("--seconds {}", self.seconds), &[])?;
                 ("random runs".to_owned(), self.search(&search, mutant))
@@ -137,7 +146,7 @@ impl Hunt {
             Method::Script(script) => (script.link(), script.judge(mutant)),
         };
         let evidence = evidence.with_context(|| format!("mutant {}", mutant.name))?;
-        Ok(Finding { mutant, method, evidence })
+        Ok(Finding { mutant, method, method_kind, evidence })
     }
 
     fn search(&self, search: &Search, mutant: Mutant) -> anyhow::Result<Evidence> {

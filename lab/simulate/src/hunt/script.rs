@@ -18,7 +18,7 @@ pub(super) struct Script {
 }
 
 impl Script {
-    /// A link from the pages in `docs/evidence/simulator/`.
+    /// A link for the report, from a directory three levels below the repository's root.
     pub(super) fn link(&self) -> String {
         let name = self.path.rsplit('/').next().unwrap_or(self.path);
         format!("script [{name}](../../../{})", self.path)

@@ -88,6 +88,7 @@ fn a_changed_trace_does_not_find_a_safety_mutant() {
     let changed = |name| Finding {
         mutant: named("raft", name),
         method: "a script".to_owned(),
+        method_kind: "scripts",
         evidence: Evidence::ChangedTrace,
     };
     let findings = [changed("commit-old-term"), changed("keeps-slow-timeout")];
@@ -103,4 +104,24 @@ fn a_changed_trace_does_not_find_a_safety_mutant() {
         "{page}"
     );
     assert!(page.contains("- `keeps-slow-timeout`: Liveness only."), "{page}");
+}
+
+/// The page groups the mutants by method and property, and only the report describes them.
+#[test]
+fn the_page_names_each_mutant_once() {
+    let scripted = |name| Finding {
+        mutant: named("raft", name),
+        method: "a script".to_owned(),
+        method_kind: "scripts",
+        evidence: Evidence::Violation("agreement"),
+    };
+    let findings = [scripted("commit-old-term"), scripted("change-too-early")];
+    let hunt = Hunt::new(1, hunt::SECONDS);
+    let page = hunt.page("raft", &findings);
+    let list = "## Found by scripts\n\n- agreement: `commit-old-term`, `change-too-early`\n";
+    assert!(page.ends_with(list), "{page}");
+
+    let description = findings[0].mutant.story.trim();
+    assert!(!page.contains(description), "{page}");
+    assert!(hunt.report("raft", &findings).contains(description));
 }
