@@ -167,13 +167,14 @@ fn tables(limits: &[Limit]) -> String {
     }
     let mut text = String::new();
     for (table, limits) in sorted {
-        let _ = write!(
-            text,
-            "## {}\n\n| value | what it bounds | name |\n|---:|---|---|\n",
-            TABLES[table].0
-        );
+        let _ = write!(text, "## {}\n\n| value | what it bounds |\n|---:|---|\n", TABLES[table].0);
         for Limit { name, value, explanation, file } in limits {
-            let _ = writeln!(text, "| {value} | {explanation} | [`{name}`](../../{file}) |");
+            let _ = write!(text, "| [{value}](../../{file}) | {explanation}");
+            // Users set a protocol's options by name, but never see the name of a constant.
+            if file.starts_with(OPTIONS_ALONE) {
+                let _ = write!(text, " (`{name}`)");
+            }
+            text.push_str(" |\n");
         }
         text.push('\n');
     }
