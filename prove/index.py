@@ -5,73 +5,120 @@ import re
 from pathlib import Path
 
 from . import markup
-from .medians import NUMBER, merge_texts, rounded
+from .medians import NUMBER, merge_texts, rounded, sum_texts
 from .records import Records, Run
 from .register import Part
 
 INDEX = "docs/evidence/README.md"
 HEAD = """# Evidence
 
-This page lists what Synod claims, and what happened when each claim was last tested. It has three sections: [the gate](#the-gate),
-[the long checks](#long-checks) and [the benchmarks](#benchmarks).
+This page lists what Synod claims, and the last result of each check and [benchmark](#benchmarks). **A result belongs to the commit beside it**, and says
+nothing about later commits. To test the commit that you have, run [`just prove NAME`](../../prove/README.md) with the name beside the result.
+[The register](../../prove/register.toml) has the scripts. The experiments of [the tour](../tour.md) print their own tables and method.
+Times are for two cores, without builds, and include waiting for other checks."""
+CHECKS = """## Checks
 
-**Each result belongs to the commit beside it**, and says nothing about later commits. To test the commit that you have, run the row's command;
-the time beside the command is how long it took on two cores, without builds. Simulations yield the CPU to the other checks of a run,
-so a simulation's time includes waiting for those checks. `just prove` writes this page.
-[Its guide](../../prove/README.md) says what the commands need, and [the register](../../prove/register.toml) has their scripts."""
-INTRODUCTIONS = {
-    "gate": "## The gate\n\n`just prove` runs these checks, which a release must pass. A name that ends in `-gate` is a shorter run of a long check.",
-    "long": "## Long checks\n\n`just prove long` runs these checks, which take too long for every release.",
-    "benchmarks": """## Benchmarks
+A check has passed unless it is marked as failed or not run. A result with several names is their sum."""
+BENCHMARKS = """## Benchmarks
 
-`just prove benchmarks` runs these measurements. They report figures, and have no goals to meet. A benchmark fails only on an error, such as a lost write
-or watch event. A figure is the median of all runs of one program, with the lowest and the highest value in brackets.
-A figure without brackets is from one run, or was the same in all runs. If a row names several commits, its runs all measured one program:
-those commits differ only in documentation, tests or tooling.
-[Figures](../figures.md) describes the machine. Steal time is the share of CPU time that the host kept from that virtual machine.""",
-}
+`just prove benchmarks` runs these measurements on [one virtual machine](../figures.md). A benchmark has no goal, and fails only on an error, such as a lost write.
+A result is from one run, unless it gives a number of runs. A figure is the median of all runs and their rounds, with the range in brackets.
+Several commits in one result have the same program.
+*Steal* is the highest recorded share of CPU time that the host kept from the machine."""
+# The index's column for each tier.
+COLUMNS = {"gate": "the gate", "long": "long check", "benchmarks": "result"}
 
 
 def commits(runs: list[Run]) -> str:
     return ", ".join(dict.fromkeys(f"`{run.commit}`" for run in runs))
 
 
-def claim(part: Part) -> str:
-    sentences = [part.claim]
-    if part.limit:
-        sentences.append(f"Limit: {part.limit}")
-    for page in [*part.pages, part.section]:
+def claim(parts: list[Part]) -> str:
+    """The claim and the limit that these parts share, and links to their pages."""
+    sentences = [parts[0].claim]
+    if parts[0].limit:
+        sentences.append(f"Limit: {parts[0].limit}")
+    for page in dict.fromkeys(page for part in parts for page in [*part.pages, part.section]):
         if page.endswith(".md"):
             sentences.append(f"[{Path(page).name}]({os.path.relpath(page, Path(INDEX).parent)})")
     return " ".join(sentences)
 
 
-def outcome(part: Part, runs: list[Run], result: str) -> str:
+def result(part: Part, runs: list[Run], computed: dict[str, str]) -> str:
+    """The part's failure, if there is one, and its result in words."""
+    words = computed.get(part.name) or merge_texts([run.result for run in runs if run.result])
+    if part.rounded:
+        words = re.sub(NUMBER, lambda number: rounded(float(number[0].replace(",", ""))), words)
+    if part.section_has_result:
+        words = "See the page"
+    sentences = [words.removesuffix(".") + "."] if words else []
     failures = [run.failure for run in runs if run.failure]
-    sentences = []
     if failures:
         share = f" in {len(failures)} of {len(runs)} runs" if len(runs) > 1 else ""
-        sentences.append(f"**Failed{share}:** {failures[-1]}.")
-    elif not part.is_benchmark:
-        sentences.append("**Passed.**")
-    if result:
-        sentences.append(result.removesuffix(".") + ".")
-    stolen = [run.stolen_percent for run in runs if run.stolen_percent]
-    if stolen:
-        sentences.append(f"Steal time, where recorded: up to {max(stolen):g}%.")
+        sentences.insert(0, f"**Failed{share}:** {failures[-1]}.")
     return " ".join(sentences)
 
 
-def row(part: Part, runs: list[Run], results: dict[str, str]) -> list[str]:
-    command = f"`just prove {part.name}`"
-    if not runs:
-        return [claim(part), "Not run yet.", "", command]
-    result = results.get(part.name) or merge_texts([run.result for run in runs if run.result])
-    if part.rounded:
-        result = re.sub(NUMBER, lambda number: rounded(float(number[0].replace(",", ""))), result)
-    last = runs[-1]
-    duration = f"{last.seconds} s" if last.seconds < 120 else f"{round(last.seconds / 60)} min"
-    return [claim(part), outcome(part, runs, result), f"{commits(runs)} ({last.date})", f"{command} ({duration})"]
+def names(parts: list[Part]) -> str:
+    return ", ".join(f"`{part.name}`" for part in parts)
+
+
+def source(parts: list[Part], records: Records) -> str:
+    """The names of parts that ran on the same commits, with those commits and the time that the parts took together."""
+    runs = [run for part in parts for run in records[part.name]]
+    seconds = sum(records[part.name][-1].seconds for part in parts)
+    details = [commits(runs), f"{seconds} s" if seconds < 120 else f"{round(seconds / 60)} min"]
+    if len(runs) > len(parts):
+        details.append(f"{len(runs)} runs")
+    if stolen := [run.stolen_percent for run in runs if run.stolen_percent]:
+        details.append(f"steal {max(stolen):g}%")
+    return f"{names(parts)} ({', '.join(details)})"
+
+
+def sources(parts: list[Part], records: Records) -> str:
+    by_commit: dict[str, list[Part]] = {}
+    for part in parts:
+        by_commit.setdefault(commits(records[part.name]), []).append(part)
+    return "; ".join(source(group, records) for group in by_commit.values())
+
+
+def cell(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
+    """The results of parts that share a claim and a tier. Only checks that passed are summed, so no sum hides a failure."""
+    ran = [part for part in parts if records[part.name]]
+    results = {part.name: result(part, records[part.name], computed) for part in ran}
+    summed = [part for part in ran if not part.is_benchmark and not records[part.name][-1].failure]
+    total = sum_texts([results[part.name] for part in summed])
+    if total is None:
+        summed = []
+
+    lines = [f"{results[part.name]} {source([part], records)}" for part in ran if part not in summed]
+    if summed:
+        lines.append(f"{total} {sources(summed, records)}")
+    if missing := [part for part in parts if part not in ran]:
+        lines.append(f"**Not run yet:** {names(missing)}")
+    return "<br>".join(lines)
+
+
+def topic_table(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
+    """A row for each claim, and a column for each tier that has a part."""
+    by_claim: dict[tuple[str, str], list[Part]] = {}
+    for part in parts:
+        by_claim.setdefault((part.claim, part.limit), []).append(part)
+    tiers = [tier for tier in COLUMNS if any(part.tier == tier for part in parts)]
+
+    rows = [["measurement" if parts[0].is_benchmark else "claim", *(COLUMNS[tier] for tier in tiers)]]
+    for group in by_claim.values():
+        cells = [cell([part for part in group if part.tier == tier], records, computed) for tier in tiers]
+        rows.append([claim(group), *cells])
+    return markup.table(rows)
+
+
+def topics(parts: list[Part], records: Records, computed: dict[str, str]) -> list[str]:
+    blocks = []
+    for topic in dict.fromkeys(part.topic for part in parts):
+        own = [part for part in parts if part.topic == topic]
+        blocks += [f"### {topic}", topic_table(own, records, computed)]
+    return blocks
 
 
 def tally(parts: list[Part], records: Records) -> str:
@@ -87,16 +134,11 @@ def tally(parts: list[Part], records: Records) -> str:
     return counts
 
 
-def render(parts: list[Part], records: Records, results: dict[str, str]) -> str:
-    """`results` has the words for those parts whose result is computed from their data."""
-    blocks = [HEAD]
-    for tier, introduction in INTRODUCTIONS.items():
-        own = [part for part in parts if part.tier == tier]
-        blocks.append(introduction)
-        if tier != "benchmarks":
-            blocks.append(tally(own, records))
-        header = ["what is measured" if tier == "benchmarks" else "claim", "result", "commit (date of the last run)", "command"]
-        for topic in dict.fromkeys(part.topic for part in own):
-            rows = [row(part, records[part.name], results) for part in own if part.topic == topic]
-            blocks += [f"### {topic}", markup.table([header, *rows])]
-    return "\n\n".join(blocks) + "\n"
+def render(parts: list[Part], records: Records, computed: dict[str, str]) -> str:
+    """`computed` has the words for those parts whose result is computed from their data."""
+    gate = tally([part for part in parts if part.tier == "gate"], records)
+    long = tally([part for part in parts if part.tier == "long"], records)
+    tallies = f"- A release must pass the gate, `just prove`. {gate}\n- `just prove long` runs the long checks. {long}"
+    checks = topics([part for part in parts if not part.is_benchmark], records, computed)
+    benchmarks = topics([part for part in parts if part.is_benchmark], records, computed)
+    return "\n\n".join([HEAD, CHECKS, tallies, *checks, BENCHMARKS, *benchmarks]) + "\n"

@@ -22,7 +22,7 @@ def table(rows: Table) -> str:
         return "\n".join(["```text", *(row[0] for row in rows), "```"])
     delimiter = "|"
     for _title, *cells in zip(*rows, strict=True):
-        is_numeric = any(cells) and all(cell[0] in "0123456789-" for cell in cells if cell)
+        is_numeric = any(cells) and all(cell[0] in "0123456789-" and "`" not in cell for cell in cells if cell)
         delimiter += "---:|" if is_numeric else "---|"
     lines = ["| " + " | ".join(cell.replace("|", r"\|") for cell in row) + " |" for row in rows]
     return "\n".join([lines[0], delimiter, *lines[1:]])

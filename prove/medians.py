@@ -1,4 +1,4 @@
-"""Turns the values of several runs into one figure: their median, and their range in brackets."""
+"""Turns the values of several runs into one figure: their median, and their range in brackets. It also sums the counts of several checks."""
 
 import re
 from collections.abc import Sequence
@@ -9,6 +9,8 @@ from .records import Table
 NUMBER = r"\d+(?:,\d{3})*(?:\.\d+)?"
 # A number, perhaps with the range of one run's own rounds: `1583 (1579 to 1673)` or `10.8% (1.4% to 14.3%)`.
 FIGURE = re.compile(rf"({NUMBER})(%?)(?: \((-?{NUMBER})%? to (-?{NUMBER})%?\))?")
+# A whole number that stands alone, without a unit: the `5` of `5 runs of 20 s`, but not the `20`.
+COUNT = re.compile(r"(?<!\S)\d+(?:,\d{3})*(?=:? [a-z])(?! (?:[mµn]?s|min|h|kB|times as)\b)")
 
 
 def rounded(value: float) -> str:
@@ -48,6 +50,16 @@ def merge_texts(texts: Sequence[str]) -> str:
         return " / ".join(texts)
     places = zip(*map(FIGURE.finditer, texts), strict=True)
     return FIGURE.sub(lambda _: merge_figures(next(places)), texts[0])
+
+
+def sum_texts(texts: Sequence[str]) -> str | None:
+    """One text with the sums of the texts' counts, or None if the texts differ in anything else."""
+    if len({COUNT.sub("0", text) for text in texts}) != 1:
+        return None
+    if len(texts) == 1:
+        return texts[0]
+    places = zip(*map(COUNT.findall, texts), strict=True)
+    return COUNT.sub(lambda _: f"{sum(int(count.replace(',', '')) for count in next(places)):,}", texts[0])
 
 
 def merge_tables(runs: Sequence[list[Table]]) -> list[Table]:

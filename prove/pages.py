@@ -5,7 +5,7 @@ import os
 import re
 from pathlib import Path
 
-from . import index, markup, records
+from . import index, layout, markup, records
 from .figures import Figures
 from .medians import merge_tables
 from .records import Run
@@ -16,10 +16,11 @@ PAGES = ("README.md", "docs/figures.md", "docs/evidence/loads.md")
 MARKED = re.compile(r"(<!-- generated: (\S+) -->).*?(<!-- end of \2 -->)", re.DOTALL)
 
 
-def section(runs: list[Run]) -> str:
+def section(part: Part, runs: list[Run]) -> str:
     """The tables of a part, and the commit that they belong to."""
     with_tables = [run for run in runs if run.tables]
-    blocks = [markup.table(table) for table in merge_tables([run.tables for run in with_tables])]
+    tables = merge_tables([run.tables for run in with_tables])
+    blocks = [markup.table(table) for table in layout.arrange(part, tables)]
     if not with_tables:
         blocks.append("No result is recorded.")
     elif len(with_tables) == 1:
@@ -46,7 +47,7 @@ def render(root: Path, parts: list[Part]) -> dict[str, str]:
     known = records.load(root, parts)
     figures = Figures(known)
     blocks = {name: markup.table(table) for name, table in figures.tables().items()}
-    blocks |= {part.name: section(known[part.name]) for part in parts if part.section}
+    blocks |= {part.name: section(part, known[part.name]) for part in parts if part.section}
     texts = figures.phrases() | {name: f"\n\n{block}\n\n" for name, block in blocks.items()}
 
     files = figures.charts()

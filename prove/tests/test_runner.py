@@ -91,11 +91,11 @@ class RunnerTest(unittest.TestCase):
     def test_the_gate_and_the_long_run_have_separate_records(self) -> None:
         self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
         sized = part("a", "echo '| got {size} | x |'", tier="long", size=1000, gate={"size": 10}, section=PAGE)
-        self.commit(sized, part("b"), part("c", tier="benchmarks"))
+        self.commit(sized, part("b", claim="Another."), part("c", tier="benchmarks"))
         self.assertEqual(self.prove(0, "long"), ["a"])
         self.assertEqual(self.prove(0), ["a", "b"])
         self.assertEqual(self.prove(0, "benchmarks"), ["c"])
-        self.assertRegex(self.read(INDEX), "(?s)got 10 apples.*prove a-gate`.*## Long.*got 1,000 apples.*prove a`")
+        self.assertRegex(self.read(INDEX), r"\| It got 10 apples\. `a-gate`.*\| It got 1,000 apples\. `a` ")
         self.assertIn("| got 1000 | x |", self.read(PAGE))
 
     def test_a_later_commit_changes_no_record_and_no_page(self) -> None:
@@ -110,7 +110,7 @@ class RunnerTest(unittest.TestCase):
         self.assertIn(f"All results belong to commit `{first}`", self.read(INDEX))
 
         self.assertEqual(self.prove(0, "b"), ["b"])
-        self.assertRegex(self.read(INDEX), f"(?s)2 different commits.*`{first}`.*prove a`.*`{second}`.*prove b`")
+        self.assertRegex(self.read(INDEX), rf"(?s)2 different commits.*`a` \(`{first}`.*`b` \(`{second}`")
 
     def test_documentation_may_be_committed_during_a_run(self) -> None:
         first = self.commit(part("a", "echo got 1 | tee README.md; git commit -qam Edit"), part("b"))
@@ -127,7 +127,7 @@ class RunnerTest(unittest.TestCase):
         self.prove(0, "a", RATE="60")
         self.assertRegex(self.read(PAGE), r"(?s)^head .*\| put \| got 60 \(50 to 344\) \|.* 3 runs .* tail$")
         self.assertIn("| It got 60 (50 to 344) apples.", self.read(INDEX))
-        self.assertNotIn("Passed", self.read(INDEX))
+        self.assertIn(", 3 runs", self.read(INDEX))
 
         self.write("main.rs", "")
         self.commit()
@@ -281,7 +281,20 @@ class RunnerTest(unittest.TestCase):
     def test_the_index_has_descriptions_and_rounded_figures(self) -> None:
         self.commit(part("{each}", "echo got 370672", each={"a": "red"}, claim="It is {description}.", rounded=True))
         self.prove(0, "a")
-        self.assertIn("| It is red. | **Passed.** It got 371,000 apples.", self.read(INDEX))
+        self.assertIn("| It is red. | It got 371,000 apples.", self.read(INDEX))
+
+    def test_a_sum_hides_no_failure_and_no_missing_run(self) -> None:
+        self.commit(part("a", "echo got 2"), part("b", "echo got 3"), part("c", "echo got 7; false"), part("d"))
+        self.prove(1, "a", "b", "c")
+        row = r"\*\*Failed:\*\* exit status 1.*`c` .*It got 5 apples\. `a`, `b` .*\*\*Not run yet:\*\* `d` \|"
+        self.assertRegex(self.read(INDEX), row)
+
+    def test_a_result_in_a_section_is_not_repeated_but_a_failure_is(self) -> None:
+        self.write(PAGE, "<!-- generated: a --><!-- end of a -->")
+        self.commit(part("a", "echo '| got 4 | x |'; false", section=PAGE, section_has_result=True))
+        self.prove(1)
+        self.assertIn("**Failed:** exit status 1", self.read(INDEX))
+        self.assertNotIn("got 4", self.read(INDEX))
 
     def test_a_register_with_a_byte_order_mark_is_read(self) -> None:
         self.commit(part("a"))

@@ -5,7 +5,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::common::{SYNOD, is_the_page};
+use crate::common::SYNOD;
 
 fn attack(arguments: &[&str]) -> Output {
     let command = ["simulate", "attack"];
@@ -55,11 +55,16 @@ fn races_converge_to_the_exact_column() {
     }
 }
 
-/// The committed page is the command's output.
+/// Without flags, the command compares the races with both formulas, and replays some of them.
 #[test]
-fn the_page_is_what_is_printed() {
+fn the_full_report_compares_races_and_formulas() {
     let output = attack(&[]);
-    is_the_page("attack.md", &output.stdout);
+    let report = String::from_utf8_lossy(&output.stdout);
+    let six_confirmations =
+        "| 0.1 | 6 | 0.0004600 | 0.0005914 | -1.7 | 0.0002428 | +4.4 | 100 of 100 |";
+    assert!(report.contains(six_confirmations), "{report}");
+    let confirmations_needed = "| 0.45 | 539 | 340 |";
+    assert!(report.contains(confirmations_needed), "{report}");
 }
 
 /// Values out of range are refused by name, with the allowed range.

@@ -4,7 +4,7 @@ use std::process::{Command, Output};
 
 use serde_json::Value;
 
-use crate::common::{SYNOD, is_the_page};
+use crate::common::SYNOD;
 
 fn generals(arguments: &[&str]) -> Output {
     let command = ["simulate", "generals"];
@@ -16,12 +16,18 @@ fn text(bytes: &[u8]) -> String {
     String::from_utf8_lossy(bytes).into_owned()
 }
 
-/// The committed page is the command's output, and every row matches the paper.
+/// Without flags, the command plays all settings, and every row matches the paper.
 #[test]
-fn the_page_is_what_is_printed() {
+fn the_full_report_matches_the_paper() {
     let output = generals(&[]);
     assert!(output.status.success(), "{}", text(&output.stdout));
-    is_the_page("generals.md", &output.stdout);
+    let report = text(&output.stdout);
+    assert_eq!(report.matches("| 0 | 0 | holds |").count(), 13, "{report}");
+    assert_eq!(report.matches("| no promise |").count(), 14, "{report}");
+    assert!(
+        report.contains("| 7 | 2 | 1 | all 13824 | 1800 | 0 | no promise | 36 | 36 |"),
+        "{report}"
+    );
 }
 
 /// A violation is described, and the printed command reproduces it, for exhaustive and for random

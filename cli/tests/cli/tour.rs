@@ -77,11 +77,11 @@ fn the_tour_and_its_commands_fit_a_terminal() {
     }
 }
 
-/// The committed pages of the papers are printed as they are, so they must fit a terminal too.
+/// The full reports of the papers, and a game that the traitors win, fit 100 columns too.
 #[test]
 fn long_accounts_of_the_generals_and_the_attack_fit_a_terminal() {
-    assert_fits(include_str!("../../../docs/evidence/papers/generals.md"));
-    assert_fits(include_str!("../../../docs/evidence/papers/attack.md"));
+    assert_fits(&printed(&["simulate", "generals"]));
+    assert_fits(&printed(&["simulate", "attack"]));
     let output = run(&["generals", "--generals", "9", "--traitors", "3", "--seeds", "50"]);
     assert_eq!(output.status.code(), Some(1));
     assert_fits(&String::from_utf8_lossy(&output.stdout));

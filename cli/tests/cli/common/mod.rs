@@ -39,12 +39,6 @@ pub(crate) fn sample<T>(cases: impl IntoIterator<Item = T>) -> impl Iterator<Ite
     cases.into_iter().step_by(if is_full_run() { 1 } else { 5 })
 }
 
-/// Compares what a command printed with the page that is committed in `docs/evidence/papers`.
-pub(crate) fn is_the_page(name: &str, printed: &[u8]) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../docs/evidence/papers").join(name);
-    assert_recorded(&path, &String::from_utf8_lossy(printed));
-}
-
 /// Compares a text with a committed file. `SYNOD_UPDATE=1` writes the file instead.
 pub(crate) fn assert_recorded(path: &Path, text: &str) {
     if std::env::var_os("SYNOD_UPDATE").is_some() {

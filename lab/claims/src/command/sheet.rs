@@ -74,6 +74,24 @@ impl Table {
         format!("\n{caption}{}", text::table(&self.head, &self.rows, self.keys))
     }
 
+    /// The rows for the manual. Adjacent rows that differ only in their last identifying column
+    /// become one row, such as those of read levels that a protocol serves alike.
+    fn merged_rows(&self) -> Vec<Vec<String>> {
+        let label = self.keys - 1;
+        let mut merged: Vec<Vec<String>> = Vec::new();
+        for row in &self.rows {
+            if let Some(previous) = merged.last_mut()
+                && previous[..label] == row[..label]
+                && previous[self.keys..] == row[self.keys..]
+            {
+                let _ = write!(previous[label], ", {}", row[label]);
+            } else {
+                merged.push(row.clone());
+            }
+        }
+        merged
+    }
+
     pub(super) fn row<const N: usize>(&mut self, cells: [String; N]) {
         debug_assert_eq!(N, self.head.len(), "a row has a cell for each column");
         self.rows.push(cells.into());
@@ -116,7 +134,11 @@ impl Sheet {
             }
             out.push('\n');
             out += &markdown::header(&table.head, &[]);
-            out.extend(table.rows.iter().map(|cells| markdown::row(cells)));
+            let rows = table.merged_rows();
+            out.extend(rows.iter().map(|cells| markdown::row(cells)));
+            if rows.len() < table.rows.len() {
+                let _ = write!(out, "\nEqual rows are merged, from {} in all.\n", table.rows.len());
+            }
         }
         for note in &self.notes {
             let _ = write!(out, "\n{note}\n");
