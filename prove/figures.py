@@ -138,6 +138,24 @@ class Figures:
             rows.append([title, figure(ours), figure(theirs), ratio(ours, theirs), str(len(ours))])
         return rows
 
+    def operations_table(self, load: str) -> Table:
+        """One row for each operation, with its CPU time and the p99 of the puts beside it."""
+
+        def pair(title: str) -> list[list[float]]:
+            return [[value for run in self.runs(load, store) for value in run[title]] for store in STORES]
+
+        rows = [["CPU time, µs", *STORES, "ratio", "p99 beside it, ms: Synod", "etcd"]]
+        runs = self.runs(load, "Synod")
+        for title in runs[0] if runs else []:
+            operation, is_cpu, unit = title.partition(": cpu us")
+            if not is_cpu:
+                continue
+            ours, theirs = pair(title)
+            latencies = [figure([micros / 1e3 for micros in own]) for own in pair(f"{operation}: p99 us of puts beside it")]
+            rows.append([f"{operation},{unit}" if unit else operation, figure(ours), figure(theirs), ratio(ours, theirs), *latencies])
+        rows.append(["runs", *(str(len(self.runs(load, store))) for store in STORES), "", "", ""])
+        return rows
+
     def failover_table(self) -> Table:
         rows = [["the leader", "store", "median trial, ms", "worst trial, ms", "failed requests", "runs"]]
         for fault, title in FAULTS.items():
@@ -170,6 +188,8 @@ class Figures:
             "kube": self.beside_etcd("kube", [P50, P99, CPU, LIST, MEMORY, WRITTEN, UNSENT, FAILED]),
             "nodes": self.side_by_side(NODES, [RATE, P50, P99, UNSENT, FAILED, LOST, MEMORY]),
             "peak": self.peak_table(),
+            "operations-100000": self.operations_table("operations-100000"),
+            "operations-1000000": self.operations_table("operations-1000000"),
             "2gb": self.beside_etcd("2gb", [MEMORY, MEMORY_RESTARTED, DISK, WRITTEN, RESTART, P99, UNSENT, FAILED]),
             "sizes": self.side_by_side(SIZES, [MEMORY, MEMORY_RESTARTED, DISK, RESTART, LIST, P99_BESIDE_LIST, UNSENT, FAILED]),
             "failover": self.failover_table(),
