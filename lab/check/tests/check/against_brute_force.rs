@@ -1,5 +1,9 @@
-//! Every algorithm agrees with the definitions on random tiny histories; otherwise the history is
-//! shrunk and printed.
+//! The algorithms for the levels below linearizability agree with the definitions on random tiny
+//! histories. A history on which they disagree is shrunk and printed.
+//!
+//! The algorithms look for the patterns that characterize a violation. `synod_check::brute` knows
+//! no patterns: it tries the orders whose existence the definition of a level demands. So a pattern
+//! that is missing or too wide shows as a disagreement.
 
 use synod_check::brute;
 use synod_check::budget::Budget;
@@ -11,12 +15,14 @@ use synod_check::reads_from::ReadsFrom;
 use synod_check::sequential;
 use synod_check::verdict::Level;
 
+use crate::common::shrunk;
+
 const HISTORIES: u64 = if cfg!(debug_assertions) { 3_000 } else { 100_000 };
 
-/// How many of them must hold, and how many must not.
+/// How many histories must hold, and how many must not, so that both verdicts are tested.
 const OF_EACH_MIN: u64 = if cfg!(debug_assertions) { 1 } else { 200 };
 
-/// The verdict of an algorithm on a level.
+/// The verdict of an algorithm on a level; `None` if it does not decide.
 type Judge = fn(&History, Level) -> Option<bool>;
 
 fn by_patterns(history: &History, level: Level) -> Option<bool> {
@@ -34,15 +40,14 @@ fn by_last_reads(history: &History, _: Level) -> Option<bool> {
     eventual::check(history, &Budget::default()).0.decided()
 }
 
-fn spelt(history: &History) -> String {
+/// The operations, one on each line, for the message of a failed test.
+fn listing(history: &History) -> String {
     let mut out = String::new();
     for op in &history.operations {
         let what = match &op.call {
             Call::Read => {
-                format!(
-                    "read {}",
-                    op.value_read().map_or(String::new(), |v| history.value(v).to_string())
-                )
+                let value = op.value_read().map(|value| history.value(value).to_string());
+                format!("read {}", value.unwrap_or_default())
             }
             Call::Write(value) => format!("write {}", history.value(*value)),
             Call::Cas { expected, new } => {
@@ -61,24 +66,18 @@ fn assert_agreement(level: Level, judge: Judge) {
     for seed in 0..HISTORIES {
         let history = tiny(&mut Random::new(seed));
         let disagree = |history: &History| {
-            let (ours, theirs) = (judge(history, level), brute::holds(history, level));
-            ours.is_some() && theirs.is_some() && ours != theirs
+            let found = judge(history, level);
+            let expected = brute::holds(history, level);
+            found.is_some() && expected.is_some() && found != expected
         };
         if disagree(&history) {
-            let mut keep: Vec<u32> = (0..history.operations.len() as u32).collect();
-            let mut at = 0;
-            while at < keep.len() {
-                let mut fewer = keep.clone();
-                fewer.remove(at);
-                if disagree(&history.restricted(&fewer)) { keep = fewer } else { at += 1 }
-            }
-            let small = history.restricted(&keep);
+            let small = shrunk(&history, disagree);
             panic!(
                 "{}: the algorithm says {:?}, the definition {:?}, for seed {seed}:\n{}",
                 level.name(),
                 judge(&small, level),
                 brute::holds(&small, level),
-                spelt(&small)
+                listing(&small)
             );
         }
         holding += u64::from(brute::holds(&history, level) == Some(true));
@@ -91,6 +90,7 @@ fn assert_agreement(level: Level, judge: Judge) {
     );
 }
 
+/// A test for each line: its name, the level, and the algorithm.
 macro_rules! agreement {
     ($($name:ident $level:ident $judge:ident;)*) => { $(
         #[test]

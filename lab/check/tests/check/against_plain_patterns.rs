@@ -1,5 +1,12 @@
-//! On histories too long for brute force, the fast algorithms agree with a plain computation of the
-//! bad patterns, as sets of pairs.
+//! On histories too long for brute force, the fast causal algorithms agree with a plain computation
+//! of the bad patterns.
+//!
+//! Bouajjani et al. (POPL'17) show that a history with unique values violates a causal level
+//! exactly if it has one of a few *bad patterns*. For example, a read returns 1 although the writes
+//! of 1 and 2 precede it causally, in this order. Here each order is a set of pairs, closed
+//! transitively, and each pattern is a loop over all operations. Only `ReadsFrom`, the write that
+//! each read saw, is shared with the checker; none of its shortcuts is. The cost is polynomial, but
+//! too high for long histories.
 
 use synod_check::budget::Budget;
 use synod_check::causal;
@@ -11,128 +18,157 @@ use synod_check::workload::{Plant, Store, Workload};
 
 const HISTORIES: u64 = if cfg!(debug_assertions) { 60 } else { 1_500 };
 
-/// For each operation, the set of operations before it; at most 128.
-type Before = Vec<u128>;
+/// A relation on at most 128 operations. For each operation it has the bit set of those before it.
+#[derive(Clone)]
+struct Order(Vec<u128>);
 
-fn close(before: &mut Before) {
-    // Warshall: through each operation in turn.
-    for through in 0..before.len() {
-        let past = before[through];
-        for set in before.iter_mut() {
-            if *set & (1 << through) != 0 {
-                *set |= past;
+impl Order {
+    /// Program order, with each of the `reads` after the write that it saw. It is not yet closed.
+    fn new(history: &ReadsFrom, reads: impl Iterator<Item = u32>) -> Order {
+        let mut order = Order(vec![0; history.len()]);
+        for op in history.ops() {
+            for earlier in
+                (0..op).filter(|&other| history.session_of(other) == history.session_of(op))
+            {
+                order.add(earlier, op);
+            }
+        }
+        for read in reads {
+            if let Source::Write(write) = history.source(read) {
+                order.add(write, read);
+            }
+        }
+        order
+    }
+
+    fn add(&mut self, first: u32, second: u32) {
+        self.0[second as usize] |= 1 << first;
+    }
+
+    fn has(&self, first: u32, second: u32) -> bool {
+        self.0[second as usize] & (1 << first) != 0
+    }
+
+    /// Makes the relation transitive, by Warshall's algorithm.
+    fn close(&mut self) {
+        for through in 0..self.0.len() {
+            let past = self.0[through];
+            for set in &mut self.0 {
+                if *set & (1 << through) != 0 {
+                    *set |= past;
+                }
             }
         }
     }
+
+    /// Whether the relation, which must be closed, has a cycle.
+    fn is_cyclic(&self) -> bool {
+        (0..self.0.len() as u32).any(|op| self.has(op, op))
+    }
 }
 
-fn cyclic(before: &Before) -> bool {
-    before.iter().enumerate().any(|(op, set)| set & (1 << op) != 0)
+/// The writes of a read's key that it did not see. A compare-and-set is no rival of its own read.
+fn rivals(history: &ReadsFrom, read: u32) -> impl Iterator<Item = u32> {
+    history.ops().filter(move |&write| {
+        history.writes(write)
+            && write != read
+            && history.key(write) == history.key(read)
+            && history.source_write(read) != Some(write)
+    })
 }
 
-fn program_order(h: &ReadsFrom) -> Before {
-    h.ops()
-        .map(|op| (0..op).filter(|&a| h.session_of(a) == h.session_of(op)).map(|a| 1 << a).sum())
-        .collect()
-}
-
-/// The happened-before order of one session (POPL'17, section 5.3), from some order on, within a
-/// set of operations.
-fn happened_before_is_bad(h: &ReadsFrom, mut before: Before, within: u128, session: usize) -> bool {
-    let inside = |op: u32| within & (1 << op) != 0;
+/// Whether the happened-before order of one session (POPL'17, section 5.3) has a cycle, or puts a
+/// write before a read of the initial value. It grows from `order`, among the operations in the bit
+/// set `within`.
+fn happened_before_is_bad(
+    history: &ReadsFrom,
+    mut order: Order,
+    within: u128,
+    session: usize,
+) -> bool {
+    let is_within = |op: u32| within & (1 << op) != 0;
     loop {
-        close(&mut before);
-        if (0..h.len()).any(|op| inside(op as u32) && before[op] & (1 << op) != 0) {
+        order.close();
+        if history.ops().any(|op| is_within(op) && order.has(op, op)) {
             return true;
         }
-        let mut grown = false;
-        for read in h.ops().filter(|&r| h.session_of(r) == session && h.reads(r)) {
-            for write in h
-                .ops()
-                .filter(|&w| inside(w) && w != read && h.writes(w) && h.key(w) == h.key(read))
-            {
-                if before[read as usize] & (1 << write) == 0 {
+        let mut has_grown = false;
+        for read in
+            history.ops().filter(|&op| history.session_of(op) == session && history.reads(op))
+        {
+            for rival in rivals(history, read) {
+                if !is_within(rival) || !order.has(rival, read) {
                     continue;
                 }
-                match h.source(read) {
+                // The read returned its source although it follows the rival, so the source is
+                // newer.
+                match history.source(read) {
                     Source::Initial => return true,
-                    Source::Write(source)
-                        if source != write && before[source as usize] & (1 << write) == 0 =>
-                    {
-                        before[source as usize] |= 1 << write;
-                        grown = true;
+                    Source::Write(source) if !order.has(rival, source) => {
+                        order.add(rival, source);
+                        has_grown = true;
                     }
                     _ => {}
                 }
             }
         }
-        if !grown {
+        if !has_grown {
             return false;
         }
     }
 }
 
-fn plainly_violates(h: &ReadsFrom, level: Level) -> bool {
-    let mut causal = program_order(h);
-    for read in h.ops() {
-        if let Source::Write(write) = h.source(read) {
-            causal[read as usize] |= 1 << write;
+/// Whether a write lies causally between a read and the value that it returned.
+fn is_stale(history: &ReadsFrom, causal: &Order, read: u32) -> bool {
+    let mut earlier = rivals(history, read).filter(|&rival| causal.has(rival, read));
+    earlier.any(|rival| match history.source(read) {
+        Source::Initial => true,
+        Source::Write(source) => causal.has(source, rival),
+        _ => false,
+    })
+}
+
+/// Whether no single order of the writes suits all reads. Each read demands that its source follows
+/// the rivals in its causal past.
+fn conflicts_are_cyclic(history: &ReadsFrom, causal: &Order) -> bool {
+    let mut order = causal.clone();
+    for read in history.ops() {
+        let Source::Write(source) = history.source(read) else { continue };
+        for rival in rivals(history, read).filter(|&rival| causal.has(rival, read)) {
+            order.add(rival, source);
         }
     }
-    close(&mut causal);
+    order.close();
+    order.is_cyclic()
+}
+
+fn plainly_violates(history: &ReadsFrom, level: Level) -> bool {
     if level == Level::Pram {
-        return (0..h.sessions()).any(|session| {
-            let mut before = program_order(h);
-            for read in h.session(session) {
-                if let Source::Write(write) = h.source(read) {
-                    before[read as usize] |= 1 << write;
-                }
-            }
-            happened_before_is_bad(h, before, u128::MAX, session)
+        // Under PRAM a session is bound only by its own reads.
+        return (0..history.sessions()).any(|session| {
+            let order = Order::new(history, history.session(session));
+            happened_before_is_bad(history, order, u128::MAX, session)
         });
     }
-    let is_before = |a: u32, b: u32| causal[b as usize] & (1 << a) != 0;
-    let stale = |read: u32| {
-        h.ops().any(|w| {
-            h.writes(w)
-                && w != read
-                && h.key(w) == h.key(read)
-                && is_before(w, read)
-                && match h.source(read) {
-                    Source::Initial => true,
-                    Source::Write(source) => source != w && is_before(source, w),
-                    _ => false,
-                }
-        })
-    };
-    if cyclic(&causal) || h.ops().any(|r| h.reads(r) && stale(r)) {
+    let mut causal = Order::new(history, history.ops());
+    causal.close();
+    if causal.is_cyclic()
+        || history.ops().any(|op| history.reads(op) && is_stale(history, &causal, op))
+    {
         return true;
     }
     match level {
-        Level::CausalMemory => (0..h.sessions()).any(|session| {
-            let last = h.session(session).end - 1;
-            happened_before_is_bad(h, causal.clone(), causal[last as usize] | 1 << last, session)
+        Level::CausalMemory => (0..history.sessions()).any(|session| {
+            let last = history.session(session).end - 1;
+            let past = causal.0[last as usize] | 1 << last;
+            happened_before_is_bad(history, causal.clone(), past, session)
         }),
-        Level::CausalConvergence => {
-            let mut order = causal.clone();
-            for read in h.ops() {
-                if let Source::Write(source) = h.source(read) {
-                    for w in h.ops().filter(|&w| {
-                        h.writes(w) && w != source && w != read && h.key(w) == h.key(read)
-                    }) {
-                        if is_before(w, read) {
-                            order[source as usize] |= 1 << w;
-                        }
-                    }
-                }
-            }
-            close(&mut order);
-            cyclic(&order)
-        }
+        Level::CausalConvergence => conflicts_are_cyclic(history, &causal),
         _ => false,
     }
 }
 
+/// The verdicts agree at each causal level and at PRAM, and each level both holds and fails.
 #[test]
 fn the_fast_algorithms_find_what_the_plain_ones_find() {
     let mut violations = [0u64; 4];
@@ -172,7 +208,7 @@ fn the_fast_algorithms_find_what_the_plain_ones_find() {
     );
 }
 
-/// An order that is handed out explains every read, and agrees with every session.
+/// The order that proves sequential consistency explains every read, and agrees with every session.
 #[test]
 fn sequential_orders_replay() {
     for seed in 0..HISTORIES / 10 {

@@ -7,7 +7,7 @@ use synod_check::formats::{Options, read_all};
 use synod_check::verdict::Level;
 use synod_check::{explain, ladder};
 
-/// What more than the verdict is asked of a case: words of its explanation.
+/// The phrases that the explanations of some cases must contain.
 const SAYS: [(&str, &[&str]); 5] = [
     ("stale.edn", &["read 1 after 2 had replaced it"]),
     ("failedread.edn", &["only a failed write", "(failed)"]),
@@ -16,18 +16,19 @@ const SAYS: [(&str, &[&str]); 5] = [
     ("mapval.jsonl", &["never written"]),
 ];
 
+/// Each case gets the verdict that `expected.tsv` gives it, or is refused if the table says so.
 #[test]
 fn every_case_is_judged_rightly() {
-    let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/checker");
-    let expected = std::fs::read_to_string(folder.join("expected.tsv")).expect("the cases");
+    let directory = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../testdata/checker");
+    let table = std::fs::read_to_string(directory.join("expected.tsv")).expect("the cases");
     let mut judged = 0;
-    for line in expected.lines().skip(1) {
+    for line in table.lines().skip(1) {
         let fields: Vec<&str> = line.split('\t').collect();
-        let [name, _, right] = fields[..] else { panic!("three fields: {line}") };
-        let bytes = std::fs::read(folder.join(name)).expect(name);
+        let [name, _, verdict] = fields[..] else { panic!("three fields: {line}") };
+        let bytes = std::fs::read(directory.join(name)).expect(name);
         judged += 1;
         let read = read_all(&bytes[..], name, &Options::default());
-        if right.starts_with("refused") {
+        if verdict.starts_with("refused") {
             let error = read.expect_err(name).to_string();
             assert!(
                 error.contains("line 2")
@@ -40,7 +41,7 @@ fn every_case_is_judged_rightly() {
         let history = read.expect(name).remove(0);
         let report = ladder::check(&history, &Budget::default());
         let holds = |level| report.finding(level).and_then(|finding| finding.verdict.decided());
-        if right.starts_with("sequentially") {
+        if verdict.starts_with("sequentially") {
             assert_eq!(
                 (holds(Level::Linearizable), holds(Level::Sequential)),
                 (Some(false), Some(true)),
@@ -49,14 +50,15 @@ fn every_case_is_judged_rightly() {
         } else {
             assert_eq!(
                 holds(Level::Linearizable),
-                Some(!right.starts_with("not")),
-                "{name}: {right}"
+                Some(!verdict.starts_with("not")),
+                "{name}: {verdict}"
             );
         }
         let finding = report.finding(Level::Linearizable).expect("it is judged");
         let words = explain::explain(&history, finding);
-        let says = SAYS.iter().find(|(case, _)| *case == name).map_or(&[][..], |(_, says)| says);
-        assert!(says.iter().all(|says| words.contains(says)), "{name}: {words}");
+        if let Some((_, phrases)) = SAYS.iter().find(|(case, _)| *case == name) {
+            assert!(phrases.iter().all(|phrase| words.contains(phrase)), "{name}: {words}");
+        }
     }
     assert!(judged >= 14, "{judged} cases");
 }

@@ -1,4 +1,7 @@
-//! Histories with known verdicts at the causal levels: five of the paper, a thousand small ones.
+//! The causal algorithms and brute force both give the recorded verdicts of `testdata/causal`.
+//!
+//! The files have the five examples of Bouajjani et al. (POPL'17), a thousand small histories, and
+//! four further examples. They call a level a *class*.
 
 use serde_json::Value as Json;
 use synod_check::budget::Budget;
@@ -17,6 +20,7 @@ const CLASSES: [(&str, Level); 4] = [
     ("pram", Level::Pram),
 ];
 
+/// Compares the algorithms and brute force with the recorded `verdicts` of one history.
 fn assert_verdicts(name: &str, history: &History, verdicts: &Json) {
     let reads_from = ReadsFrom::of(history).expect("values are unique");
     for (class, level) in CLASSES {
@@ -48,6 +52,7 @@ fn assert_verdicts(name: &str, history: &History, verdicts: &Json) {
     );
 }
 
+/// The paper's examples, which separate the causal levels, get the paper's verdicts.
 #[test]
 fn the_five_histories_of_the_paper_get_their_verdicts() {
     for (name, text, verdicts) in common::popl17_cases() {
@@ -55,6 +60,7 @@ fn the_five_histories_of_the_paper_get_their_verdicts() {
     }
 }
 
+/// Each of the thousand small histories gets its recorded verdict at every level.
 #[test]
 fn the_thousand_small_histories_get_their_verdicts_in_every_class() {
     let directory = common::testdata();
@@ -73,6 +79,7 @@ fn the_thousand_small_histories_get_their_verdicts_in_every_class() {
     assert_eq!(seen, 1000);
 }
 
+/// The four examples in `testdata/causal/examples` get their recorded verdicts.
 #[test]
 fn the_examples_get_their_verdicts() {
     let directory = common::testdata();

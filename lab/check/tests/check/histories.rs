@@ -16,8 +16,8 @@ fn example(name: &str) -> History {
         .remove(0)
 }
 
-/// File, model, and what the first sentence says: that it is linearizable, or why not; nothing
-/// where no real time is recorded, so that it is not asked.
+/// Each file, its model, and a part of its first sentence: "linearizable", or why it is not. The
+/// part is empty for a file without real time, whose verdict is not checked.
 const EXAMPLES: [(&str, ModelKind, &str); 9] = [
     ("stale-read.edn", Register, r#"process 1 read "draft" after "final" had replaced it"#),
     (
@@ -34,6 +34,7 @@ const EXAMPLES: [(&str, ModelKind, &str); 9] = [
     ("skew.hist", TxnRegister, ""),
 ];
 
+/// Each example gets its model and its verdict, and both the summary and the explanation say why.
 #[test]
 fn examples_are_read_judged_and_explained() {
     for (name, model, says) in EXAMPLES {
@@ -54,13 +55,8 @@ fn examples_are_read_judged_and_explained() {
         assert!(brief.contains(says), "{name}: {brief}");
         if let Verdict::Violated(_) = finding.verdict {
             let whole = explain::explain(&history, finding);
-            assert!(
-                whole
-                    .lines()
-                    .next()
-                    .is_some_and(|line| line.to_lowercase().contains(&says.to_lowercase())),
-                "{whole}"
-            );
+            let headline = whole.lines().next().map(str::to_lowercase);
+            assert!(headline.is_some_and(|line| line.contains(&says.to_lowercase())), "{whole}");
         }
     }
 }

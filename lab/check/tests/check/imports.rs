@@ -80,7 +80,7 @@ fn refused(text: &[u8]) -> ImportError {
     }
 }
 
-/// Each format is told by its content, read, and judged linearizable (or, without real time,
+/// Each format is detected by its content, read, and judged linearizable (or, without real time,
 /// sequential).
 #[test]
 fn every_format_is_told_read_and_judged() {
@@ -98,7 +98,7 @@ fn every_format_is_told_read_and_judged() {
     }
 }
 
-/// The models are told by the operations.
+/// The model is inferred from the operations and their replies.
 #[test]
 fn models_are_told_by_the_operations() {
     let model = |text: &str| import(text.as_bytes()).expect(text)[0].model;
@@ -168,8 +168,8 @@ fn deep_nesting_is_refused() {
     }
 }
 
-/// Duplicate ids, times that run backwards, overlapping operations and repeated values are warned
-/// of, once each, with the line.
+/// Duplicate IDs, times that run backwards, overlapping operations and repeated values each get one
+/// warning, with its line.
 #[test]
 fn oddities_are_warned_of() {
     let line = |process: u32, value: u32, start: i64, end: i64, id: u32| {

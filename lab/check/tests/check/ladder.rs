@@ -21,7 +21,8 @@ fn holds(report: &Report, level: Level) -> Option<bool> {
 const NAMES: [&str; 6] =
     ["linearizable", "sequential", "causal_CM", "causal_CC", "causal_CCv", "pram"];
 
-fn agree(report: &Report, verdicts: &serde_json::Value) {
+/// Asserts that a report has each verdict that a file records.
+fn assert_verdicts(report: &Report, verdicts: &serde_json::Value) {
     for name in NAMES {
         let level = Level::by_name(name).expect("a level");
         if let Some(expected) = verdicts[name].as_bool() {
@@ -30,33 +31,38 @@ fn agree(report: &Report, verdicts: &serde_json::Value) {
     }
 }
 
+/// The report on an example file, which must agree with the verdicts in that file.
 fn example(name: &str) -> Report {
     let text =
         std::fs::read_to_string(testdata().join("causal/examples").join(name)).expect("an example");
     let report = reports(&text, name).remove(0);
     let file: serde_json::Value = serde_json::from_str(&text).expect("JSON");
-    agree(&report, &file["verdicts"]);
+    assert_verdicts(&report, &file["verdicts"]);
     report
 }
 
+/// A read that violates only real time leaves sequential consistency as the strongest level.
 #[test]
 fn a_stale_read_is_sequential_but_not_linearizable() {
     let report = example("sequential.json");
     assert_eq!(report.strongest(), Some(Level::Sequential));
 }
 
+/// Linearizability implies every other level of the report.
 #[test]
 fn a_linearizable_history_has_every_level() {
     let report = example("linearizable.json");
     assert!(Level::ALL.into_iter().all(|level| holds(&report, level) == Some(true)));
 }
 
+/// Two processes that each miss the other's write violate sequential consistency.
 #[test]
 fn reads_that_miss_each_others_write_are_not_sequential() {
     let report = example("not-sequential.json");
     assert_eq!(holds(&report, Level::Sequential), Some(false));
 }
 
+/// Processes that see two writes in different orders have causal memory, but no causal convergence.
 #[test]
 fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
     let report = example("not-convergent.json");
@@ -70,7 +76,7 @@ fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
 fn popl17_histories_get_the_papers_verdicts() {
     for (name, text, verdicts) in common::popl17_cases() {
         let report = reports(&text, &name).remove(0);
-        agree(&report, &verdicts);
+        assert_verdicts(&report, &verdicts);
         assert_ne!(holds(&report, Level::Linearizable), Some(true));
     }
 }
@@ -86,7 +92,7 @@ fn small_histories_get_their_verdicts_at_every_level() {
     assert_eq!(reports.len(), 1000);
     for (line, report) in text.lines().zip(&reports) {
         let line: serde_json::Value = serde_json::from_str(line).expect("JSON");
-        agree(report, &line["verdicts"]);
+        assert_verdicts(report, &line["verdicts"]);
         for (strong, weak) in Level::ALL.into_iter().flat_map(|a| Level::ALL.map(|b| (a, b))) {
             let contradicts = strong.implies(weak)
                 && holds(report, strong) == Some(true)

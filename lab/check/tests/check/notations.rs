@@ -31,6 +31,7 @@ fn operations(text: &str) -> String {
     all.join(" ")
 }
 
+/// The notations of courses and books are all read as the same operations.
 #[test]
 fn courses_and_books_give_the_same_operations() {
     for text in [
@@ -64,6 +65,7 @@ fn courses_and_books_give_the_same_operations() {
     assert_eq!(operations("Rx1: w(x,1)\ninit: r(x,1)"), "Rx1:w(x,1) init:r(x,1)");
 }
 
+/// Chinese verbs and full-width punctuation are read like their ASCII counterparts.
 #[test]
 fn a_chinese_keyboard_gives_the_same_operations() {
     for (text, expected) in [
@@ -77,7 +79,8 @@ fn a_chinese_keyboard_gives_the_same_operations() {
     }
 }
 
-/// Each of these could be taken for a valid history by skipping or guessing a part.
+/// A part that is not understood is refused and quoted. Skipping it, or guessing, would make a
+/// valid history of each of these texts.
 #[test]
 fn what_is_not_understood_is_quoted() {
     for (text, place, quoted) in [
@@ -104,6 +107,7 @@ fn what_is_not_understood_is_quoted() {
     }
 }
 
+/// Two names of processes that differ only in spelling get a warning.
 #[test]
 fn names_that_may_be_one_process_get_a_warning() {
     let warnings = |text: &str| {
@@ -120,7 +124,7 @@ fn names_that_may_be_one_process_get_a_warning() {
     assert!(warnings("H: w1(x,1) r2(x,0)").contains("the indexes 1 and 2"));
 }
 
-/// `V`, `K` and `N` stand for the verb, the key and the number.
+/// The ways to write an operation. `V`, `K` and `N` stand for the verb, the key and the number.
 const SPELLINGS: [&str; 12] = [
     "V(K,N)",
     "V(K=N)",

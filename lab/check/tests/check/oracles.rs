@@ -23,6 +23,7 @@ fn is_linearizable(history: &History) -> Option<bool> {
     linearizable::check(history, &Budget::default()).0.decided()
 }
 
+/// Logs that are linearizable by construction are found to be so, despite their timeouts.
 #[test]
 fn logs_of_an_atomic_register_are_linearizable() {
     for seed in 0..200 {
@@ -30,6 +31,7 @@ fn logs_of_an_atomic_register_are_linearizable() {
     }
 }
 
+/// On logs short enough for brute force, the verdicts agree, and both verdicts occur.
 #[test]
 fn short_logs_with_stale_reads_agree_with_brute_force() {
     let mut violated = 0;
@@ -42,8 +44,7 @@ fn short_logs_with_stale_reads_agree_with_brute_force() {
     assert!((100..1900).contains(&violated), "{violated} of 2000 are violated");
 }
 
-/// Every case of the manifest with a linearizability verdict gets it: Porcupine's logs and Knossos'
-/// registers.
+/// Porcupine's logs and Knossos' registers get their published linearizability verdicts.
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn published_linearizability_verdicts() {
@@ -69,7 +70,7 @@ fn published_linearizability_verdicts() {
     assert!(wrong.is_empty(), "{} of {judged} wrong:\n{}", wrong.len(), wrong.join("\n"));
 }
 
-/// The thousand small histories: the linearizable class agrees with brute force, one by one.
+/// Each of the thousand small histories gets the linearizability verdict that its file records.
 #[test]
 fn small_histories_linearizable_class() {
     let testdata = testdata();

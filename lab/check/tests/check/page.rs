@@ -15,6 +15,7 @@ fn page_of(history: &History) -> String {
     page(history, &report_of(history, vec![finding]))
 }
 
+/// The JSON that is embedded in a page.
 fn data(page: &str) -> Json {
     let start = page.find("application/json\">").expect("data") + "application/json\">".len();
     let end = start + page[start..].find("</script>").expect("an end");

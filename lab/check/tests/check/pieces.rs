@@ -8,11 +8,13 @@ use synod_check::verdict::{Finding, Level, Verdict};
 
 use crate::common;
 
+/// The operations that explain a generated log with stale reads are not linearizable by themselves.
 #[test]
 fn generated_logs_reduce_to_a_violating_part() {
     assert_reduced(common::jepsen::with_stale_reads());
 }
 
+/// The operations that explain one of Porcupine's logs are not linearizable by themselves.
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn oracle_public_logs_reduce_to_a_violating_part() {

@@ -6,21 +6,22 @@ use synod_check::formats::{ImportError, Keys, Options, read_all, read_with};
 use synod_check::history::{History, ModelKind};
 use synod_check::linearizable;
 
-/// `f value answer` of processes after one another, as Jepsen's events.
+/// Jepsen's events for consecutive operations, each by a process of its own. An operation is its
+/// function, the value of its call, and the value of its reply.
 fn events(operations: &[(&str, &str, &str)]) -> String {
-    let event = |(i, (f, value, answer)): (usize, &(&str, &str, &str))| {
-        format!(
-            "{{:process {i}, :type :invoke, :f :{f}, :value {value}}}\n{{:process {i}, :type :ok, :f :{f}, :value {answer}}}\n"
-        )
-    };
-    operations.iter().enumerate().map(event).collect()
+    let mut text = String::new();
+    for (i, (f, value, answer)) in operations.iter().enumerate() {
+        text += &format!("{{:process {i}, :type :invoke, :f :{f}, :value {value}}}\n");
+        text += &format!("{{:process {i}, :type :ok, :f :{f}, :value {answer}}}\n");
+    }
+    text
 }
 
 fn read(text: &str) -> Result<History, ImportError> {
     Ok(read_all(text.as_bytes(), "test", &Options::default())?.remove(0))
 }
 
-/// The model, how many keys, and whether it is linearizable.
+/// The model of a history, its number of keys, and whether it is linearizable.
 fn judged(text: &str) -> (ModelKind, usize, Option<bool>) {
     let history = read(text).unwrap_or_else(|error| panic!("{error}:\n{text}"));
     let verdict = linearizable::check(&history, &Budget::default()).0;
@@ -53,8 +54,7 @@ fn a_pair_is_what_the_others_make_it() {
     assert_eq!(judged(&events(&pairs)), (ModelKind::Queue, 1, Some(false)));
 }
 
-/// Lists, sets and maps are values: equal if they hold the same; a set or map may be written in any
-/// order.
+/// Lists, sets and maps are compared by their content; the order matters only in a list.
 #[test]
 fn collections_are_values_like_others() {
     let register = |written: &str, read: &str| {
@@ -92,7 +92,7 @@ fn a_value_that_comes_with_the_answer_counts() {
     assert_eq!(judged(&format!("{lost}{wrong}")).2, Some(true));
 }
 
-/// Nil that was read is what was there at first.
+/// A read of nil is a read of the initial value, and so is stale after a write, in every model.
 #[test]
 fn nil_that_was_read_is_the_initial_value() {
     let transactions = events(&[
@@ -113,19 +113,20 @@ fn nil_that_was_read_is_the_initial_value() {
     assert_eq!((model, verdict), (ModelKind::ListAppend, Some(false)));
 }
 
-/// Answers alone may leave it open what a pair is. Where the verdict depends on it, the history is
-/// refused until someone says.
+/// If a pair may be a value or a key with its value, and the verdict depends on that, the history
+/// is refused until `--keys` decides it.
 #[test]
 fn what_cannot_be_told_is_asked() {
-    let alone = |operations: &[(&str, &str)]| -> String {
-        let line = |(i, (f, value)): (usize, &(&str, &str))| {
-            format!("{{:process {}, :type :ok, :f :{f}, :value {value}}}\n", i % 2)
-        };
-        operations.iter().enumerate().map(line).collect()
+    let replies_only = |operations: &[(&str, &str)]| -> String {
+        let mut text = String::new();
+        for (i, (f, value)) in operations.iter().enumerate() {
+            text += &format!("{{:process {}, :type :ok, :f :{f}, :value {value}}}\n", i % 2);
+        }
+        text
     };
     // As two registers nothing is wrong; as one, process 0 reads its own value again after another
     // one.
-    let open = alone(&[
+    let open = replies_only(&[
         ("write", "[1 1]"),
         ("write", "[2 1]"),
         ("read", "[2 1]"),
@@ -147,7 +148,7 @@ fn what_cannot_be_told_is_asked() {
         .expect("it was said");
         assert_eq!(found[0].keys.len(), count);
     }
-    // With names for keys nothing is open.
+    // A pair that starts with a name is not ambiguous.
     assert_eq!(
         read(&open.replace("[1 ", "[x ").replace("[2 ", "[y ")).expect("keys").keys.len(),
         2
@@ -166,8 +167,8 @@ fn foreign_operations_are_refused() {
     assert_eq!(error.place.line, 3);
 }
 
-/// A misspelt field is named with its line and what it may mean; a field that means nothing to us
-/// is passed over.
+/// A misspelt field is refused with its line and the field that it may mean. An unrelated field is
+/// ignored.
 #[test]
 fn misspelt_fields_are_refused_by_name() {
     let line = |more: &str| {
@@ -193,7 +194,7 @@ fn misspelt_fields_are_refused_by_name() {
     assert!(read(event).expect_err("a process").expected.contains("\"process\""));
 }
 
-/// The same history, saved in all the ways that there are, is the same history.
+/// Encodings, line endings, separators and the prefixes of loggers do not change a history.
 #[test]
 fn files_are_read_however_they_were_saved() {
     let text =
@@ -234,7 +235,7 @@ fn files_are_read_however_they_were_saved() {
     }
 }
 
-/// A row whose process is not one is complained of, not passed over.
+/// A row without a valid process is refused, and not skipped.
 #[test]
 fn a_broken_row_is_refused() {
     for cell in ["", "n/a", "NaN", "#REF!"] {
@@ -247,8 +248,8 @@ fn a_broken_row_is_refused() {
     }
 }
 
-/// Without processes one operation is answered before the next is called; two at once cannot be
-/// told apart.
+/// Events need no process as long as operations do not overlap. With two in flight, a reply could
+/// belong to either.
 #[test]
 fn processes_may_be_missing_while_that_says_enough() {
     let without = |text: String| text.replace(":process 0, ", "").replace(":process 1, ", "");
@@ -279,8 +280,7 @@ fn dbcops_formats_are_read() {
     assert_eq!((wrong.place.line, wrong.place.column), (2, 2));
 }
 
-/// What people and scripts do to a file on its way: a comment, the fence of a chat, commas too
-/// many, numbers in quotes.
+/// A file is still read with a comment, a Markdown fence, trailing commas or quoted numbers.
 #[test]
 fn files_that_went_through_hands_are_read() {
     let plain = "{\"process\":0,\"f\":\"write\",\"value\":1,\"start\":0,\"end\":1}\n{\"process\":1,\"f\":\"read\",\"value\":2,\"start\":2,\"end\":3}\n";
@@ -298,7 +298,7 @@ fn files_that_went_through_hands_are_read() {
     }
 }
 
-/// Keys that look alike are two, and a warning says so.
+/// Keys that look alike stay different keys, and a warning says so.
 #[test]
 fn keys_that_look_alike_are_warned_of() {
     let line = |key: &str, start: u32| {
@@ -319,7 +319,7 @@ fn keys_that_look_alike_are_warned_of() {
     assert!(history.warnings.iter().any(|warning| warning.message.contains("no-break space")));
 }
 
-/// Identities that are given out must differ, as in Maelstrom's workload for them.
+/// Generated IDs must differ, as in Maelstrom's workload of unique IDs.
 #[test]
 fn identities_are_given_out_once() {
     let ids =

@@ -11,13 +11,15 @@ fn read(text: &str) -> Result<History, ImportError> {
     read_all(text.as_bytes(), "book", &Options::default()).map(|mut all| all.remove(0))
 }
 
-/// Yes, no or unknown for linearizable, sequential, causal, PRAM and eventual.
+/// A letter for each of linearizable, sequential, causal, PRAM and eventual: `y` if it holds, `n`
+/// if it is violated, and `?` if that is unknown.
 fn verdicts(text: &str) -> String {
     let report = ladder::check(&read(text).expect(text), &Budget::default());
     let letter = |level| report.decided(level).map_or('?', |holds| if holds { 'y' } else { 'n' });
     [Linearizable, Sequential, Causal, Pram, Eventual].map(letter).iter().collect()
 }
 
+/// Every shipped example has the levels that its file name promises.
 #[test]
 fn each_example_has_the_levels_of_its_name() {
     let examples = [
@@ -43,6 +45,7 @@ fn each_example_has_the_levels_of_its_name() {
     }
 }
 
+/// Different notations of one history are read as the same operations.
 #[test]
 fn all_spellings_give_the_same_operations() {
     let operations = |text| {
@@ -69,18 +72,21 @@ fn all_spellings_give_the_same_operations() {
     assert_eq!(verdicts("P1: W(x)a\nP2: R(x)NIL R(x)a"), "?yyyy");
 }
 
+/// Sequential consistency is decided even if a write repeats the initial value.
 #[test]
 fn repeated_values_leave_sequential_consistency_decidable() {
     assert_eq!(verdicts("A: w(flag,1) w(flag,0)\nB: r(flag,1) r(flag,0)"), "?yyyy");
     assert!(verdicts("A: w(flag,1) w(flag,0)\nB: r(flag,1) r(flag,0) r(flag,1)").starts_with("nn"));
 }
 
-/// With suitable times this history is linearizable.
+/// Last reads that differ refute nothing without times, because suitable times would make this
+/// history linearizable.
 #[test]
 fn last_reads_without_times_refute_nothing() {
     assert_eq!(verdicts("A: r(k,None) | B: W(k)a--R(k)a"), "?yyy?");
 }
 
+/// An operation that starts when another ends comes after it.
 #[test]
 fn intervals_that_touch_do_not_overlap() {
     assert_eq!(verdicts("P1: w(x,1)[0,2]\nP2: r(x,0)[1,3]"), "yyyyy");
@@ -88,6 +94,7 @@ fn intervals_that_touch_do_not_overlap() {
     assert!(verdicts("P1: w(x,1)[0,1] r(x,0)[1,2]").starts_with("nn"));
 }
 
+/// A mistake is refused with its place and with what was expected there.
 #[test]
 fn mistakes_are_named_with_their_place() {
     for (text, expected) in [

@@ -4,7 +4,7 @@
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
-use synod_check::watch::{GUARANTEES, WatchFinding, check};
+use synod_check::watch::{GUARANTEES, check};
 
 fn history(text: &str) -> History {
     read_all(text.as_bytes(), "test", &Options::default())
@@ -12,16 +12,14 @@ fn history(text: &str) -> History {
         .remove(0)
 }
 
+/// The names of the guarantees that a history violates.
 fn broken(text: &str) -> Vec<&'static str> {
-    let broken = |finding: &WatchFinding| finding.verdict.decided() == Some(false);
-    check(&history(text))
-        .iter()
-        .filter(|finding| broken(finding))
-        .map(|finding| finding.guarantee)
-        .collect()
+    let findings = check(&history(text));
+    let violated = findings.iter().filter(|finding| finding.verdict.decided() == Some(false));
+    violated.map(|finding| finding.guarantee).collect()
 }
 
-/// Three puts and a deletion, told by their replies.
+/// Three puts and a deletion, whose replies give their revisions.
 const OPERATIONS: &str = r#"
 {"process":0,"start":0,"end":1,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}
 {"process":0,"start":2,"end":3,"request":{"put":{"key":"b","value":"2"}},"reply":{"revision":3}}
@@ -29,6 +27,7 @@ const OPERATIONS: &str = r#"
 {"process":0,"start":6,"end":7,"request":{"delete":{"key":"a"}},"reply":{"revision":5,"deleted":1}}
 "#;
 
+/// The event of a put. `more` has further JSON fields, each after a comma.
 fn put(key: &str, value: u32, revision: u32, more: &str) -> String {
     format!(r#"{{"type":"put","key":"{key}","value":"{value}","revision":{revision}{more}}}"#)
 }
@@ -37,27 +36,26 @@ fn delete(key: &str, revision: u32, more: &str) -> String {
     format!(r#"{{"type":"delete","key":"{key}","revision":{revision}{more}}}"#)
 }
 
-/// A stream over all keys with these responses, each a list of events.
+/// A watch of all keys with these responses. `request` has further JSON fields of the request, each
+/// after a comma.
 fn stream(request: &str, responses: &[Vec<String>]) -> String {
-    let responses: Vec<String> = responses
-        .iter()
-        .map(|events| match events.first() {
-            Some(progress) if progress.starts_with("progress") => {
-                format!(
-                    r#"{{"progress":true,"revision":{},"events":[]}}"#,
-                    progress.trim_start_matches("progress ")
-                )
-            }
-            _ => format!(r#"{{"events":[{}]}}"#, events.join(",")),
-        })
-        .collect();
+    let responses: Vec<String> = responses.iter().map(|events| response(events)).collect();
     format!(
         "{{\"watch\":{{\"key\":\"a\",\"end\":\"z\"{request}}},\"responses\":[{}]}}\n",
         responses.join(",")
     )
 }
 
-fn all() -> Vec<String> {
+/// A response with these events, or a progress notification if the first is `progress REVISION`.
+fn response(events: &[String]) -> String {
+    match events.first().and_then(|first| first.strip_prefix("progress ")) {
+        Some(revision) => format!(r#"{{"progress":true,"revision":{revision},"events":[]}}"#),
+        None => format!(r#"{{"events":[{}]}}"#, events.join(",")),
+    }
+}
+
+/// The events of [`OPERATIONS`].
+fn all_events() -> Vec<String> {
     vec![
         put("a", 1, 2, r#","created":true"#),
         put("b", 2, 3, ""),
@@ -69,10 +67,10 @@ fn all() -> Vec<String> {
 /// A stream with every change once and in order violates nothing.
 #[test]
 fn a_faithful_stream_breaks_nothing() {
-    let each: Vec<Vec<String>> = all().into_iter().map(|event| vec![event]).collect();
+    let each: Vec<Vec<String>> = all_events().into_iter().map(|event| vec![event]).collect();
     let text = OPERATIONS.to_string()
         + &stream(r#","revision":2"#, &each)
-        + &stream("", &[all(), vec!["progress 5".into()]]);
+        + &stream("", &[all_events(), vec!["progress 5".into()]]);
     assert_eq!(broken(&text), Vec::<&str>::new());
     assert_eq!(check(&history(&text)).len(), GUARANTEES.len());
 }
@@ -88,18 +86,19 @@ fn atomic() {
     assert_eq!(broken(&(text.to_string() + &stream("", &split))), ["atomic"]);
 }
 
-/// What a stream of the three puts and the deletion may not say: the request, the responses, and
-/// the guarantee that they break.
+/// Each faulty stream violates exactly one guarantee.
 #[test]
 fn each_guarantee_is_broken_alone() {
-    let (first, second, third) =
-        (|| put("a", 1, 2, ""), || put("b", 2, 3, ""), || put("a", 3, 4, ""));
+    let first = || put("a", 1, 2, "");
+    let second = || put("b", 2, 3, "");
+    let third = || put("a", 3, 4, "");
     let progress = |revision: u32| vec![format!("progress {revision}")];
+    // Each case has the fields of the request, the responses, and the guarantee that they break.
     let cases: [(&str, Vec<Vec<String>>, &str); 7] = [
         // An older revision after a newer one.
         ("", vec![vec![second()], vec![first()]], "ordered"),
         ("", vec![vec![first(), first()]], "unique"),
-        // A change that a reply names is left out, or told differently.
+        // A change that a reply names is left out, or reported with another value.
         ("", vec![vec![first(), third()]], "reliable"),
         ("", vec![vec![put("a", 9, 2, "")]], "reliable"),
         // Resumed at a revision, it begins later.
@@ -145,8 +144,7 @@ fn created() {
     assert_eq!(broken(&(more + &stream("", &[vec![event]]))), ["created"]);
 }
 
-/// A write whose answer was lost, and of which no stream tells, may explain what an event says of
-/// the key: no verdict stands on a gap.
+/// An event is not refuted if a revision that no reply and no stream reports may explain it.
 #[test]
 fn gaps_explain() {
     let event = put("a", 6, 8, r#","created":true,"previous":{"value":"5","mod":6}"#);

@@ -1,7 +1,13 @@
-//! Brute force by the definition, and the shrinking of disagreements.
+//! Decides linearizability by its definition, and shrinks a history on which an algorithm
+//! disagrees.
+//!
+//! Brute force tries every order that real time allows, and replays it on the model. It shares the
+//! models with the checker, but none of the algorithms, their pruning or their caches. So it tests
+//! the algorithms, and not the models. Its time is factorial in the number of operations.
 
+use synod_check::budget::Budget;
 use synod_check::history::*;
-use synod_check::linearizable::revisions;
+use synod_check::linearizable::{revisions, search_part};
 use synod_check::model::store::{Names, StoreModel};
 use synod_check::model::{
     Bag, Counter, KeyValue, Model, Mutex, PriorityQueue, Queue, Register, Set, Stack, Transactions,
@@ -9,81 +15,57 @@ use synod_check::model::{
 };
 use synod_check::verdict::Verdict;
 
-use super::dice::Dice;
+/// How many histories a sweep generates.
+pub(super) const ROUNDS: u64 = if cfg!(debug_assertions) { 2_000 } else { 100_000 };
 
-impl Dice {
-    pub(crate) fn of<T: Clone>(&mut self, choices: &[T]) -> T {
-        choices[self.below(choices.len() as u64) as usize].clone()
-    }
-}
-
-/// When random operations happen: each process does one after the other, and each takes effect at a
-/// moment inside it.
-pub(crate) struct Times {
-    clocks: Vec<i64>,
-}
-
-impl Times {
-    /// One to three processes.
-    pub(crate) fn new(dice: &mut Dice) -> Times {
-        Times { clocks: vec![0; 1 + dice.below(3) as usize] }
-    }
-
-    /// The next operation: its process, and when it was invoked, took effect and completed; after
-    /// it its process pauses.
-    pub(crate) fn next(&mut self, dice: &mut Dice, pause: fn(&mut Dice) -> i64) -> (i64, [i64; 3]) {
-        let process = dice.below(self.clocks.len() as u64);
-        let clock = &mut self.clocks[process as usize];
-        let invoked = *clock + dice.below(6) as i64;
-        let completed = invoked + dice.below(8) as i64;
-        *clock = completed + 1 + pause(dice);
-        let moment = invoked + dice.below((completed - invoked + 1) as u64) as i64;
-        (process as i64, [invoked, moment, completed])
-    }
-}
+/// Whether an answered operation must come before another one. Each is given with its position.
+type Before = fn(usize, &Operation, usize, &Operation) -> bool;
 
 /// The definition: is there an order of all answered operations and any of the unknown ones that
 /// real time and the model allow?
-pub(crate) fn brute<M: Model<Call = Call, Reply = Reply>>(model: &M, history: &History) -> bool {
+fn brute<M: Model<Call = Call, Reply = Reply>>(model: &M, history: &History) -> bool {
     brute_by(model, history, |_, one, _, other| one.precedes(other))
 }
 
-/// The same with any order: `before` says whether an answered operation must come before another
-/// (positions and both).
+/// The definition with `before` in the place of real time.
 pub(crate) fn brute_by<M: Model<Call = Call, Reply = Reply>>(
     model: &M,
     history: &History,
-    before: fn(usize, &Operation, usize, &Operation) -> bool,
+    before: Before,
 ) -> bool {
-    fn go<M: Model<Call = Call, Reply = Reply>>(
-        model: &M,
-        operations: &[Operation],
-        before: fn(usize, &Operation, usize, &Operation) -> bool,
-        placed: u32,
-        state: &M::State,
-    ) -> bool {
-        let left = |i: usize| placed & (1 << i) == 0;
-        if operations.iter().enumerate().all(|(i, operation)| !left(i) || !operation.is_ok()) {
-            return true;
-        }
-        operations.iter().enumerate().any(|(i, operation)| {
-            let possible = left(i) && operation.outcome != Outcome::Failed;
-            let first = || {
-                operations
-                    .iter()
-                    .enumerate()
-                    .all(|(j, other)| !left(j) || !other.is_ok() || !before(j, other, i, operation))
-            };
-            possible
-                && first()
-                && model
-                    .step(state, &operation.call, operation.reply())
-                    .is_some_and(|after| go(model, operations, before, placed | 1 << i, &after))
-        })
-    }
-    go(model, &history.operations, before, 0, &model.initial())
+    can_complete(model, &history.operations, before, 0, &model.initial())
 }
 
+/// Whether an order that begins with the operations in the bit set `placed`, and has led to
+/// `state`, can be continued to contain all answered operations.
+fn can_complete<M: Model<Call = Call, Reply = Reply>>(
+    model: &M,
+    operations: &[Operation],
+    before: Before,
+    placed: u32,
+    state: &M::State,
+) -> bool {
+    let is_placed = |i: usize| placed & (1 << i) != 0;
+    let required = || (0..operations.len()).filter(|&i| !is_placed(i) && operations[i].is_ok());
+    if required().next().is_none() {
+        return true;
+    }
+    for (i, operation) in operations.iter().enumerate() {
+        if is_placed(i) || operation.outcome == Outcome::Failed {
+            continue;
+        }
+        let must_wait = required().any(|j| before(j, &operations[j], i, operation));
+        if !must_wait
+            && let Some(after) = model.step(state, &operation.call, operation.reply())
+            && can_complete(model, operations, before, placed | 1 << i, &after)
+        {
+            return true;
+        }
+    }
+    false
+}
+
+/// Whether a history is linearizable for its own model.
 pub(crate) fn brute_of(history: &History) -> bool {
     match history.model {
         ModelKind::Register => brute(&Register { initial: history.initial }, history),
@@ -107,20 +89,22 @@ pub(crate) fn brute_of(history: &History) -> bool {
     }
 }
 
-/// Compares `judge` with brute force and shrinks the first disagreement.
+/// Compares `judge` with brute force; see [`agree_with`].
 pub(crate) fn agree(seed: u64, history: &History, judge: &dyn Fn(&History) -> Verdict) -> bool {
     agree_with(seed, history, judge, &brute_of)
 }
 
+/// Returns whether `judge` decided the history. Panics, with the shrunk history, if its verdict
+/// differs from that of `referee`, and also if the order that it returns is impossible.
 pub(crate) fn agree_with(
     seed: u64,
     history: &History,
     judge: &dyn Fn(&History) -> Verdict,
-    brute_of: &dyn Fn(&History) -> bool,
+    referee: &dyn Fn(&History) -> bool,
 ) -> bool {
     let differ = |history: &History| {
         let found = judge(history).decided();
-        found.is_some() && found != Some(brute_of(history))
+        found.is_some() && found != Some(referee(history))
     };
     let found = judge(history);
     if !differ(history) {
@@ -128,42 +112,65 @@ pub(crate) fn agree_with(
             && !witness.order.is_empty()
         {
             assert!(
-                explains(history, &witness.order),
+                is_complete_and_in_time(history, &witness.order),
                 "seed {seed}: the order found is not one: {witness:?}\n{history:#?}"
             );
         }
         return found.decided().is_some();
     }
-    let mut keep: Vec<u32> = (0..history.operations.len() as u32).collect();
-    'smaller: loop {
-        for at in 0..keep.len() {
-            let mut fewer = keep.clone();
-            fewer.remove(at);
-            if differ(&history.restricted(&fewer)) {
-                keep = fewer;
-                continue 'smaller;
-            }
-        }
-        break;
-    }
-    let small = history.restricted(&keep);
-    let (found, right) = (judge(&small), brute_of(&small));
+    let small = shrunk(history, differ);
+    let found = judge(&small);
+    let right = referee(&small);
     panic!(
         "seed {seed}: found {found:?}, brute force says {right}:\n{:#?}\n{:?}",
         small.operations, small.values
     );
 }
 
-/// Whether an order respects real time and contains every answered operation (the model is the
-/// judge's matter).
-pub(crate) fn explains(history: &History, order: &[u32]) -> bool {
-    let all = (0..history.operations.len() as u32)
-        .filter(|&i| history.operations[i as usize].is_ok())
-        .all(|i| order.contains(&i));
-    let in_time = order.iter().enumerate().all(|(at, &i)| {
-        order[..at].iter().all(|&before| {
-            !history.operations[i as usize].precedes(&history.operations[before as usize])
-        })
+/// Removes operations one by one, until the verdicts would agree without any further one.
+fn shrunk(history: &History, differ: impl Fn(&History) -> bool) -> History {
+    let mut keep = positions(history);
+    let mut at = 0;
+    while at < keep.len() {
+        let mut fewer = keep.clone();
+        fewer.remove(at);
+        if differ(&history.restricted(&fewer)) {
+            keep = fewer;
+            at = 0;
+        } else {
+            at += 1;
+        }
+    }
+    history.restricted(&keep)
+}
+
+/// Whether an order contains every answered operation and respects real time. It is not replayed on
+/// the model.
+pub(crate) fn is_complete_and_in_time(history: &History, order: &[u32]) -> bool {
+    let operation = |i: u32| &history.operations[i as usize];
+    let is_complete =
+        positions(history).into_iter().all(|i| !operation(i).is_ok() || order.contains(&i));
+    let is_in_time = order.iter().enumerate().all(|(at, &later)| {
+        order[..at].iter().all(|&earlier| !operation(later).precedes(operation(earlier)))
     });
-    all && in_time
+    is_complete && is_in_time
+}
+
+/// The positions of all operations of a history.
+pub(super) fn positions(history: &History) -> Vec<u32> {
+    (0..history.operations.len() as u32).collect()
+}
+
+/// The verdict of the checker's general search, without its fast algorithms.
+pub(super) fn by_search(history: &History) -> Verdict {
+    search_part(history, &positions(history), &Budget::default())
+}
+
+/// Requires both verdicts to be common: between 10 and 95 % of `all` histories must hold. Otherwise
+/// an algorithm that always gives one verdict would hardly be tested.
+pub(super) fn assert_fair_mix(holding: u64, all: u64) {
+    assert!(
+        holding > all / 10 && holding < all - all / 20,
+        "{holding} of {all} hold: not a fair mix"
+    );
 }

@@ -1,65 +1,60 @@
-//! etcd's store: random histories with revisions and some unknown outcomes, checked by real time
-//! and by session.
+//! The algorithms for etcd's store agree with brute force, by real time and by session.
+//!
+//! The checker orders operations by the revisions in their replies. Brute force ignores that hint
+//! and tries every order. The replies come from the small [`Store`] in this file, and not from the
+//! checker's model of etcd.
 
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
 use synod_check::etcd;
 use synod_check::history::*;
-use synod_check::linearizable::{check, revisions, search_part};
+use synod_check::linearizable::{check, revisions};
 use synod_check::model::store::{Names, StoreModel};
-use synod_check::verdict::Verdict;
+use synod_check::verdict::{Verdict, Witness};
 
 use super::dice::Dice;
-use super::referee::{Times, agree, agree_with, brute_by};
-use super::{OPERATIONS_MAX, ROUNDS, int};
+use super::random::{Ending, OPERATIONS_MAX, Times, delay, int};
+use super::referee::{ROUNDS, agree, agree_with, assert_fair_mix, brute_by, by_search, positions};
 
-fn etcd_reply(revision: i64, body: etcd::ReplyBody) -> Outcome {
-    Outcome::Ok(Reply::Etcd(Box::new(etcd::Reply { revision, body })))
+/// etcd's store with two keys, which the methods address as 0 and 1.
+#[derive(Clone)]
+struct Store {
+    keys: [Key; 2],
+    pairs: [Option<etcd::KeyValue>; 2],
+    revision: i64,
 }
 
-/// A random history of etcd's store over two keys, with revisions in every reply and some outcomes
-/// unknown.
-fn generate_etcd(dice: &mut Dice) -> History {
-    let mut builder = Builder::new("random", "none", ModelKind::Etcd);
-    let keys = [builder.key(Datum::text("a")), builder.key(Datum::text("b"))];
-    let count = 2 + dice.below(OPERATIONS_MAX - 1);
-    let mut times = Times::new(dice);
-    let mut drawn = Vec::new();
-    for i in 0..count {
-        let (process, [invoked, moment, completed]) = times.next(dice, |_| 0);
-        let process = builder.process(Datum::Int(process));
-        drawn.push((moment, process, invoked, completed, i));
+impl Store {
+    fn put(&mut self, at: usize, value: Value) {
+        self.revision += 1;
+        let (create, version) = match &self.pairs[at] {
+            Some(old) => (old.create, old.version + 1),
+            None => (self.revision, 1),
+        };
+        self.pairs[at] = Some(etcd::KeyValue {
+            key: self.keys[at],
+            value,
+            create,
+            modified: self.revision,
+            version,
+            lease: etcd::UNRECORDED,
+        });
     }
-    drawn.sort_unstable();
-    // By hand: what each key holds (value, created, modified, version) and the revision.
-    let mut store: [Option<(Value, i64, i64, i64)>; 2] = [None, None];
-    let mut revision = 1;
-    let mut operations = Vec::new();
-    for (_, process, invoked, completed, id) in drawn {
-        let at = dice.below(2) as usize;
-        let (key, value) = (keys[at], int(&mut builder, id as i64));
-        let unknown = dice.below(5) == 0;
-        let happens = !unknown || dice.below(2) == 0;
-        let mut after = store;
-        let put = |after: &mut [Option<(Value, i64, i64, i64)>; 2], now: i64| {
-            let (created, version) =
-                after[at].map_or((now, 1), |(_, created, _, version)| (created, version + 1));
-            after[at] = Some((value, created, now, version));
-        };
-        let pairs = |store: &[Option<(Value, i64, i64, i64)>; 2]| {
-            let pair = store[at].map(|(value, create, modified, version)| etcd::KeyValue {
-                key,
-                value,
-                create,
-                modified,
-                version,
-                lease: etcd::UNRECORDED,
-            });
-            etcd::RangeReply {
-                pairs: pair.into_iter().collect(),
-                count: i64::from(store[at].is_some()),
-            }
-        };
+
+    fn range(&self, at: usize) -> etcd::RangeReply {
+        let pair = &self.pairs[at];
+        etcd::RangeReply { pairs: pair.iter().cloned().collect(), count: i64::from(pair.is_some()) }
+    }
+
+    /// Draws and applies a range, a put, a delete, or a put that compares the key's revision.
+    fn serve_random(
+        &mut self,
+        dice: &mut Dice,
+        at: usize,
+        value: Value,
+    ) -> (etcd::Request, etcd::ReplyBody) {
+        let key = self.keys[at];
+        let put = etcd::Put { key, value, lease: 0 };
         let range = etcd::Range {
             key,
             end: etcd::RangeEnd::Single,
@@ -67,102 +62,117 @@ fn generate_etcd(dice: &mut Dice) -> History {
             limit: 0,
             serializable: false,
         };
-        let (request, body, changed) = match dice.below(4) {
-            0 => (etcd::Request::Range(range), etcd::ReplyBody::Range(pairs(&store)), false),
+        match dice.below(4) {
+            0 => (etcd::Request::Range(range), etcd::ReplyBody::Range(self.range(at))),
             1 => {
-                put(&mut after, revision + 1);
-                (
-                    etcd::Request::Put(etcd::Put { key, value, lease: 0 }),
-                    etcd::ReplyBody::Nothing,
-                    true,
-                )
+                self.put(at, value);
+                (etcd::Request::Put(put), etcd::ReplyBody::Nothing)
             }
             2 => {
-                let there = after[at].take().is_some();
+                // Deleting a missing key creates no revision.
+                let deleted = i64::from(self.pairs[at].take().is_some());
+                self.revision += deleted;
                 let delete = etcd::DeleteRange { key, end: etcd::RangeEnd::Single };
-                (etcd::Request::Delete(delete), etcd::ReplyBody::Deleted(i64::from(there)), there)
+                (etcd::Request::Delete(delete), etcd::ReplyBody::Deleted(deleted))
             }
             _ => {
-                let guess = dice.below(revision as u64 + 1) as i64;
+                let guess = dice.below(self.revision as u64 + 1) as i64;
                 let target = etcd::CompareTarget::Mod(guess);
                 let compare = etcd::Compare { key, target, result: etcd::CompareResult::Equal };
-                let holds = store[at].map_or(0, |(_, _, modified, _)| modified) == guess;
+                let holds = self.pairs[at].as_ref().map_or(0, |pair| pair.modified) == guess;
                 let replies = if holds {
-                    put(&mut after, revision + 1);
+                    self.put(at, value);
                     vec![etcd::TxnReply::Put]
                 } else {
-                    vec![etcd::TxnReply::Range(pairs(&store))]
+                    vec![etcd::TxnReply::Range(self.range(at))]
                 };
                 let txn = etcd::Txn {
                     compares: Box::new([compare]),
-                    then: Box::new([etcd::TxnOp::Put(etcd::Put { key, value, lease: 0 })]),
+                    then: Box::new([etcd::TxnOp::Put(put)]),
                     otherwise: Box::new([etcd::TxnOp::Range(range)]),
                 };
                 let body = etcd::ReplyBody::Txn { succeeded: Some(holds), replies: replies.into() };
-                (etcd::Request::Txn(txn), body, holds)
+                (etcd::Request::Txn(txn), body)
             }
-        };
-        if happens {
+        }
+    }
+}
+
+/// A random history with a revision in every reply and some outcomes unknown. Half of the histories
+/// are spoilt.
+fn generate_etcd(dice: &mut Dice) -> History {
+    let mut builder = Builder::new("random", "none", ModelKind::Etcd);
+    let keys = [builder.key(Datum::text("a")), builder.key(Datum::text("b"))];
+    let count = 2 + dice.below(OPERATIONS_MAX - 1);
+    let mut times = Times::new(dice);
+    let mut drawn = Vec::new();
+    for id in 0..count {
+        let (process, [invoked, moment, completed]) = times.next(dice, |_| 0);
+        let process = builder.process(Datum::Int(process));
+        drawn.push((moment, process, invoked, completed, id));
+    }
+    drawn.sort_unstable();
+    let mut store = Store { keys, pairs: [None, None], revision: 1 };
+    let mut operations = Vec::new();
+    for (_, process, invoked, completed, id) in drawn {
+        let at = dice.below(2) as usize;
+        let value = int(&mut builder, id as i64);
+        let ending = Ending::draw(dice, 5);
+        let mut after = store.clone();
+        let (request, body) = after.serve_random(dice, at, value);
+        if ending.has_effect {
             store = after;
-            revision += i64::from(changed);
         }
-        let outcome = if unknown { Outcome::Unknown } else { etcd_reply(revision, body) };
+        let reply = etcd::Reply { revision: store.revision, body };
+        let outcome = ending.outcome(Reply::Etcd(Box::new(reply)));
         let call = Call::Etcd(Box::new(request));
-        operations.push(Operation {
-            process,
-            key: keys[0],
-            call,
-            outcome,
-            invoked,
-            completed,
-            id,
-            line: 0,
-        });
+        let key = keys[0];
+        operations.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
     }
-    if dice.below(2) == 0 {
-        let victim = dice.below(operations.len() as u64) as usize;
-        match dice.below(3) {
-            0 => {
-                operations[victim].invoked += 5;
-                operations[victim].completed += 5;
-            }
-            1 => {
-                if let Outcome::Ok(Reply::Etcd(reply)) = &mut operations[victim].outcome {
-                    reply.revision = (reply.revision + dice.below(3) as i64 - 1).max(1);
-                }
-            }
-            _ => {
-                let other = dice.below(operations.len() as u64) as usize;
-                let outcome = operations[other].outcome.clone();
-                if operations[victim].call == operations[other].call {
-                    operations[victim].outcome = outcome;
-                }
-            }
-        }
+    if dice.one_in(2) {
+        spoil(dice, &mut operations);
     }
-    operations.into_iter().for_each(|operation| builder.push(operation));
+    for operation in operations {
+        builder.push(operation);
+    }
     builder.finish()
 }
 
-/// etcd's store by revisions, with gaps that operations of unknown outcome must fill; and by the
-/// search.
-#[test]
-fn etcd_stores_with_revisions() {
-    let mut right = 0;
-    for seed in 1..=ROUNDS {
-        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
-        let history = generate_etcd(&mut dice);
-        agree(seed, &history, &|history| check(history, &Budget::default()).0);
-        let all: Vec<u32> = (0..history.operations.len() as u32).collect();
-        right += u64::from(search_part(&history, &all, &Budget::default()).decided() == Some(true));
+/// Delays an operation, shifts its revision by up to 1, or gives it the outcome of an equal call.
+fn spoil(dice: &mut Dice, operations: &mut [Operation]) {
+    let victim = dice.below(operations.len() as u64) as usize;
+    match dice.below(3) {
+        0 => delay(&mut operations[victim], 5),
+        1 => {
+            if let Outcome::Ok(Reply::Etcd(reply)) = &mut operations[victim].outcome {
+                reply.revision = (reply.revision + dice.below(3) as i64 - 1).max(1);
+            }
+        }
+        _ => {
+            let other = dice.below(operations.len() as u64) as usize;
+            if operations[victim].call == operations[other].call {
+                operations[victim].outcome = operations[other].outcome.clone();
+            }
+        }
     }
-    assert!(
-        right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20,
-        "{right} of {ROUNDS} hold: not a fair mix"
-    );
 }
 
-/// etcd's store by revisions, bound by each process's order alone: sequential consistency.
+/// Linearizability by revisions agrees with brute force, also where operations of unknown outcome
+/// must fill gaps between revisions.
+#[test]
+fn etcd_stores_with_revisions() {
+    let mut holding = 0;
+    for seed in 1..=ROUNDS {
+        let mut dice = Dice::seeded(seed);
+        let history = generate_etcd(&mut dice);
+        agree(seed, &history, &|history| check(history, &Budget::default()).0);
+        holding += u64::from(by_search(&history).decided() == Some(true));
+    }
+    assert_fair_mix(holding, ROUNDS);
+}
+
+/// Sequential consistency by revisions agrees with brute force that respects only each process's
+/// order.
 #[test]
 fn etcd_stores_with_revisions_by_session() {
     let sequential = |history: &History| {
@@ -171,26 +181,21 @@ fn etcd_stores_with_revisions_by_session() {
         brute_by(&model, history, |i, one, j, other| one.process == other.process && i < j)
     };
     let judge = |history: &History| {
-        let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+        let all = positions(history);
         let verdict =
             revisions::check(history, &all, revisions::Binds::Session, &Budget::default());
-        // Orders need not respect real time here, so they are not shown to the check that wants it.
+        // Orders need not respect real time here, so hide them from `agree_with`, which checks it.
         match verdict.expect("replies carry revisions") {
-            Verdict::Holds(_) => {
-                Verdict::Holds(synod_check::verdict::Witness { order: Vec::new() })
-            }
+            Verdict::Holds(_) => Verdict::Holds(Witness { order: Vec::new() }),
             other => other,
         }
     };
-    let mut right = 0;
+    let mut holding = 0;
     for seed in 1..=ROUNDS {
-        let mut dice = Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1);
+        let mut dice = Dice::seeded(seed);
         let history = generate_etcd(&mut dice);
         agree_with(seed, &history, &judge, &sequential);
-        right += u64::from(judge(&history).decided() == Some(true));
+        holding += u64::from(judge(&history).decided() == Some(true));
     }
-    assert!(
-        right > ROUNDS / 10 && right < ROUNDS - ROUNDS / 20,
-        "{right} of {ROUNDS} hold: not a fair mix"
-    );
+    assert_fair_mix(holding, ROUNDS);
 }

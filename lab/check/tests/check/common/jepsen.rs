@@ -26,6 +26,7 @@ impl Call {
     }
 }
 
+/// Where a client is in its current call. Each turn of the generator advances one client.
 enum Client {
     Idle,
     Invoked(Call),
@@ -40,8 +41,11 @@ pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> H
     let mut random = Random::new(seed);
     let mut clients: Vec<(usize, Client)> =
         (0..CLIENTS).map(|process| (process, Client::Idle)).collect();
+    // Every value that the register has had, starting with nil.
     let mut versions: Vec<Option<usize>> = vec![None];
-    let (mut log, mut invoked, mut completed) = (String::new(), 0, 0);
+    let mut log = String::new();
+    let mut invoked = 0;
+    let mut completed = 0;
     while completed < operations {
         let (process, client) = &mut clients[random.below(CLIENTS)];
         let mut line = |kind: &str, call: Call, value: &str| {
@@ -51,7 +55,8 @@ pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> H
         *client = match *client {
             Client::Idle if invoked == operations => Client::Idle,
             Client::Idle => {
-                let (a, b) = (random.below(VALUES), random.below(VALUES));
+                let a = random.below(VALUES);
+                let b = random.below(VALUES);
                 let call = [Call::Read, Call::Write(a), Call::Cas(a, b)][random.below(3)];
                 line("invoke", call, &call.text().1);
                 invoked += 1;
@@ -70,11 +75,8 @@ pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> H
                 } else {
                     versions.len() - 1
                 };
-                Client::Applied(
-                    call,
-                    "ok",
-                    versions[at].map_or("nil".to_owned(), |value| value.to_string()),
-                )
+                let value = versions[at].map_or("nil".to_owned(), |value| value.to_string());
+                Client::Applied(call, "ok", value)
             }
             Client::Invoked(call @ Call::Cas(expected, _))
                 if versions.last() != Some(&Some(expected)) =>

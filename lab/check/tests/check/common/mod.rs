@@ -1,4 +1,7 @@
-//! Shared helpers: histories with known verdicts.
+//! Helpers that several test modules share: the test files, and the shrinking of a failing history.
+//!
+//! The files of `testdata/causal` are parsed here, and not by the crate's importers, so that the
+//! tests of the algorithms do not depend on those.
 
 pub(crate) mod jepsen;
 
@@ -25,13 +28,33 @@ pub(crate) fn popl17_cases() -> Vec<(String, String, Json)> {
     let read = |name: &str| {
         std::fs::read_to_string(testdata().join("causal/popl17").join(name)).expect(name)
     };
-    let case = |line: &str| {
+    let mut cases = Vec::new();
+    for line in read("verdicts.tsv").lines() {
         let (name, verdicts) = line.split_once('\t').expect("two columns");
-        (name.to_owned(), read(name), serde_json::from_str(verdicts).expect("verdicts"))
-    };
-    let cases: Vec<_> = read("verdicts.tsv").lines().map(case).collect();
+        cases.push((
+            name.to_owned(),
+            read(name),
+            serde_json::from_str(verdicts).expect("verdicts"),
+        ));
+    }
     assert_eq!(cases.len(), 5);
     cases
+}
+
+/// Tries to remove each operation once, and leaves it out if the history still `fails` without it.
+pub(crate) fn shrunk(history: &History, fails: impl Fn(&History) -> bool) -> History {
+    let mut keep: Vec<u32> = (0..history.operations.len() as u32).collect();
+    let mut at = 0;
+    while at < keep.len() {
+        let mut fewer = keep.clone();
+        fewer.remove(at);
+        if fails(&history.restricted(&fewer)) {
+            keep = fewer;
+        } else {
+            at += 1;
+        }
+    }
+    history.restricted(&keep)
 }
 
 fn datum(json: &Json) -> Datum {
@@ -49,7 +72,8 @@ fn push(
     (call, reply): (Call, Reply),
     (invoked, completed): (i64, i64),
 ) {
-    let (id, outcome) = (builder.id(None), Outcome::Ok(reply));
+    let id = builder.id(None);
+    let outcome = Outcome::Ok(reply);
     builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
 }
 
@@ -65,10 +89,10 @@ pub(crate) fn history(json: &Json) -> History {
             "write" => (Call::Write(value), Reply::Done),
             _ => (Call::Read, Reply::Value(value)),
         };
-        let (process, key) =
-            (builder.process(datum(&op["process"])), builder.key(datum(&op["key"])));
-        let (invoked, completed) =
-            (op["start"].as_i64().expect("start"), op["end"].as_i64().expect("end"));
+        let process = builder.process(datum(&op["process"]));
+        let key = builder.key(datum(&op["key"]));
+        let invoked = op["start"].as_i64().expect("start");
+        let completed = op["end"].as_i64().expect("end");
         push(&mut builder, (process, key), (call, reply), (invoked, completed));
     }
     builder.finish()

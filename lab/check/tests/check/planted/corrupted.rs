@@ -2,7 +2,7 @@
 //! other ones.
 
 use synod_check::generate::{self, Random};
-use synod_check::history::{AccessKind, History, Key, Outcome, Reply, Value};
+use synod_check::history::{AccessKind, History, Key, Outcome, Reply};
 
 use super::verifier::{Rejected, UNNAMED, verify};
 use super::{assert_none, explanations, histories, plant, shown};
@@ -17,12 +17,9 @@ fn corrupt(history: &mut History, random: &mut Random) {
                 replies.push((operation.key, reply.clone()))
             }
             Some(Reply::Txn(accesses)) => {
-                reads.extend(
-                    accesses
-                        .iter()
-                        .filter(|access| is_read(&access.kind))
-                        .map(|read| (read.key, read.kind.clone())),
-                );
+                for read in accesses.iter().filter(|access| is_read(&access.kind)) {
+                    reads.push((read.key, read.kind.clone()));
+                }
             }
             _ => {}
         }
@@ -32,9 +29,9 @@ fn corrupt(history: &mut History, random: &mut Random) {
             Outcome::Ok(reply @ (Reply::Value(_) | Reply::Values(_))) if random.percent(12) => {
                 *reply = any_of(&replies, operation.key, random);
             }
+            // Every read-only transaction is a candidate, and some of the others.
             Outcome::Ok(Reply::Txn(accesses))
-                if accesses.iter().all(|access| own(&access.kind).is_none())
-                    || random.percent(30) =>
+                if accesses.iter().all(|access| is_read(&access.kind)) || random.percent(30) =>
             {
                 for access in accesses.iter_mut().filter(|access| is_read(&access.kind)) {
                     if random.percent(15) {
@@ -47,32 +44,31 @@ fn corrupt(history: &mut History, random: &mut Random) {
     }
 }
 
-fn own(kind: &AccessKind) -> Option<Value> {
-    match kind {
-        AccessKind::Write(value) | AccessKind::Append(value) => Some(*value),
-        _ => None,
-    }
-}
-
 fn is_read(kind: &AccessKind) -> bool {
-    own(kind).is_none()
+    matches!(kind, AccessKind::Read(_) | AccessKind::ReadList(_))
 }
 
+/// A random one of the results that were seen on a key.
 fn any_of<T: Clone>(all: &[(Key, T)], key: Key, random: &mut Random) -> T {
     let of_key: Vec<&T> =
         all.iter().filter(|(other, _)| *other == key).map(|(_, one)| one).collect();
     of_key[random.below(of_key.len())].clone()
 }
 
+/// Verifies every explanation of the generated histories. Nearly all must be small enough for the
+/// verifier, or the test would prove little.
 fn assert_verified(generate: impl Fn(u64) -> History) {
-    let (mut problems, mut verified, mut unnamed, mut too_large) = (Vec::new(), 0, 0, 0);
+    let mut problems = Vec::new();
+    let mut verified = 0;
+    let mut unnamed = 0;
+    let mut too_large = 0;
     for seed in 0..histories() {
         let history = generate(seed);
         for explanation in explanations(&history) {
             match verify(&history, &explanation) {
                 Ok(found) => {
-                    (verified, unnamed) =
-                        (verified + 1, unnamed + u64::from(found.anomaly == UNNAMED))
+                    verified += 1;
+                    unnamed += u64::from(found.anomaly == UNNAMED);
                 }
                 Err(Rejected::Unsupported) => too_large += 1,
                 Err(why) => {
@@ -93,6 +89,7 @@ fn assert_verified(generate: impl Fn(u64) -> History) {
     );
 }
 
+/// Explanations are true of correct histories of each model in which some replies were replaced.
 #[test]
 fn explanations_of_corrupted_replies_are_verified() {
     assert_verified(|seed| {
@@ -102,6 +99,7 @@ fn explanations_of_corrupted_replies_are_verified() {
     });
 }
 
+/// Explanations are true of tiny random histories of registers.
 #[test]
 fn explanations_of_random_registers_are_verified() {
     assert_verified(|seed| generate::tiny(&mut Random::new(seed)));

@@ -10,13 +10,16 @@ use synod_check::{causal, sequential};
 
 const OPERATIONS: usize = if cfg!(debug_assertions) { 5_000 } else { 100_000 };
 
+/// The violated levels among the sequential and the causal ones. All must be decided.
 fn violated(history: &History) -> Vec<(Level, Evidence)> {
     let budget = Budget::default();
     let (sequential, _) = sequential::check(history, &budget);
+    let mut verdicts = vec![(Level::Sequential, sequential)];
+    for (level, verdict, _) in causal::check(history, &budget) {
+        verdicts.push((level, verdict));
+    }
     let mut out = Vec::new();
-    let causal =
-        causal::check(history, &budget).into_iter().map(|(level, verdict, _)| (level, verdict));
-    for (level, verdict) in std::iter::once((Level::Sequential, sequential)).chain(causal) {
+    for (level, verdict) in verdicts {
         match verdict {
             Verdict::Violated(evidence) => out.push((level, evidence)),
             Verdict::Holds(_) => {}
@@ -26,6 +29,8 @@ fn violated(history: &History) -> Vec<(Level, Evidence)> {
     out
 }
 
+/// Asserts that a planted anomaly violates these `levels`, and that every violation is shown by a
+/// few operations that suffice by themselves.
 fn assert_found(plant: Plant, levels: &[Level]) {
     for seed in 1..3 {
         let history = Workload::new(Store::Linearizable, OPERATIONS, seed).with(plant).history();
@@ -52,6 +57,7 @@ fn assert_found(plant: Plant, levels: &[Level]) {
     }
 }
 
+/// A stale read violates monotonic reads and the levels above it.
 #[test]
 fn a_stale_read_is_found() {
     assert_found(
@@ -60,16 +66,19 @@ fn a_stale_read_is_found() {
     );
 }
 
+/// A lost update violates sequential consistency.
 #[test]
 fn a_lost_update_is_found() {
     assert_found(Plant::LostUpdate, &[Level::Sequential]);
 }
 
+/// A split brain violates sequential consistency.
 #[test]
 fn a_split_brain_is_found() {
     assert_found(Plant::SplitBrain, &[Level::Sequential]);
 }
 
+/// A reordered session violates monotonic writes and the levels above it.
 #[test]
 fn a_reordered_session_is_found() {
     assert_found(

@@ -52,9 +52,12 @@ fn assert_none(problems: &[String]) {
     assert!(problems.is_empty(), "{} problems, among them:\n{}", problems.len(), first.join("\n"));
 }
 
+/// Each planted anomaly gets its name and its culprit in every setting, and the explanations of all
+/// violated levels are true.
 #[test]
 fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
-    let (mut problems, mut verified) = (Vec::new(), 0);
+    let mut problems = Vec::new();
+    let mut verified = 0;
     let mut planted: BTreeMap<(&str, &str), Vec<Setting>> = BTreeMap::new();
     for seed in 0..histories() {
         let plant::Planted { history, anomaly, culprit } = plant::history(seed);
@@ -67,23 +70,19 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
         );
         for explanation in &explanations {
             // The weaker levels of registers have patterns of their own.
-            let is_named =
+            let must_name_it =
                 explanation.level == Level::Linearizable || is_transactional(history.model);
-            match verify(&history, explanation) {
-                Ok(found)
-                    if !is_named
-                        || (found.anomaly == anomaly && found.accused.contains(&culprit)) =>
-                {
-                    verified += 1
-                }
-                found => {
-                    let shown = shown(&history, explanation);
-                    problems.push(format!(
-                        "seed {seed}: {anomaly} by {culprit}, but {found:?}\n  {shown}"
-                    ));
-                    break;
-                }
+            let found = verify(&history, explanation);
+            let is_right = found.as_ref().is_ok_and(|found| {
+                !must_name_it || (found.anomaly == anomaly && found.accused.contains(&culprit))
+            });
+            if !is_right {
+                let shown = shown(&history, explanation);
+                problems
+                    .push(format!("seed {seed}: {anomaly} by {culprit}, but {found:?}\n  {shown}"));
+                break;
             }
+            verified += 1;
         }
     }
     assert_none(&problems);
@@ -107,7 +106,8 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
 /// The planted anomaly is the only one: without it the same workloads are linearizable.
 #[test]
 fn the_generated_stores_are_correct() {
-    let (count, mut unknown) = (histories() / 4, Vec::new());
+    let count = histories() / 4;
+    let mut unknown = Vec::new();
     for seed in 0..count {
         let report = ladder::check(&plant::correct(seed), &Budget::default());
         match report.decided(Level::Linearizable) {

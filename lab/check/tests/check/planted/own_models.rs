@@ -4,7 +4,7 @@ use serde_json::Value as Json;
 use synod_check::budget::Budget;
 use synod_check::custom::{Checker, NondeterministicModel, Operation, PowerSet, Recorder};
 use synod_check::generate::{self, Random};
-use synod_check::history::{Call, Reply};
+use synod_check::history::{Call, Outcome, Reply};
 use synod_check::model::{Model, Register};
 use synod_check::{brute, verdict::Level};
 
@@ -60,11 +60,14 @@ impl NondeterministicModel for Lossy {
     }
 }
 
+/// Calls with their replies, one after another, by three processes in rotation.
 fn in_turn(calls: impl IntoIterator<Item = (Request, i64)>) -> Vec<Operation<Request, i64>> {
-    let operation = |(i, (call, reply))| {
-        Operation::answered(i as u64 % 3, call, reply, 2 * i as i64, 2 * i as i64 + 1)
-    };
-    calls.into_iter().enumerate().map(operation).collect()
+    let mut operations = Vec::new();
+    for (i, (call, reply)) in calls.into_iter().enumerate() {
+        let invoked = 2 * i as i64;
+        operations.push(Operation::answered(i as u64 % 3, call, reply, invoked, invoked + 1));
+    }
+    operations
 }
 
 /// A thousand writes of one cell, each read back; read 700 returns the value before.
@@ -76,9 +79,11 @@ fn stale_read() -> Vec<Operation<Request, i64>> {
     )
 }
 
+/// Of two thousand operations, the counter-example keeps the three that show a stale read.
 #[test]
 fn a_stale_read_shrinks_to_two_writes_and_the_read() {
-    let (checker, operations) = (Checker::new(&Cell), stale_read());
+    let checker = Checker::new(&Cell);
+    let operations = stale_read();
     let report = checker.check(&operations, &Budget::default()).expect("valid times");
     let example = report.counter_example().expect("a violation");
     assert_eq!(
@@ -96,6 +101,7 @@ fn a_stale_read_shrinks_to_two_writes_and_the_read() {
     );
 }
 
+/// If no operation can be left out, the counter-example starts from the state after a prefix.
 #[test]
 fn a_long_beginning_is_replaced_by_its_state() {
     let operations =
@@ -107,6 +113,7 @@ fn a_long_beginning_is_replaced_by_its_state() {
     assert_eq!(example.states, [1000]);
 }
 
+/// Each partition has a state and a verdict of its own, and the sentence names the one that fails.
 #[test]
 fn partitions_are_checked_alone() {
     let calls = [
@@ -115,8 +122,10 @@ fn partitions_are_checked_alone() {
         (Request::Get(1), 5),
         (Request::Get(2), 7),
     ];
-    let (operations, budget) = (in_turn(calls), Budget::default());
-    let (whole, by_cell) = (Checker::new(&Cell), Checker::new(&Cell).partition_by(Request::cell));
+    let operations = in_turn(calls);
+    let budget = Budget::default();
+    let whole = Checker::new(&Cell);
+    let by_cell = Checker::new(&Cell).partition_by(Request::cell);
     assert_eq!(
         whole.check(&operations[..3], &budget).expect("valid times").linearizable(),
         Some(false)
@@ -128,6 +137,7 @@ fn partitions_are_checked_alone() {
     assert!(report.sentence().contains(r#"in partition "2", process 0 called Get(2) and got 7"#));
 }
 
+/// A nondeterministic model keeps all possible states until a read selects one.
 #[test]
 fn a_nondeterministic_model_allows_each_outcome_until_one_is_read() {
     let checker = Checker::new(&PowerSet(Lossy));
@@ -161,9 +171,10 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
         let mut history = generate::tiny(&mut random);
         history.operations.retain(|operation| operation.key.0 == 0);
         for operation in history.operations.iter_mut().filter(|_| random.percent(10)) {
-            (operation.outcome, operation.completed) =
-                (synod_check::history::Outcome::Unknown, i64::MAX);
+            operation.outcome = Outcome::Unknown;
+            operation.completed = i64::MAX;
         }
+        // The checker gets them backwards, because it must not rely on their order.
         let operations = history.operations.iter().rev().map(|one| match one.reply() {
             Some(reply) => {
                 Operation::answered(0, one.call.clone(), reply.clone(), one.invoked, one.completed)
@@ -195,6 +206,8 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
     assert!(violated > 200, "{violated}");
 }
 
+/// Too few steps give no verdict, an operation that ends before it starts is an error, and an empty
+/// history is linearizable.
 #[test]
 fn an_exhausted_budget_is_unknown_and_reversed_times_are_refused() {
     let writes = (0..24).map(|i| Operation::answered(i, Request::Add(0, 1 << i), 0, 0, 10));
@@ -218,6 +231,7 @@ fn an_exhausted_budget_is_unknown_and_reversed_times_are_refused() {
     );
 }
 
+/// The recorder gives threads a linearizable history of a locked cell, without the failed calls.
 #[test]
 fn threads_record_a_linearizable_history_of_a_mutex() {
     let (recorder, cell) = (Recorder::default(), std::sync::Mutex::new(0));
@@ -237,7 +251,8 @@ fn threads_record_a_linearizable_history_of_a_mutex() {
             });
         }
     });
-    let (operations, checker) = (recorder.finish(), Checker::new(&Cell));
+    let operations = recorder.finish();
+    let checker = Checker::new(&Cell);
     assert_eq!(operations.len(), 400);
     assert_eq!(
         checker.check(&operations, &Budget::default()).expect("valid times").linearizable(),
@@ -245,6 +260,7 @@ fn threads_record_a_linearizable_history_of_a_mutex() {
     );
 }
 
+/// The page has the counter-example and the states of the longest order, with markup escaped.
 #[test]
 fn the_page_has_the_counter_example_the_longest_order_and_its_states() {
     let checker = Checker::new(&Cell).describe_state(|state| format!("</script>{state}"));

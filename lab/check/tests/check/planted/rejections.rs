@@ -10,15 +10,17 @@ use super::sentences::{STALE, WRITE_SKEW, explained, history};
 use super::verifier::{Explanation, Rejected, verify};
 use super::{assert_none, explanations, histories, plant, shown};
 
-/// The verdict on a true explanation with another sentence and other operations.
+/// Why the verifier rejects the true explanation of a level once it has these cited operations and
+/// this sentence; `None` if it accepts it.
 fn changed(operations: &[&str], level: Level, cited: &[u32], sentence: &str) -> Option<Rejected> {
     let history = history(operations);
     let mut explanation = explained(&history, level);
-    (explanation.evidence.operations, explanation.sentence) =
-        (cited.to_vec(), sentence.to_string());
+    explanation.evidence.operations = cited.to_vec();
+    explanation.sentence = sentence.to_string();
     verify(&history, &explanation).err()
 }
 
+/// A sentence that blames the wrong read, names the wrong anomaly or cannot be parsed is rejected.
 #[test]
 fn blaming_the_fresh_read_is_rejected() {
     for sentence in [
@@ -33,6 +35,7 @@ fn blaming_the_fresh_read_is_rejected() {
     }
 }
 
+/// A read that is cited without the write that it saw proves no violation.
 #[test]
 fn operations_that_fail_only_because_others_were_left_out_are_rejected() {
     let sentence = "process 1 read 7, which no order of the operations allows";
@@ -44,6 +47,7 @@ fn operations_that_fail_only_because_others_were_left_out_are_rejected() {
     );
 }
 
+/// A cycle with a false order of two writes is rejected.
 #[test]
 fn a_write_that_is_said_to_precede_the_load_is_rejected() {
     let sentence = "process 0's write of p=10 came before process 1's write of p=11, \
@@ -54,6 +58,7 @@ fn a_write_that_is_said_to_precede_the_load_is_rejected() {
     );
 }
 
+/// A true story is rejected for a level that allows it, and with a false step of real time.
 #[test]
 fn a_level_that_holds_and_a_false_step_are_rejected() {
     let history = history(&WRITE_SKEW);
@@ -64,43 +69,56 @@ fn a_level_that_holds_and_a_false_step_are_rejected() {
     assert_eq!(verify(&history, &explanation), Err(Rejected::FalseStep));
 }
 
-/// A true explanation with another process, another value, no culprit, each other name, or no order
-/// in time.
+/// False variants of a true sentence: with another process, another number, or another anomaly.
+fn false_sentences(history: &History, sentence: &str, culprit: u32) -> Vec<String> {
+    let mut sentences = vec![sentence.replacen("process ", "process 99", 1)];
+    let who = words::who(history, &history.operations[culprit as usize]);
+    let mut after_process = sentence.char_indices().skip(who.len() + 1);
+    if let Some((at, _)) = after_process.find(|(_, letter)| letter.is_ascii_digit()) {
+        sentences.push(format!("{}99{}", &sentence[..at], &sentence[at..]));
+    }
+    if is_transactional(history.model)
+        && let Some((story, name)) = sentence.rsplit_once(": ")
+    {
+        for other in Anomaly::ALL.into_iter().filter(|other| other.name() != name) {
+            sentences.push(format!("{story}: {}", other.name()));
+        }
+    }
+    sentences
+}
+
+/// False variants of a true explanation, each with the history in which it is false.
 fn falsified(
     history: &History,
     true_one: &Explanation,
     culprit: u32,
 ) -> Vec<(History, Explanation)> {
-    let sentence = &true_one.sentence;
-    let mut sentences = vec![sentence.replacen("process ", "process 99", 1)];
-    let who = words::who(history, &history.operations[culprit as usize]);
-    let digit =
-        sentence.char_indices().skip(who.len() + 1).find(|(_, letter)| letter.is_ascii_digit());
-    sentences.extend(digit.map(|(at, _)| format!("{}99{}", &sentence[..at], &sentence[at..])));
-    if let Some((story, name)) =
-        sentence.rsplit_once(": ").filter(|_| is_transactional(history.model))
-    {
-        let others = Anomaly::ALL.into_iter().filter(|other| other.name() != name);
-        sentences.extend(others.map(|other| format!("{story}: {}", other.name())));
+    let mut all = Vec::new();
+    for sentence in false_sentences(history, &true_one.sentence, culprit) {
+        all.push((history.clone(), Explanation { sentence, ..true_one.clone() }));
     }
-    let mut all: Vec<(History, Explanation)> = sentences
-        .into_iter()
-        .map(|sentence| (history.clone(), Explanation { sentence, ..true_one.clone() }))
-        .collect();
-    let mut without = true_one.clone();
-    without.evidence.operations.retain(|&i| i != culprit);
-    all.push((history.clone(), without));
-    if [" before ", " after "].iter().any(|word| sentence.contains(word))
-        && !sentence.contains("came before")
-    {
-        let (mut concurrent, mut without_steps) = (history.clone(), true_one.clone());
-        concurrent.operations.iter_mut().for_each(|operation| operation.invoked = 0);
+
+    let mut without_culprit = true_one.clone();
+    without_culprit.evidence.operations.retain(|&i| i != culprit);
+    all.push((history.clone(), without_culprit));
+
+    // A claim about real time is false once all operations overlap. "Came before" is about the
+    // order of versions instead.
+    let says = |phrase: &str| true_one.sentence.contains(phrase);
+    if (says(" before ") || says(" after ")) && !says("came before") {
+        let mut concurrent = history.clone();
+        for operation in &mut concurrent.operations {
+            operation.invoked = 0;
+        }
+        // The sentence itself must be rejected, and not only the steps of the evidence.
+        let mut without_steps = true_one.clone();
         without_steps.evidence.cycle.clear();
         all.push((concurrent, without_steps));
     }
     all
 }
 
+/// No systematic change to the explanation of a planted anomaly is accepted.
 #[test]
 fn every_falsified_explanation_is_rejected() {
     let (mut accepted, mut rejected) = (Vec::new(), 0);

@@ -11,19 +11,20 @@ use crate::common::jepsen;
 /// A history with a line "process function value start end" for each operation; an end of `?` is a
 /// timeout.
 pub(crate) fn history(operations: &[&str]) -> History {
-    let line = |operation: &&str| {
-        let [process, function, value, start, end] =
-            operation.split(' ').collect::<Vec<&str>>()[..]
-        else {
+    let mut text = String::new();
+    for operation in operations {
+        let fields: Vec<&str> = operation.split(' ').collect();
+        let [process, function, value, start, end] = fields[..] else {
             panic!("five fields: {operation}")
         };
         let end =
             if end == "?" { r#""type":"info""#.to_string() } else { format!(r#""end":{end}"#) };
         let value = value.replace('\'', "\"");
-        format!(r#"{{"process":{process},"f":"{function}","value":{value},"start":{start},{end}}}"#)
-            + "\n"
-    };
-    let text: String = operations.iter().map(line).collect();
+        text += &format!(
+            r#"{{"process":{process},"f":"{function}","value":{value},"start":{start},{end}}}"#
+        );
+        text.push('\n');
+    }
     read_all(text.as_bytes(), "case", &Options::default()).expect("a history").remove(0)
 }
 
@@ -50,11 +51,13 @@ pub(crate) const WRITE_SKEW: [&str; 3] = [
     "2 txn [['r','p',10],['r','q',20],['w','q',21]] 3 6",
 ];
 
+/// The sentence blames the stale read, although a correct read comes later.
 #[test]
 fn the_stale_read_is_accused_and_not_the_fresh_one_after_it() {
     says(&STALE, Level::Linearizable, "process 1 read 7 after 8 had replaced it");
 }
 
+/// A write without a reply counts as older than what follows the first read of its value.
 #[test]
 fn a_write_that_timed_out_is_dated_by_its_first_read() {
     let operations =
@@ -62,6 +65,7 @@ fn a_write_that_timed_out_is_dated_by_its_first_read() {
     says(&operations, Level::Linearizable, "process 3 read 7 after 8 had replaced it");
 }
 
+/// If either of two writes may be the last, the read that disagrees with most others is blamed.
 #[test]
 fn after_concurrent_writes_the_minority_of_reads_is_accused() {
     let operations =
@@ -70,6 +74,7 @@ fn after_concurrent_writes_the_minority_of_reads_is_accused() {
     says(&operations, Level::Linearizable, sentence);
 }
 
+/// The sentence about a set names the missing element and the process that added it.
 #[test]
 fn a_read_of_a_set_is_named_with_its_element() {
     let operations = ["0 add 5 0 9", "1 add 6 1 2", "2 read [6] 3 4", "3 read [5] 5 6"];
@@ -80,12 +85,14 @@ fn a_read_of_a_set_is_named_with_its_element() {
     );
 }
 
+/// The string "4" is quoted, so that it is not mistaken for the number 4.
 #[test]
 fn a_string_is_quoted() {
     let sentence = r#"process 1 read ["4"] with "4", which was never added"#;
     says(&["0 add 4 0 1", "1 read ['4'] 2 3"], Level::Linearizable, sentence);
 }
 
+/// The sentence about a stack says "pushed" and "popped", not the verbs of a queue.
 #[test]
 fn a_stack_names_its_pushes_and_pops() {
     let operations = ["0 push 1 0 1", "0 push 2 2 3", "1 pop 1 4 5", "2 pop 2 6 7"];
@@ -93,6 +100,7 @@ fn a_stack_names_its_pushes_and_pops() {
     says(&operations, Level::Linearizable, sentence);
 }
 
+/// A transaction that first loads all rows does not change the name of an anomaly.
 #[test]
 fn anomalies_keep_their_names_after_a_load() {
     let sentence = "process 1 read q=20 and wrote p=11, process 2 read p=10 and wrote q=21; \
@@ -109,6 +117,7 @@ fn anomalies_keep_their_names_after_a_load() {
     says(&skew, Level::ReadAtomic, sentence);
 }
 
+/// A read of the transaction's own write does not turn a write skew into a lost update.
 #[test]
 fn a_read_of_an_own_write_makes_no_lost_update() {
     let operations = [
@@ -121,6 +130,7 @@ fn a_read_of_an_own_write_makes_no_lost_update() {
     says(&operations, Level::Serializable, sentence);
 }
 
+/// A read from a transaction that began only later is called a future read.
 #[test]
 fn a_read_of_a_later_transaction_is_no_stale_read() {
     let operations =
@@ -129,12 +139,13 @@ fn a_read_of_a_later_transaction_is_no_stale_read() {
     says(&operations, Level::Linearizable, sentence);
 }
 
-/// These logs repeat five values and have many timeouts.
+/// Explanations are true of logs that repeat five values and have many timeouts.
 #[test]
 fn explanations_of_generated_logs_are_verified() {
     assert_verified(jepsen::with_stale_reads());
 }
 
+/// Explanations are true of Porcupine's logs of etcd.
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn oracle_explanations_of_public_logs_are_verified() {

@@ -1,5 +1,5 @@
-//! Each anomaly: its name, the remaining levels, the sentence, and the smallest set of
-//! transactions.
+//! A small example of each anomaly gets the right name, the strongest levels that still hold, and
+//! the fewest transactions that show it.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -11,27 +11,29 @@ use synod_check::{json, ladder};
 /// Transactions as Jepsen writes them, all called before the first is answered; `!` marks one that
 /// failed, `?` one of unknown outcome.
 fn together(transactions: &[&str]) -> History {
-    let event = |(process, accesses): (usize, &&str), invoked: bool| {
-        let (kind, accesses) = match accesses.split_at(1) {
+    let mut calls = String::new();
+    let mut answers = String::new();
+    for (process, transaction) in transactions.iter().enumerate() {
+        let (kind, accesses) = match transaction.split_at(1) {
             ("!", rest) => (":fail", rest),
             ("?", rest) => (":info", rest),
-            _ => (":ok", *accesses),
+            _ => (":ok", *transaction),
         };
-        let kind = if invoked { ":invoke" } else { kind };
-        format!("{{:process {process}, :type {kind}, :f :txn, :value {accesses}}}\n")
-    };
-    let calls = transactions.iter().enumerate().map(|one| event(one, true));
-    let answers = transactions.iter().enumerate().map(|one| event(one, false));
-    read(&calls.chain(answers).collect::<String>())
+        calls += &format!("{{:process {process}, :type :invoke, :f :txn, :value {accesses}}}\n");
+        answers += &format!("{{:process {process}, :type {kind}, :f :txn, :value {accesses}}}\n");
+    }
+    read(&(calls + &answers))
 }
 
-/// The same one after another, each by a process of its own unless it says `N:`.
+/// Transactions that run one after another. Each has a process of its own, unless it starts with
+/// the number of one, as in `7: `.
 fn in_turn(transactions: &[&str]) -> History {
     let mut text = String::new();
     for (process, accesses) in transactions.iter().enumerate() {
-        let (process, accesses) = accesses
-            .split_once(": ")
-            .map_or((process.to_string(), *accesses), |(p, rest)| (p.to_string(), rest));
+        let (process, accesses) = match accesses.split_once(": ") {
+            Some((named, rest)) => (named.to_string(), rest),
+            None => (process.to_string(), *accesses),
+        };
         for kind in ["invoke", "ok"] {
             text += &format!("{{:process {process}, :type :{kind}, :f :txn, :value {accesses}}}\n");
         }
@@ -45,25 +47,31 @@ fn read(text: &str) -> History {
 
 /// Checks the strongest levels, the anomaly that stops the next one, and the number of transactions
 /// that show it.
-fn is(history: &History, strongest: &[Level], anomaly: Anomaly, shown: usize) -> Report {
+fn assert_anomaly(
+    history: &History,
+    strongest: &[Level],
+    anomaly: Anomaly,
+    shown: usize,
+) -> Report {
     let report = ladder::check(history, &Budget::default());
-    let told = brief(history, &report);
-    assert_eq!(report.maximal(), strongest, "{told}");
+    let summary = brief(history, &report);
+    assert_eq!(report.maximal(), strongest, "{summary}");
     let Some(Verdict::Violated(evidence)) = next(&report).map(|finding| &finding.verdict) else {
-        panic!("nothing fails: {told}");
+        panic!("nothing fails: {summary}");
     };
-    assert_eq!(Anomaly::of(&evidence.reason), Some(anomaly), "{told}");
-    assert_eq!(evidence.operations.len(), shown, "{told}");
-    assert!(evidence.sufficient, "{told}");
+    assert_eq!(Anomaly::of(&evidence.reason), Some(anomaly), "{summary}");
+    assert_eq!(evidence.operations.len(), shown, "{summary}");
+    assert!(evidence.sufficient, "{summary}");
     report
 }
 
 const SNAPSHOT: [Level; 2] = [Level::SnapshotIsolation, Level::Causal];
 
+/// Write skew breaks serializability but not snapshot isolation, in the sentence and in the JSON.
 #[test]
 fn write_skew_is_snapshot_isolation() {
     let history = together(&["[[:w :x 1] [:r :y nil]]", "[[:w :y 1] [:r :x nil]]"]);
-    let report = is(&history, &SNAPSHOT, Anomaly::WriteSkew, 2);
+    let report = assert_anomaly(&history, &SNAPSHOT, Anomaly::WriteSkew, 2);
     assert_eq!(report.decided(Level::Linearizable), Some(false));
     assert_eq!(
         brief(&history, &report),
@@ -78,44 +86,48 @@ fn write_skew_is_snapshot_isolation() {
     assert_eq!(line["levels"][2]["evidence"]["anomaly"], "write skew (G2-item)");
 }
 
+/// Two readers that see two writes in opposite orders leave only causal consistency.
 #[test]
 fn a_long_fork_is_causal() {
     let reads = ["[[:r 1 1] [:r 2 nil]]", "[[:r 1 nil] [:r 2 1]]"];
     let history = together(&["[[:w 1 1]]", "[[:w 2 1]]", reads[0], reads[1]]);
-    is(&history, &[Level::Causal], Anomaly::LongFork, 4);
+    assert_anomaly(&history, &[Level::Causal], Anomaly::LongFork, 4);
     let reads = ["[[:r 1 [1]] [:r 2 nil]]", "[[:r 1 nil] [:r 2 [1]]]"];
     let history = together(&["[[:append 1 1]]", "[[:append 2 1]]", reads[0], reads[1]]);
-    is(&history, &[Level::Causal], Anomaly::LongFork, 4);
+    assert_anomaly(&history, &[Level::Causal], Anomaly::LongFork, 4);
 }
 
+/// Two updates of the same version leave only causal consistency.
 #[test]
 fn a_lost_update_is_causal() {
     let history = together(&["[[:r :x nil] [:w :x 1]]", "[[:r :x nil] [:w :x 2]]", "[[:w :z 1]]"]);
-    is(&history, &[Level::Causal], Anomaly::LostUpdate, 2);
-    // Of lists too, and where something was there before.
+    assert_anomaly(&history, &[Level::Causal], Anomaly::LostUpdate, 2);
+    // The same on a list that is not empty at first.
     let history = in_turn(&[
         "[[:append :x 1]]",
         "[[:r :x [1]] [:append :x 2]]",
         "[[:r :x [1]] [:append :x 3]]",
         "[[:r :x [1 2 3]]]",
     ]);
-    is(&history, &[Level::Causal], Anomaly::LostUpdate, 2);
+    assert_anomaly(&history, &[Level::Causal], Anomaly::LostUpdate, 2);
 }
 
+/// A read of one of a transaction's writes without the other leaves only read committed.
 #[test]
 fn half_of_a_transaction_is_a_read_skew() {
     let history = together(&["[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]"]);
-    is(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
-    // One of unknown outcome happened if any of it was seen.
+    assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
+    // A transaction of unknown outcome has committed if any of its writes was read.
     let history =
         together(&["?[[:w :x 1] [:w :y 1]]", "[[:r :x 1] [:r :y nil]]", "[[:r :x 1] [:r :y 1]]"]);
-    is(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
+    assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::ReadSkew, 2);
 }
 
+/// Two different reads of one key in a transaction leave only read committed.
 #[test]
 fn a_read_that_changes_is_read_committed() {
     let history = together(&["[[:w :x 1]]", "[[:r :x nil] [:r :x 1]]"]);
-    is(&history, &[Level::ReadCommitted], Anomaly::Unrepeatable, 2);
+    assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::Unrepeatable, 2);
 }
 
 /// Transactions at the same time, the anomaly that they show, and how many of them show it.
@@ -124,7 +136,7 @@ const IMPOSSIBLE: [(&[&str], Anomaly, usize); 8] = [
     (&["![[:append :x 1]]", "[[:r :x [1]]]", "[[:r :y nil]]"], Anomaly::Aborted, 2),
     (&["[[:append :x 1] [:append :x 2]]", "[[:r :x [1]]]"], Anomaly::Intermediate, 2),
     (&["[[:w :x 1]]", "[[:r :x 7] [:r :y nil]]"], Anomaly::NeverWritten, 1),
-    // Circles without a missed write.
+    // Cycles without a missed write.
     (&["[[:append :x 1] [:r :y [1]]]", "[[:append :y 1] [:r :x [1]]]"], Anomaly::CircularFlow, 2),
     (
         &[
@@ -135,7 +147,7 @@ const IMPOSSIBLE: [(&[&str], Anomaly, usize); 8] = [
         Anomaly::DirtyWrite,
         3,
     ),
-    // Lists that cannot be.
+    // Impossible lists.
     (&["[[:append :x 1]]", "[[:r :x [1 1]]]"], Anomaly::Duplicate, 2),
     (&["[[:append :x 1] [:r :x []]]"], Anomaly::Internal, 1),
     (
@@ -145,10 +157,11 @@ const IMPOSSIBLE: [(&[&str], Anomaly, usize); 8] = [
     ),
 ];
 
+/// No level survives an anomaly that read committed forbids.
 #[test]
 fn what_cannot_be_breaks_every_level() {
     for (transactions, anomaly, shown) in IMPOSSIBLE {
-        is(&together(transactions), &[], anomaly, shown);
+        assert_anomaly(&together(transactions), &[], anomaly, shown);
     }
 }
 
@@ -168,12 +181,11 @@ fn what_is_late_is_still_in_some_order() {
             Anomaly::Session,
         ),
     ] {
-        is(&in_turn(transactions), &[strongest], anomaly, 2);
+        assert_anomaly(&in_turn(transactions), &[strongest], anomaly, 2);
     }
 }
 
-/// A value that was written twice, and the initial one written again, leave open what a read saw;
-/// each explanation is tried.
+/// If a value was written twice, each of its writes is tried as the source of a read.
 #[test]
 fn repeated_values_are_explained_in_every_way() {
     let history = in_turn(&[
@@ -193,8 +205,8 @@ fn repeated_values_are_explained_in_every_way() {
     assert_eq!(report.decided(Level::Serializable), Some(false));
 }
 
-/// Jepsen's bank: a read of half a transfer breaks every snapshot; what transfers do not tell is
-/// unknown, not denied.
+/// In Jepsen's bank, a read of half a transfer breaks snapshot isolation. Read committed stays
+/// unknown, because transfers do not record what they read.
 #[test]
 fn a_bank_whose_total_changes_has_no_snapshots() {
     let bank = |second: &str| {

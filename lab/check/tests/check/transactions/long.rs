@@ -1,5 +1,5 @@
-//! Histories too long for brute force, from simulated stores of a known level: that level is found,
-//! with an order that can be replayed.
+//! On histories too long for brute force, the checker finds the level of the simulated store that
+//! produced them. An order that it returns can be replayed.
 
 use hashbrown::HashMap;
 use synod_check::budget::Budget;
@@ -13,52 +13,64 @@ const ROUNDS: u64 = if cfg!(debug_assertions) { 20 } else { 300 };
 const TRANSACTIONS: usize = 200;
 const PROCESSES: usize = 8;
 
-/// Registers under a store of this level, with few keys, so that much is concurrent: either every
-/// transaction happens at one moment, or it has a snapshot as of its call, and does not write over
-/// a newer one.
+/// The committed values of a register, each with the time of its commit, oldest first.
+type Versions = Vec<(i64, Value)>;
+
+fn value_at(versions: &Versions, time: i64) -> Value {
+    versions.iter().rfind(|(commit, _)| *commit <= time).map_or(Value::NIL, |(_, value)| *value)
+}
+
+/// A history of a store of registers, with few keys so that transactions often conflict.
+///
+/// At `Level::Linearizable` a transaction reads at the moment of its commit. Otherwise it reads a
+/// snapshot as of its call, and fails if a key that it writes has a newer version.
 fn history(random: &mut Random, level: Level) -> History {
     let mut builder = Builder::new("long", "none", ModelKind::TxnRegister);
     let keys: Vec<Key> =
         (0..2 + random.below(6)).map(|key| builder.key(Datum::Int(key as i64))).collect();
-    let mut versions: Vec<Vec<(i64, Value)>> = vec![Vec::new(); keys.len()];
-    let mut free = [0i64; PROCESSES];
+    let mut versions: Vec<Versions> = vec![Vec::new(); keys.len()];
+    let mut busy_until = [0i64; PROCESSES];
     for i in 0..TRANSACTIONS as i64 {
         let commit = 100 + 2 * i;
-        let process = (0..PROCESSES)
-            .cycle()
-            .skip(random.below(PROCESSES))
-            .take(PROCESSES)
-            .find(|p| free[*p] < commit);
-        let Some(process) = process else { continue };
-        let invoked = (free[process] + 1).max(commit - random.below(20) as i64);
+        let first = random.below(PROCESSES);
+        let mut candidates = (first..PROCESSES).chain(0..first);
+        let Some(process) = candidates.find(|&process| busy_until[process] < commit) else {
+            continue;
+        };
+        let invoked = (busy_until[process] + 1).max(commit - random.below(20) as i64);
         let completed = commit + random.below(20) as i64;
-        free[process] = completed;
+        busy_until[process] = completed;
+
         let read_at = if level == Level::Linearizable { commit } else { invoked };
-        let (mut accesses, mut own) = (Vec::new(), vec![None; keys.len()]);
-        let mut conflict = false;
+        let mut accesses = Vec::new();
+        let mut own_writes = vec![None; keys.len()];
+        let mut has_conflict = false;
         for at in 0..1 + random.below(4) as i64 {
             let key = random.below(keys.len());
             let kind = if random.percent(50) {
-                conflict |= versions[key].last().is_some_and(|(moment, _)| *moment > read_at);
-                own[key] = Some(builder.value(Datum::Int(4 * i + at + 1)));
-                AccessKind::Write(own[key].unwrap_or(Value::NIL))
+                has_conflict |= versions[key].last().is_some_and(|(moment, _)| *moment > read_at);
+                // A transaction has at most four accesses, so this value is unique.
+                let value = builder.value(Datum::Int(4 * i + at + 1));
+                own_writes[key] = Some(value);
+                AccessKind::Write(value)
             } else {
-                let before = versions[key].iter().rev().find(|(moment, _)| *moment <= read_at);
-                AccessKind::Read(own[key].or(Some(before.map_or(Value::NIL, |(_, value)| *value))))
+                AccessKind::Read(Some(own_writes[key].unwrap_or(value_at(&versions[key], read_at))))
             };
             accesses.push(Access { key: keys[key], kind });
         }
         let accesses: Box<[Access]> = accesses.into();
-        let outcome =
-            if conflict { Outcome::Failed } else { Outcome::Ok(Reply::Txn(accesses.clone())) };
-        if !conflict {
-            versions
-                .iter_mut()
-                .zip(own)
-                .for_each(|(versions, own)| versions.extend(own.map(|value| (commit, value))));
-        }
+        let outcome = if has_conflict {
+            Outcome::Failed
+        } else {
+            for (versions, written) in versions.iter_mut().zip(own_writes) {
+                versions.extend(written.map(|value| (commit, value)));
+            }
+            Outcome::Ok(Reply::Txn(accesses.clone()))
+        };
         let process = builder.process(Datum::Int(process as i64));
-        let (key, call, id) = (keys[0], Call::Txn(accesses), i as u64);
+        let key = keys[0];
+        let call = Call::Txn(accesses);
+        let id = i as u64;
         builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
     }
     builder.finish()
@@ -68,22 +80,23 @@ fn history(random: &mut Random, level: Level) -> History {
 fn replays(history: &History, order: &[u32]) -> bool {
     let mut state: HashMap<Key, Value> = HashMap::new();
     let answered = history.operations.iter().filter(|operation| operation.is_ok()).count();
-    order.len() == answered
-        && order.iter().all(|&i| {
-            let Some(Reply::Txn(accesses)) = history.operations[i as usize].reply() else {
-                return false;
-            };
-            accesses.iter().all(|access| match access.kind {
-                AccessKind::Write(value) => {
-                    state.insert(access.key, value);
-                    true
-                }
-                AccessKind::Read(Some(value)) => {
-                    state.get(&access.key).copied().unwrap_or(Value::NIL) == value
-                }
-                _ => false,
-            })
-        })
+    if order.len() != answered {
+        return false;
+    }
+    for &i in order {
+        let Some(Reply::Txn(accesses)) = history.operations[i as usize].reply() else {
+            return false;
+        };
+        for access in accesses {
+            let current = state.entry(access.key).or_insert(Value::NIL);
+            match access.kind {
+                AccessKind::Write(value) => *current = value,
+                AccessKind::Read(Some(value)) if value == *current => {}
+                _ => return false,
+            }
+        }
+    }
+    true
 }
 
 fn holds(history: &History, level: Level) -> (Option<bool>, Verdict) {
@@ -92,6 +105,7 @@ fn holds(history: &History, level: Level) -> (Option<bool>, Verdict) {
     (report.decided(level), verdict.expect("every level is judged"))
 }
 
+/// A store that runs each transaction at one moment is proved strictly serializable.
 #[test]
 fn a_serial_store_is_strictly_serializable() {
     for seed in 0..ROUNDS {
@@ -103,6 +117,7 @@ fn a_serial_store_is_strictly_serializable() {
     }
 }
 
+/// A store of snapshots is proved snapshot isolated, although most histories are not serializable.
 #[test]
 fn a_store_of_snapshots_has_snapshot_isolation() {
     let mut skewed = 0;
@@ -115,8 +130,8 @@ fn a_store_of_snapshots_has_snapshot_isolation() {
     assert!(skewed > ROUNDS / 2, "only {skewed} of {ROUNDS} have write skew");
 }
 
-/// Without a shared clock nothing hints at the order: it is found, or unknown within the budget,
-/// and never denied.
+/// A serial store is never refuted without a shared clock. Nothing then hints at the order, so the
+/// verdict may be unknown.
 #[test]
 fn without_a_clock_nothing_is_denied() {
     let mut found = 0;

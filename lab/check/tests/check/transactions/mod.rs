@@ -1,8 +1,10 @@
-//! Every verdict on transactions agrees with brute force, at every level, on a hundred thousand
-//! random small histories.
+//! Every verdict on transactions agrees with brute force, at every level, on random small
+//! histories.
 //!
-//! Each violation is checked as well: the reported operations violate the level by themselves. (In
-//! debug builds two thousand; the full number takes a minute there.)
+//! Brute force is `planted::verifier::referee`, which enumerates the executions that the definition
+//! of a level allows and shares no code with the checker. Each violation must also come with
+//! operations and a reason. A sweep has a hundred thousand histories, or two thousand in debug
+//! builds, where the full number takes a minute.
 
 mod cases;
 mod long;
@@ -17,6 +19,7 @@ use synod_check::ruling::Ruling;
 use synod_check::transactions::Judge;
 use synod_check::verdict::{Level, Verdict};
 
+use crate::common::shrunk;
 use crate::planted::verifier::referee;
 
 const ROUNDS: u64 = if cfg!(debug_assertions) { 2_000 } else { 100_000 };
@@ -25,123 +28,117 @@ const ROUNDS: u64 = if cfg!(debug_assertions) { 2_000 } else { 100_000 };
 #[derive(Clone, Copy, PartialEq)]
 enum Kind {
     Registers,
-    /// Registers whose values come twice.
+    /// Registers to which the same value may be written again.
     Repeated,
     Lists,
 }
 
-/// Transactions in some order of effect, which read what they should or, now and then, something
-/// else.
+/// A store that runs one transaction after another, and may answer a read with an old version.
+struct Store {
+    kind: Kind,
+    keys: Vec<Key>,
+    /// All values that were written to each key, in order.
+    written: Vec<Vec<Value>>,
+    /// The next unique value.
+    next: i64,
+    /// The share of reads that return a random version.
+    stale_percent: usize,
+}
+
+impl Store {
+    /// Draws a write or a read of some key, and applies it.
+    fn access(&mut self, random: &mut Random, builder: &mut Builder) -> Access {
+        let at = random.below(self.keys.len());
+        let kind = if random.percent(50) {
+            self.write(random, builder, at)
+        } else {
+            self.read(random, at)
+        };
+        Access { key: self.keys[at], kind }
+    }
+
+    fn write(&mut self, random: &mut Random, builder: &mut Builder, at: usize) -> AccessKind {
+        let number = if self.kind == Kind::Repeated { random.below(3) as i64 } else { self.next };
+        self.next += 1;
+        let value = builder.value(Datum::Int(number));
+        self.written[at].push(value);
+        if self.kind == Kind::Lists { AccessKind::Append(value) } else { AccessKind::Write(value) }
+    }
+
+    fn read(&self, random: &mut Random, at: usize) -> AccessKind {
+        let mut seen = &self.written[at][..];
+        if random.percent(self.stale_percent) {
+            seen = &seen[..random.below(seen.len() + 1)];
+        }
+        match self.kind {
+            Kind::Lists => AccessKind::ReadList(Some(seen.into())),
+            _ => AccessKind::Read(Some(seen.last().copied().unwrap_or(Value::NIL))),
+        }
+    }
+}
+
+/// An access as it is in a call, where a read has no result.
+fn without_result(access: &Access) -> Access {
+    let kind = match &access.kind {
+        AccessKind::Read(_) => AccessKind::Read(None),
+        AccessKind::ReadList(_) => AccessKind::ReadList(None),
+        other => other.clone(),
+    };
+    Access { key: access.key, kind }
+}
+
+/// Two to five transactions on up to three keys. They take effect in the order in which they are
+/// drawn, which need not be that of their times.
 fn history(random: &mut Random, kind: Kind) -> History {
     let model = if kind == Kind::Lists { ModelKind::ListAppend } else { ModelKind::TxnRegister };
     let mut builder = Builder::new("random", "none", model);
     let keys = 1 + random.below(3);
     let count = 2 + random.below(3) + usize::from(random.percent(20));
     let processes = 1 + random.below(4);
-    let wrong = random.below(5) * 25;
-    let names: Vec<Key> = (0..keys).map(|key| builder.key(Datum::Int(key as i64))).collect();
+    let mut store = Store {
+        kind,
+        keys: (0..keys).map(|key| builder.key(Datum::Int(key as i64))).collect(),
+        written: vec![Vec::new(); keys],
+        next: 1,
+        stale_percent: random.below(5) * 25,
+    };
     let mut clocks = vec![0i64; processes];
-    let mut written: Vec<Vec<Value>> = vec![Vec::new(); keys];
-    let mut next = 1;
-    for id in 0..count {
+    for id in 0..count as u64 {
         let process = random.below(processes);
         let invoked = clocks[process] + random.below(6) as i64;
         let completed = invoked + random.below(8) as i64;
         clocks[process] = completed + 1;
-        let before: Vec<usize> = written.iter().map(Vec::len).collect();
-        let mut accesses = Vec::new();
-        for _ in 0..1 + random.below(3) {
-            let key = random.below(keys);
-            let list = &mut written[key];
-            let access = match (random.percent(50), kind) {
-                (true, Kind::Lists) => {
-                    list.push(builder.value(Datum::Int(next)));
-                    next += 1;
-                    AccessKind::Append(list[list.len() - 1])
-                }
-                (true, _) => {
-                    let value = if kind == Kind::Repeated { random.below(3) as i64 } else { next };
-                    next += 1;
-                    list.push(builder.value(Datum::Int(value)));
-                    AccessKind::Write(list[list.len() - 1])
-                }
-                (false, Kind::Lists) => {
-                    let seen = if random.percent(wrong) {
-                        random.below(list.len() + 1)
-                    } else {
-                        list.len()
-                    };
-                    AccessKind::ReadList(Some(list[..seen].into()))
-                }
-                (false, _) => {
-                    let seen = if random.percent(wrong) {
-                        random.below(list.len() + 1)
-                    } else {
-                        list.len()
-                    };
-                    AccessKind::Read(Some(
-                        seen.checked_sub(1).map_or(Value::NIL, |last| list[last]),
-                    ))
-                }
-            };
-            accesses.push(Access { key: names[key], kind: access });
-        }
-        let reply: Box<[Access]> = accesses.into();
-        let asked = |access: &Access| {
-            let kind = match &access.kind {
-                AccessKind::Read(_) => AccessKind::Read(None),
-                AccessKind::ReadList(_) => AccessKind::ReadList(None),
-                other => other.clone(),
-            };
-            Access { key: access.key, kind }
-        };
-        let call = Call::Txn(reply.iter().map(asked).collect());
+        let before = store.written.clone();
+        let length = 1 + random.below(3);
+        let reply: Box<[Access]> =
+            (0..length).map(|_| store.access(random, &mut builder)).collect();
+        let call = Call::Txn(reply.iter().map(without_result).collect());
         let outcome = match random.below(12) {
             0 => Outcome::Unknown,
             1 => Outcome::Failed,
             _ => Outcome::Ok(Reply::Txn(reply)),
         };
+        // Most failed transactions are rolled back. The others can cause aborted reads.
         if outcome == Outcome::Failed && random.percent(80) {
-            // Most failed transactions leave no trace.
-            written.iter_mut().zip(before).for_each(|(list, before)| list.truncate(before));
+            store.written = before;
         }
         let process = builder.process(Datum::Int(process as i64));
-        let key = names[0];
-        builder.push(Operation {
-            process,
-            key,
-            call,
-            outcome,
-            invoked,
-            completed,
-            id: id as u64,
-            line: 0,
-        });
+        let key = store.keys[0];
+        builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
     }
     builder.finish()
 }
 
-fn found(history: &History, level: Level) -> Verdict {
+fn by_checker(history: &History, level: Level) -> Verdict {
     Judge::new(history, &Budget::default()).level(level)
 }
 
 fn differ(history: &History, level: Level) -> bool {
-    found(history, level).decided() != Some(referee::holds(history, level))
+    by_checker(history, level).decided() != Some(referee::holds(history, level))
 }
 
-/// The history without what the disagreement does not need.
-fn smallest(history: &History, level: Level) -> History {
-    let mut keep: Vec<u32> = (0..history.operations.len() as u32).collect();
-    let mut at = 0;
-    while at < keep.len() {
-        let mut less = keep.clone();
-        less.remove(at);
-        if differ(&history.restricted(&less), level) { keep = less } else { at += 1 }
-    }
-    history.restricted(&keep)
-}
-
-fn spelt(history: &History) -> String {
+/// The transactions, one on each line, for the message of a failed test.
+fn listing(history: &History) -> String {
     let line = |operation: &Operation| {
         let (who, did) = (words::who(history, operation), words::did(history, operation));
         format!("{who} {did} [{}, {}]\n", operation.invoked, operation.completed)
@@ -149,24 +146,25 @@ fn spelt(history: &History) -> String {
     history.operations.iter().map(line).collect()
 }
 
+/// Compares the verdicts at every level. Each level must both hold and fail often enough.
 fn sweep(kind: Kind) {
     let mut held = [0; Level::TRANSACTIONS.len()];
     for seed in 1..=ROUNDS {
         let history = history(&mut Random::new(seed), kind);
         let mut judge = Judge::new(&history, &Budget::default());
         for (level, held) in Level::TRANSACTIONS.into_iter().zip(&mut held) {
-            let right = referee::holds(&history, level);
+            let expected = referee::holds(&history, level);
             let verdict = judge.level(level);
-            if verdict.decided() != Some(right) {
-                let small = smallest(&history, level);
+            if verdict.decided() != Some(expected) {
+                let small = shrunk(&history, |part| differ(part, level));
                 panic!(
                     "seed {seed}, {level:?}: found {:?}, brute force says {}\n{}",
-                    found(&small, level),
+                    by_checker(&small, level),
                     referee::holds(&small, level),
-                    spelt(&small)
+                    listing(&small)
                 );
             }
-            *held += u64::from(right);
+            *held += u64::from(expected);
             if let Verdict::Violated(evidence) = verdict {
                 assert!(evidence.sufficient, "seed {seed}, {level:?}: {evidence:?}");
                 assert!(
@@ -177,25 +175,26 @@ fn sweep(kind: Kind) {
         }
     }
     for (level, held) in Level::TRANSACTIONS.into_iter().zip(held) {
-        let part = held * 100 / ROUNDS;
-        println!("{level:?} holds for {part} %");
-        assert!((5..95).contains(&part), "{level:?} holds for {part} %: not a fair mix");
+        let percent = held * 100 / ROUNDS;
+        println!("{level:?} holds for {percent} %");
+        assert!((5..95).contains(&percent), "{level:?} holds for {percent} %: not a fair mix");
     }
 }
 
-/// Registers, each value written once.
+/// The verdicts agree on registers to which each value is written once.
 #[test]
 fn registers() {
     sweep(Kind::Registers);
 }
 
-/// Registers whose values come twice, so that a read does not say which write it saw.
+/// The verdicts agree on registers whose values repeat, so that a read does not say which write it
+/// saw.
 #[test]
 fn registers_with_repeated_values() {
     sweep(Kind::Repeated);
 }
 
-/// Lists.
+/// The verdicts agree on lists.
 #[test]
 fn lists() {
     sweep(Kind::Lists);
@@ -238,11 +237,11 @@ fn session_snapshots() {
         if !history.operations.iter().all(Operation::is_ok) {
             continue;
         }
-        let right = referee::holds(&with_session_keys(&history), Level::SnapshotIsolation);
+        let expected = referee::holds(&with_session_keys(&history), Level::SnapshotIsolation);
         let ruling = Ruling::of(&history.clone().into(), requirement, &Budget::default());
-        assert_eq!(ruling.holds, Some(right), "seed {seed}:\n{}", spelt(&history));
+        assert_eq!(ruling.holds, Some(expected), "seed {seed}:\n{}", listing(&history));
         violated_by_sessions +=
-            u32::from(!right && referee::holds(&history, Level::SnapshotIsolation));
+            u32::from(!expected && referee::holds(&history, Level::SnapshotIsolation));
     }
     assert!(violated_by_sessions > 10, "{violated_by_sessions}");
 }

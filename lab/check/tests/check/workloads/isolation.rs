@@ -6,7 +6,7 @@ use synod_check::{json, ladder};
 
 use super::{events, holds, read, verdict};
 
-/// Dirty reads break read committed only.
+/// Dirty reads violate read committed, but not read uncommitted.
 #[test]
 fn dirty_reads_are_read_uncommitted() {
     for operations in [
@@ -83,9 +83,8 @@ fn json_is_only_extended() {
         let count = old["levels"].as_array().expect("levels").len();
         assert_eq!((&new[added], &new["levels"][count]["level"]), (&true.into(), &added.into()));
         new["levels"].as_array_mut().expect("levels").truncate(count);
-        old.as_object()
-            .expect("an object")
-            .iter()
-            .for_each(|(field, value)| assert_eq!(&new[field], value));
+        for (field, value) in old.as_object().expect("an object") {
+            assert_eq!(&new[field], value);
+        }
     }
 }

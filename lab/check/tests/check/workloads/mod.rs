@@ -18,20 +18,20 @@ use synod_check::verdict::Verdict;
 /// value, `fail` or `info`; without a result the value is repeated. A `!` after the function marks
 /// a final read.
 fn events(operations: &[&str]) -> String {
-    let pair = |operation: &&str| {
-        let [process, f, rest] = operation.splitn(3, ' ').collect::<Vec<_>>()[..] else {
-            panic!("{operation}")
-        };
+    let mut text = String::new();
+    for operation in operations {
+        let fields: Vec<&str> = operation.splitn(3, ' ').collect();
+        let [process, f, rest] = fields[..] else { panic!("{operation}") };
         let (value, result) = rest.split_once(" -> ").unwrap_or((rest, rest));
-        let (kind, result) =
-            if ["fail", "info"].contains(&result) { (result, value) } else { ("ok", result) };
+        let (kind, result) = match result {
+            "fail" | "info" => (result, value),
+            _ => ("ok", result),
+        };
         let f = f.replace('!', ", :final? true");
-        format!(
-            "{{:process {process}, :type :invoke, :f :{f}, :value {value}}}\n\
-             {{:process {process}, :type :{kind}, :f :{f}, :value {result}}}\n"
-        )
-    };
-    operations.iter().map(pair).collect()
+        text += &format!("{{:process {process}, :type :invoke, :f :{f}, :value {value}}}\n");
+        text += &format!("{{:process {process}, :type :{kind}, :f :{f}, :value {result}}}\n");
+    }
+    text
 }
 
 fn read(text: &str) -> Recording {
@@ -41,7 +41,8 @@ fn read(text: &str) -> Recording {
         .remove(0)
 }
 
-/// "yes", "unknown", or the sentence of the violation.
+/// The verdict on the level or guarantee `name`: "yes", "unknown", or the sentence of the
+/// violation.
 fn verdict_on(recording: &Recording, name: &str) -> String {
     let assessment = Assessment::of(recording, &Budget::default());
     let verdict = match Requirement::by_name(name).expect("a level or a guarantee") {
@@ -142,7 +143,7 @@ fn too_little_is_not_a_pass() {
     }
 }
 
-/// A level of Elle's is decided by those around it.
+/// One of Elle's levels holds if a stronger level holds, and fails if a weaker one fails.
 #[test]
 fn elles_levels_are_bracketed() {
     let recording = read(&events(&["0 txn [[:append 7 1]]", "0 txn [[:r 7 nil]] -> [[:r 7 []]]"]));

@@ -17,8 +17,9 @@ const WORKLOADS: [&str; 9] =
 
 struct Operation {
     process: usize,
+    /// The function, as Jepsen calls it.
     f: &'static str,
-    /// Events write it as `[key value]`, lines as a field.
+    /// A Jepsen event has the key in its value, as `[key value]`. Our lines have a field for it.
     key: Option<usize>,
     argument: Json,
     result: Json,
@@ -31,7 +32,9 @@ struct Operation {
 /// some are right.
 fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json, Json) {
     let update = n == 0 || random.percent(50);
-    let (a, b, key) = (random.below(3), random.below(3), random.below(2));
+    let a = random.below(3);
+    let b = random.below(3);
+    let key = random.below(2);
     let same = |f, value: Json| (f, value.clone(), value);
     let read = |value| ("read", Json::Null, value);
     let or_nil = |value: usize| if value == 2 { Json::Null } else { json!(value) };
@@ -63,19 +66,28 @@ fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json
 fn history(workload: &str, random: &mut Random) -> Vec<Operation> {
     let count = 2 + random.below(5);
     let mut operations: Vec<Operation> = Vec::new();
-    let (mut processes, mut open) = ([0, 1, 2], [None::<usize>; 3]);
+    // For each client, its current process and its operation in flight.
+    let mut processes = [0, 1, 2];
+    let mut open = [None::<usize>; 3];
     let mut time = 0;
     while operations.len() < count || open.iter().any(Option::is_some) {
         time += 1;
         let client = random.below(3);
         if let Some(i) = open[client].take() {
             operations[i].end = time;
-            processes[client] += if operations[i].outcome == "info" { 3 } else { 0 };
+            // After a timeout, a client of Jepsen continues as a new process.
+            if operations[i].outcome == "info" {
+                processes[client] += 3;
+            }
         } else if operations.len() < count {
             let (f, argument, result) = request(workload, operations.len(), random);
-            let outcome = ["info", "fail"].get(random.below(10)).unwrap_or(&"ok");
-            let result = if *outcome == "ok" { result } else { argument.clone() };
-            let key = (workload == "keyed").then(|| random.below(2));
+            let outcome = match random.below(10) {
+                0 => "info",
+                1 => "fail",
+                _ => "ok",
+            };
+            let result = if outcome == "ok" { result } else { argument.clone() };
+            let key = if workload == "keyed" { Some(random.below(2)) } else { None };
             open[client] = Some(operations.len());
             let process = processes[client];
             operations.push(Operation {
@@ -93,6 +105,7 @@ fn history(workload: &str, random: &mut Random) -> Vec<Operation> {
     operations
 }
 
+/// A JSON value as EDN. A string becomes a number or a keyword, unless it is a generated ID.
 fn edn(value: &Json) -> String {
     let list = |items: Vec<String>| items.join(" ");
     match value {
@@ -102,15 +115,8 @@ fn edn(value: &Json) -> String {
         }
         Json::Array(items) => format!("[{}]", list(items.iter().map(edn).collect())),
         Json::Object(pairs) => {
-            format!(
-                "{{{}}}",
-                list(
-                    pairs
-                        .iter()
-                        .map(|(key, value)| format!("{} {}", edn(&json!(key)), edn(value)))
-                        .collect()
-                )
-            )
+            let entry = |(key, value)| format!("{} {}", edn(&json!(key)), edn(value));
+            format!("{{{}}}", list(pairs.iter().map(entry).collect()))
         }
         other => other.to_string(),
     }
@@ -122,41 +128,54 @@ pub(super) fn gzip(text: &str) -> Vec<u8> {
     encoder.finish().expect("memory")
 }
 
+/// The invocations and completions as Jepsen's events, in the order of time.
+fn jepsen_events(operations: &[Operation]) -> Vec<Json> {
+    let mut events = Vec::new();
+    for one in operations {
+        for (time, kind, value) in
+            [(one.start, "invoke", &one.argument), (one.end, one.outcome, &one.result)]
+        {
+            let value = one.key.map_or(value.clone(), |key| json!([key, value]));
+            events.push(json!({
+                "f": one.f, "process": one.process, "time": time, "type": kind, "value": value
+            }));
+        }
+    }
+    events.sort_by_key(|event| event["time"].as_u64());
+    events
+}
+
+/// The operations as our own lines, with their times written by `time`.
+fn own_lines(operations: &[Operation], time: fn(usize) -> Json) -> Vec<Json> {
+    let line = |one: &Operation| {
+        json!({
+            "process": one.process, "f": one.f, "key": one.key, "value": one.result,
+            "type": one.outcome, "start": time(one.start), "end": time(one.end)
+        })
+    };
+    operations.iter().map(line).collect()
+}
+
+/// A text with a line for each item.
+fn text_of(items: &[Json], line: impl Fn(&Json) -> String) -> String {
+    items.iter().map(|item| line(item) + "\n").collect()
+}
+
 /// The history in each syntax that has real time.
 fn spellings(operations: &[Operation]) -> Vec<Vec<u8>> {
-    let event = |one: &Operation, time: usize, kind: &str, value: &Json| {
-        let value = one.key.map_or(value.clone(), |key| json!([key, value]));
-        json!({"f": one.f, "process": one.process, "time": time, "type": kind, "value": value})
-    };
-    let pair = |one| {
-        [
-            event(one, one.start, "invoke", &one.argument),
-            event(one, one.end, one.outcome, &one.result),
-        ]
-    };
-    let mut events: Vec<Json> = operations.iter().flat_map(pair).collect();
-    events.sort_by_key(|event| event["time"].as_u64());
-    let each = |items: &[Json], line: &dyn Fn(&Json) -> String| {
-        items.iter().map(|item| line(item) + "\n").collect::<String>()
-    };
+    let events = jepsen_events(operations);
     let row =
         |event: &Json| ["process", "type", "f", "value"].map(|field| edn(&event[field])).join("\t");
-    let lines = |time: &dyn Fn(usize) -> Json| -> Vec<Json> {
-        let line = |one: &Operation| {
-            json!({"process": one.process, "f": one.f, "key": one.key, "value": one.result, "type": one.outcome,
-                   "start": time(one.start), "end": time(one.end)})
-        };
-        operations.iter().map(line).collect()
-    };
-    let ticks = lines(&|time| json!(time));
+    let ticks = own_lines(operations, |time| json!(time));
+    let unix_seconds = own_lines(operations, |time| json!(1.79e9 + time as f64 / 4.0));
     let texts = [
-        each(&events, &edn),
-        each(&events, &Json::to_string),
+        text_of(&events, edn),
+        text_of(&events, Json::to_string),
         json!(events).to_string(),
-        each(&events, &row),
-        each(&events, &|event| format!("INFO  jepsen.util - {}", row(event))),
-        each(&ticks, &Json::to_string),
-        each(&lines(&|time| json!(1.79e9 + time as f64 / 4.0)), &Json::to_string),
+        text_of(&events, row),
+        text_of(&events, |event| format!("INFO  jepsen.util - {}", row(event))),
+        text_of(&ticks, Json::to_string),
+        text_of(&unix_seconds, Json::to_string),
         json!({"ops": ticks}).to_string(),
     ];
     [gzip(&texts[0])].into_iter().chain(texts.map(String::into_bytes)).collect()
@@ -189,8 +208,8 @@ fn agreed(spellings: &[Vec<u8>], seed: u64) -> Vec<Option<bool>> {
     first.1
 }
 
-/// EDN, gzip, JSON events, history.txt, jepsen.log, our lines with integer and decimal times, and
-/// whole cases.
+/// A history gets the same verdicts as EDN, gzip, JSON events, history.txt, jepsen.log, our lines
+/// with integer and decimal times, and a whole case.
 #[test]
 fn histories_with_real_time() {
     for workload in WORKLOADS {
@@ -204,44 +223,63 @@ fn histories_with_real_time() {
     }
 }
 
-/// Sessions of transactions: dbcop's JSON and text, PolySI's text, EDN without invocations, and our
-/// lines.
+/// An access as its function (`r` or `w`), key and value.
+type Access = (&'static str, usize, usize);
+
+/// Two random sessions of transactions, in each syntax that has no real time.
+fn session_spellings(seed: u64) -> [String; 5] {
+    let mut random = Random::new(seed);
+    let [mut dbcop_text, mut polysi, mut events] = [const { String::new() }; 3];
+    let mut lines = "{\"synod\":\"history\",\"clock\":\"per-process\"}\n".to_string();
+    let mut dbcop_sessions = Vec::new();
+    let mut id = 0;
+    for session in 0..2 {
+        let mut transactions = Vec::new();
+        for _ in 0..=random.below(2) {
+            // Every third transaction has two accesses, and the others have one.
+            let length = 1 + (seed + id) % 3 / 2;
+            let access = |_| (["r", "w"][random.below(2)], random.below(2), random.below(3));
+            let accesses: Vec<Access> = (0..length).map(access).collect();
+            dbcop_text += &dbcop_line(&accesses);
+            transactions.push(dbcop_json(&accesses));
+            for (f, key, value) in &accesses {
+                polysi += &format!("{f}({key},{value},{session},{id})\n");
+            }
+            events +=
+                &edn(&json!({"process": session, "type": "ok", "f": "txn", "value": accesses}));
+            let line =
+                json!({"process": session, "f": "txn", "value": accesses, "start": id, "end": id});
+            lines += &line.to_string();
+            id += 1;
+        }
+        dbcop_text += "---\n";
+        dbcop_sessions.push(transactions);
+    }
+    [json!({"data": dbcop_sessions}).to_string(), dbcop_text, polysi, events, lines]
+}
+
+/// A transaction in dbcop's text: `[k0:=1 k1==2]`.
+fn dbcop_line(accesses: &[Access]) -> String {
+    let spell =
+        |&(f, key, value): &Access| format!("k{key}{}{value}", if f == "w" { ":=" } else { "==" });
+    format!("[{}]\n", accesses.iter().map(spell).collect::<Vec<_>>().join(" "))
+}
+
+fn dbcop_json(accesses: &[Access]) -> Json {
+    let event =
+        |&(f, key, value): &Access| json!({"write": f == "w", "variable": key, "value": value});
+    json!({"events": accesses.iter().map(event).collect::<Vec<_>>()})
+}
+
+/// Sessions of transactions get the same verdicts as dbcop's JSON and text, PolySI's text, EDN
+/// without invocations, and our lines.
 #[test]
 fn histories_without_real_time() {
     let mut serializable = Vec::new();
     for seed in 1..=SEEDS {
-        let mut random = Random::new(seed);
-        let [mut hist, mut plume, mut events] = [const { String::new() }; 3];
-        let mut lines = "{\"synod\":\"history\",\"clock\":\"per-process\"}\n".to_string();
-        let (mut sessions, mut id) = (Vec::new(), 0);
-        for session in 0..2 {
-            let mut transactions = Vec::new();
-            for _ in 0..=random.below(2) {
-                let access = |_| (["r", "w"][random.below(2)], random.below(2), random.below(3));
-                let accesses: Vec<_> = (0..1 + (seed + id) % 3 / 2).map(access).collect();
-                let spelt = accesses.iter().map(|(f, key, value)| {
-                    format!("k{key}{}{value}", if *f == "w" { ":=" } else { "==" })
-                });
-                hist += &format!("[{}]\n", spelt.collect::<Vec<_>>().join(" "));
-                plume.extend(
-                    accesses
-                        .iter()
-                        .map(|(f, key, value)| format!("{f}({key},{value},{session},{id})\n")),
-                );
-                events +=
-                    &edn(&json!({"process": session, "type": "ok", "f": "txn", "value": accesses}));
-                lines += &json!({"process": session, "f": "txn", "value": accesses, "start": id, "end": id})
-                    .to_string();
-                let event = |&(f, key, value): &(&str, usize, usize)| json!({"write": f == "w", "variable": key, "value": value});
-                transactions
-                    .push(json!({"events": accesses.iter().map(event).collect::<Vec<_>>()}));
-                id += 1;
-            }
-            hist += "---\n";
-            sessions.push(transactions);
-        }
-        let texts = [json!({"data": sessions}).to_string(), hist, plume, events, lines];
-        serializable.push(agreed(&texts.map(String::into_bytes), seed)[2]);
+        let verdicts = agreed(&session_spellings(seed).map(String::into_bytes), seed);
+        // Serializability is the third level of a report on transactions.
+        serializable.push(verdicts[2]);
     }
     assert!(serializable.contains(&Some(true)) && serializable.contains(&Some(false)));
 }

@@ -1,4 +1,9 @@
 //! Generates histories of a correct store, each with one planted anomaly of a known kind.
+//!
+//! A history has three parts: random operations of a correct store, the few operations of the
+//! anomaly, and more correct ones. The *culprit* is the operation of the anomaly that an
+//! explanation must blame. This file has the [`Timeline`], which gives the operations their times
+//! and processes. Each child module has the store and the anomalies of one model.
 
 mod queue;
 mod register;
@@ -50,14 +55,11 @@ impl Setting {
 
 /// The history of a seed. Each setting goes through the anomalies of its model in turn.
 pub(crate) fn history(seed: u64) -> Planted {
-    let (mut timeline, turn) = (Timeline::new(seed), (seed / 20) as usize);
-    let (anomaly, id) = match timeline.setting.model {
-        ModelKind::Register => register::plant(&mut timeline, Some(turn)),
-        ModelKind::Set => set::plant(&mut timeline, Some(turn)),
-        ModelKind::Queue => queue::plant(&mut timeline, Some(turn)),
-        _ => transactions::plant(&mut timeline, Some(turn)),
-    }
-    .expect("an anomaly was asked for");
+    let mut timeline = Timeline::new(seed);
+    // There are 20 settings, so the next anomaly is due after 20 seeds.
+    let turn = (seed / 20) as usize;
+    let (anomaly, id) =
+        record_workload(&mut timeline, Some(turn)).expect("an anomaly was asked for");
     let history = timeline.builder.finish();
     let culprit = history
         .operations
@@ -70,13 +72,17 @@ pub(crate) fn history(seed: u64) -> Planted {
 /// The same workload without an anomaly.
 pub(crate) fn correct(seed: u64) -> History {
     let mut timeline = Timeline::new(seed);
-    match timeline.setting.model {
-        ModelKind::Register => register::plant(&mut timeline, None),
-        ModelKind::Set => set::plant(&mut timeline, None),
-        ModelKind::Queue => queue::plant(&mut timeline, None),
-        _ => transactions::plant(&mut timeline, None),
-    };
+    record_workload(&mut timeline, None);
     timeline.builder.finish()
+}
+
+fn record_workload(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
+    match timeline.setting.model {
+        ModelKind::Register => register::plant(timeline, turn),
+        ModelKind::Set => set::plant(timeline, turn),
+        ModelKind::Queue => queue::plant(timeline, turn),
+        _ => transactions::plant(timeline, turn),
+    }
 }
 
 /// The name of an anomaly and the ID of its culprit.
@@ -110,20 +116,24 @@ struct Timeline {
     builder: Builder,
     random: Random,
     setting: Setting,
+    /// Whether values are strings and not numbers. Sentences quote strings.
     strings: bool,
+    /// When the latest operation took effect.
     now: i64,
-    /// No further operation is called before this.
+    /// The time of the last barrier. No further operation is called before it.
     floor: i64,
-    /// When each process has its last reply.
+    /// When each process gets its last reply; `NEVER` after a timeout.
     busy_until: Vec<i64>,
+    /// How many fresh values were handed out.
     values: i64,
 }
 
 impl Timeline {
     fn new(seed: u64) -> Timeline {
-        let (setting, mut random) = (Setting::of(seed), Random::new(seed));
-        let (builder, strings) =
-            (Builder::new("planted", "generated", setting.model), random.percent(20));
+        let setting = Setting::of(seed);
+        let mut random = Random::new(seed);
+        let builder = Builder::new("planted", "generated", setting.model);
+        let strings = random.percent(20);
         Timeline {
             builder,
             random,
@@ -150,6 +160,7 @@ impl Timeline {
         })
     }
 
+    /// Draws how the next operation of the correct store ends.
     fn end(&mut self) -> End {
         match self.random.below(20) {
             0 | 1 if self.setting.timeouts => End::TimedOutWithEffect,
@@ -172,11 +183,10 @@ impl Timeline {
         self.record(key, call, outcome, (invoked, completed))
     }
 
-    /// Waits for all replies.
+    /// Waits for all replies, so that later operations overlap no earlier answered one.
     fn barrier(&mut self) {
-        self.now =
-            self.busy_until.iter().copied().filter(|time| *time != NEVER).fold(self.now, i64::max)
-                + 1;
+        let replies = self.busy_until.iter().copied().filter(|time| *time != NEVER);
+        self.now = replies.fold(self.now, i64::max) + 1;
         self.floor = self.now;
     }
 
@@ -188,7 +198,7 @@ impl Timeline {
         id
     }
 
-    /// An operation in an interval after the last barrier.
+    /// An operation whose interval is given relative to the last barrier.
     fn during(&mut self, (from, to): (i64, i64), key: Key, call: Call, outcome: Outcome) -> u64 {
         self.record(key, call, outcome, (self.floor + from, self.floor + to))
     }
@@ -198,6 +208,7 @@ impl Timeline {
         if self.setting.timeouts { Outcome::Unknown } else { Outcome::Ok(Reply::Done) }
     }
 
+    /// Gives an operation to an idle process, or to a new one if all are busy. Returns its ID.
     fn record(
         &mut self,
         key: Key,
@@ -208,14 +219,14 @@ impl Timeline {
         let idle: Vec<usize> =
             (0..self.busy_until.len()).filter(|&i| self.busy_until[i] < invoked).collect();
         let number = if idle.is_empty() {
-            self.busy_until.len()
+            self.busy_until.push(0);
+            self.busy_until.len() - 1
         } else {
             idle[self.random.below(idle.len())]
         };
-        self.busy_until.resize(self.busy_until.len().max(number + 1), 0);
         self.busy_until[number] = if outcome == Outcome::Unknown { NEVER } else { completed };
-        let (process, id) =
-            (self.builder.process(Datum::Int(number as i64)), self.builder.id(None));
+        let process = self.builder.process(Datum::Int(number as i64));
+        let id = self.builder.id(None);
         self.builder.push(Operation {
             process,
             key,

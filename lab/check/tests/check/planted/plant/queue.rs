@@ -13,6 +13,8 @@ struct Queue<'a> {
     elements: VecDeque<(Value, bool)>,
 }
 
+/// Records a workload, with the anomaly number `turn` in its middle if there is one. The numbers
+/// wrap around.
 pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
     let key = timeline.key(0);
     let mut queue = Queue { timeline, key, elements: VecDeque::new() };
@@ -29,12 +31,15 @@ pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plan
 }
 
 impl Queue<'_> {
+    /// Records a random number of operations of the correct store.
     fn run(&mut self) {
         for _ in 0..self.timeline.length() {
             let mut end = self.timeline.end();
             if self.timeline.random.percent(50) {
                 let value = self.timeline.fresh();
-                self.elements.extend(end.has_effect().then_some((value, end == End::Acknowledged)));
+                if end.has_effect() {
+                    self.elements.push_back((value, end == End::Acknowledged));
+                }
                 self.timeline.next(self.key, Call::Enqueue(value), end.outcome(Reply::Done));
                 continue;
             }
@@ -42,9 +47,9 @@ impl Queue<'_> {
             // anomaly.
             let (head, acknowledged) =
                 self.elements.front().copied().unwrap_or((Value::NIL, false));
-            if end == End::TimedOutWithoutEffect
-                || (end == End::TimedOutWithEffect && !acknowledged)
-            {
+            let could_excuse = end == End::TimedOutWithoutEffect
+                || (end == End::TimedOutWithEffect && !acknowledged);
+            if could_excuse {
                 end = End::Acknowledged;
             }
             if end.has_effect() {
@@ -54,6 +59,7 @@ impl Queue<'_> {
         }
     }
 
+    /// Enqueues a fresh value, and returns it with the ID of the operation.
     fn enqueue_alone(&mut self) -> (Value, u64) {
         let value = self.timeline.fresh();
         (value, self.timeline.alone(self.key, Call::Enqueue(value), Reply::Done))
@@ -63,25 +69,26 @@ impl Queue<'_> {
         self.timeline.alone(self.key, Call::Dequeue, Reply::Value(value))
     }
 
+    /// Empties the queue, so that no other element interferes, and plants an anomaly.
     fn anomaly(&mut self, turn: usize) -> Plant {
         while let Some((value, _)) = self.elements.pop_front() {
             self.timeline.next(self.key, Call::Dequeue, Outcome::Ok(Reply::Value(value)));
         }
-        let unknown = self.timeline.fresh();
+        let fresh = self.timeline.fresh();
         match turn % 8 {
             0 => {
                 let (value, _) = self.enqueue_alone();
                 self.dequeue_alone(value);
                 ("duplicate", self.dequeue_alone(value))
             }
-            1 => ("never written", self.dequeue_alone(unknown)),
+            1 => ("never written", self.dequeue_alone(fresh)),
             2 => {
-                self.timeline.next(self.key, Call::Enqueue(unknown), Outcome::Failed);
-                ("aborted read", self.dequeue_alone(unknown))
+                self.timeline.next(self.key, Call::Enqueue(fresh), Outcome::Failed);
+                ("aborted read", self.dequeue_alone(fresh))
             }
             3 => {
-                let early = self.dequeue_alone(unknown);
-                self.timeline.alone(self.key, Call::Enqueue(unknown), Reply::Done);
+                let early = self.dequeue_alone(fresh);
+                self.timeline.alone(self.key, Call::Enqueue(fresh), Reply::Done);
                 ("future read", early)
             }
             4 => {
@@ -91,7 +98,8 @@ impl Queue<'_> {
                 ("false empty", empty)
             }
             5 => {
-                let ((first, _), (second, _)) = (self.enqueue_alone(), self.enqueue_alone());
+                let (first, _) = self.enqueue_alone();
+                let (second, _) = self.enqueue_alone();
                 let early = self.dequeue_alone(second);
                 self.dequeue_alone(first);
                 ("reordering", early)
@@ -102,7 +110,8 @@ impl Queue<'_> {
                 ("lost element", lost)
             }
             _ => {
-                let ((_, lost), (second, _)) = (self.enqueue_alone(), self.enqueue_alone());
+                let (_, lost) = self.enqueue_alone();
+                let (second, _) = self.enqueue_alone();
                 self.dequeue_alone(second);
                 ("lost element", lost)
             }

@@ -7,18 +7,24 @@ use super::{End, Plant, Timeline};
 struct Registers<'a> {
     timeline: &'a mut Timeline,
     keys: [Key; 2],
+    /// The current value of each register.
     values: [Value; 2],
-    /// The values of a workload that repeats them, which only a search can check.
+    /// The values of a workload that repeats them, which only a search can check. Empty if every
+    /// write has a fresh value.
     repeated: Vec<Value>,
 }
 
+/// Records a workload, with the anomaly number `turn` in its middle if there is one. The numbers
+/// wrap around.
 pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
     let count = if timeline.random.percent(25) { 3 } else { 0 };
     let repeated = (0..count).map(|_| timeline.fresh()).collect();
     let keys = [timeline.key(0), timeline.key(1)];
     let mut registers = Registers { timeline, keys, values: [Value::NIL; 2], repeated };
     if registers.timeline.setting.preloaded {
-        (0..2).for_each(|at| registers.write_alone(at));
+        for at in 0..2 {
+            registers.write_alone(at);
+        }
     }
     registers.run();
     let plant = turn.map(|turn| registers.anomaly(turn));
@@ -27,9 +33,11 @@ pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plan
 }
 
 impl Registers<'_> {
+    /// Records a random number of operations of the correct store.
     fn run(&mut self) {
         for _ in 0..self.timeline.length() {
-            let (at, end) = (self.timeline.random.below(2), self.timeline.end());
+            let at = self.timeline.random.below(2);
+            let end = self.timeline.end();
             let new = match self.repeated.len() {
                 0 => self.timeline.fresh(),
                 count => self.repeated[self.timeline.random.below(count)],
@@ -51,30 +59,41 @@ impl Registers<'_> {
         self.timeline.alone(self.keys[at], Call::Write(self.values[at]), Reply::Done);
     }
 
+    /// A read of the first register that overlaps its neighbours.
     fn read(&mut self, value: Value) -> u64 {
         self.timeline.next(self.keys[0], Call::Read, Outcome::Ok(Reply::Value(value)))
     }
 
+    /// Plants an anomaly on the first register.
     fn anomaly(&mut self, turn: usize) -> Plant {
         // The old value must be one that no write of unknown outcome can bring back.
         if !self.repeated.is_empty() {
             self.write_alone(0);
         }
-        let (key, old, new) = (self.keys[0], self.values[0], self.timeline.fresh());
+        let key = self.keys[0];
+        let old = self.values[0];
+        let new = self.timeline.fresh();
+        // If the write of the old value timed out, a read proves that it has taken effect.
         if self.timeline.setting.timeouts {
             self.timeline.alone(key, Call::Read, Reply::Value(old));
         }
         self.timeline.barrier();
         let read = |value| Outcome::Ok(Reply::Value(value));
         match turn % 6 {
+            // The old value is read after the new write has completed.
             0 => {
                 self.timeline.alone(key, Call::Write(new), Reply::Done);
                 self.values[0] = new;
-                (0..self.timeline.random.below(3)).for_each(|_| _ = self.read(new));
+                for _ in 0..self.timeline.random.below(3) {
+                    self.read(new);
+                }
                 let stale = self.read(old);
-                (0..self.timeline.random.below(4)).for_each(|_| _ = self.read(new));
+                for _ in 0..self.timeline.random.below(4) {
+                    self.read(new);
+                }
                 ("stale read", stale)
             }
+            // The old value is read between two reads of a write that is still in flight.
             1 => {
                 let outcome = self.timeline.slow();
                 self.timeline.during((0, 100), key, Call::Write(new), outcome);
@@ -97,14 +116,12 @@ impl Registers<'_> {
             }
             4 => ("never written", self.read(new)),
             _ => {
-                let (other, done) = (self.timeline.fresh(), Outcome::Ok(Reply::Flag(true)));
+                // Two compare-and-sets of the same old value both succeed.
+                let other = self.timeline.fresh();
+                let done = Outcome::Ok(Reply::Flag(true));
                 self.timeline.during((0, 20), key, Call::Cas { expected: old, new }, done.clone());
-                let second = self.timeline.during(
-                    (10, 30),
-                    key,
-                    Call::Cas { expected: old, new: other },
-                    done,
-                );
+                let rival = Call::Cas { expected: old, new: other };
+                let second = self.timeline.during((10, 30), key, rival, done);
                 self.timeline.barrier();
                 self.values[0] = other;
                 ("lost update", second)

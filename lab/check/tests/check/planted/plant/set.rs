@@ -8,14 +8,20 @@ struct Set<'a> {
     timeline: &'a mut Timeline,
     key: Key,
     members: Vec<Value>,
+    /// Whether the correct operations include removals.
     removes: bool,
 }
 
+/// Records a workload, with the anomaly number `turn` in its middle if there is one. The numbers
+/// wrap around.
 pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
-    let (key, removes) = (timeline.key(0), timeline.random.percent(30));
+    let key = timeline.key(0);
+    let removes = timeline.random.percent(30);
     let mut set = Set { timeline, key, members: Vec::new(), removes };
     if set.timeline.setting.preloaded {
-        (0..5).for_each(|_| _ = set.add_alone());
+        for _ in 0..5 {
+            set.add_alone();
+        }
     }
     set.run();
     let plant = turn.map(|turn| set.anomaly(turn));
@@ -25,18 +31,21 @@ pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plan
 }
 
 impl Set<'_> {
+    /// Records a random number of operations of the correct store.
     fn run(&mut self) {
         for _ in 0..self.timeline.length() {
-            let (end, mut after) = (self.timeline.end(), self.members.clone());
+            let end = self.timeline.end();
+            let mut after = self.members.clone();
             let (call, reply) = match self.timeline.random.below(10) {
                 0..4 => {
-                    after.push(self.timeline.fresh());
-                    (Call::Add(after[after.len() - 1]), Reply::Done)
+                    let value = self.timeline.fresh();
+                    after.push(value);
+                    (Call::Add(value), Reply::Done)
                 }
                 4 if self.removes && !after.is_empty() => {
                     (Call::Remove(after.remove(0)), Reply::Done)
                 }
-                _ => (Call::Read, self.with(&[])),
+                _ => (Call::Read, self.members_and(&[])),
             };
             self.timeline.next(self.key, call, end.outcome(reply));
             if end.has_effect() {
@@ -45,8 +54,8 @@ impl Set<'_> {
         }
     }
 
-    /// A read's reply with further elements.
-    fn with(&self, more: &[Value]) -> Reply {
+    /// A read's reply: the current members, and `more`.
+    fn members_and(&self, more: &[Value]) -> Reply {
         Reply::Values([&self.members[..], more].concat().into())
     }
 
@@ -58,26 +67,35 @@ impl Set<'_> {
     }
 
     fn read_alone(&mut self, more: &[Value]) -> u64 {
-        self.timeline.alone(self.key, Call::Read, self.with(more))
+        self.timeline.alone(self.key, Call::Read, self.members_and(more))
     }
 
     fn read_during(&mut self, interval: (i64, i64), more: &[Value]) -> u64 {
-        self.timeline.during(interval, self.key, Call::Read, Outcome::Ok(self.with(more)))
+        self.timeline.during(interval, self.key, Call::Read, Outcome::Ok(self.members_and(more)))
     }
 
+    /// An add that is in flight during the reads of an anomaly.
     fn add_slowly(&mut self, value: Value) {
         let outcome = self.timeline.slow();
         self.timeline.during((0, 100), self.key, Call::Add(value), outcome);
     }
 
+    /// Plants an anomaly. The elements that it really adds become members afterwards, so that the
+    /// later reads are correct.
     fn anomaly(&mut self, turn: usize) -> Plant {
-        let (key, one, other) = (self.key, self.timeline.fresh(), self.timeline.fresh());
+        let key = self.key;
+        let one = self.timeline.fresh();
+        let other = self.timeline.fresh();
         self.timeline.barrier();
         let (anomaly, culprit, added): (_, _, &[Value]) = match turn % 9 {
             0 => {
                 self.timeline.alone(key, Call::Add(one), Reply::Done);
-                (0..self.timeline.random.below(2)).for_each(|_| _ = self.read_alone(&[one]));
-                (0..self.timeline.random.below(2)).for_each(|_| _ = self.add_alone());
+                for _ in 0..self.timeline.random.below(2) {
+                    self.read_alone(&[one]);
+                }
+                for _ in 0..self.timeline.random.below(2) {
+                    self.add_alone();
+                }
                 ("lost element", self.read_alone(&[]), &[one])
             }
             1 => {
@@ -92,7 +110,9 @@ impl Set<'_> {
             }
             4 => {
                 let early = self.read_alone(&[one]);
-                (0..self.timeline.random.below(2)).for_each(|_| _ = self.read_alone(&[]));
+                for _ in 0..self.timeline.random.below(2) {
+                    self.read_alone(&[]);
+                }
                 self.timeline.alone(key, Call::Add(one), Reply::Done);
                 ("future read", early, &[one])
             }
@@ -105,11 +125,13 @@ impl Set<'_> {
                 self.timeline.alone(key, Call::Remove(one), Reply::Done);
                 ("stale read", self.read_alone(&[one]), &[])
             }
+            // A read that overlaps two consecutive adds sees only the second.
             7 => {
                 self.timeline.during((10, 20), key, Call::Add(one), Outcome::Ok(Reply::Done));
                 self.timeline.during((30, 40), key, Call::Add(other), Outcome::Ok(Reply::Done));
                 ("reordering", self.read_during((0, 50), &[other]), &[one, other])
             }
+            // Of two concurrent adds, one read sees only the first, and another only the second.
             _ => {
                 self.add_slowly(one);
                 self.add_slowly(other);

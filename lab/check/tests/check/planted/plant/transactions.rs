@@ -1,4 +1,9 @@
 //! Transactions on five registers or lists, and their anomalies.
+//!
+//! A transaction is written as a *script* over the keys x, y, z, u and v. `rx` reads x, `wx` writes
+//! it, and `ux` updates it: it reads x first, unless the workload's writes are blind. Transactions
+//! that start before any of them commits see the same state, so `ry ux` and `rx uy` make a write
+//! skew.
 
 use synod_check::history::{Access, AccessKind, Call, Key, ModelKind, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
@@ -7,6 +12,10 @@ use super::{End, Plant, Timeline};
 
 const KEYS: usize = 5;
 
+/// The positions of the keys x and y in a [`State`].
+const X: usize = 0;
+const Y: usize = 1;
+
 /// All values that were written to each key, in order.
 type State = [Vec<Value>; KEYS];
 
@@ -14,6 +23,7 @@ struct Database<'a> {
     timeline: &'a mut Timeline,
     keys: [Key; KEYS],
     state: State,
+    /// Whether the keys hold lists and not registers.
     lists: bool,
     /// Whether transactions write without reading the key first.
     blind: bool,
@@ -25,9 +35,11 @@ struct Transaction {
     view: State,
 }
 
+/// Records a workload, with the anomaly number `turn` in its middle if there is one. The numbers
+/// wrap around.
 pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
-    let (lists, blind) =
-        (timeline.setting.model == ModelKind::ListAppend, timeline.random.percent(50));
+    let lists = timeline.setting.model == ModelKind::ListAppend;
+    let blind = timeline.random.percent(50);
     let keys = std::array::from_fn(|number| timeline.key(number));
     let mut database = Database { timeline, keys, state: State::default(), lists, blind };
     if database.timeline.setting.preloaded {
@@ -48,32 +60,35 @@ pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plan
 }
 
 impl Database<'_> {
+    /// Records a random number of operations of the correct store.
     fn run(&mut self) {
         for _ in 0..self.timeline.length() {
-            let access = |timeline: &mut Timeline| {
-                ["r", "u"][timeline.random.below(2)].to_string()
-                    + ["x", "y", "z", "u", "v"][timeline.random.below(KEYS)]
-            };
-            let script: Vec<String> =
-                (0..1 + self.timeline.random.below(3)).map(|_| access(self.timeline)).collect();
-            let (transaction, end) = (self.start(&script.join(" ")), self.timeline.end());
+            let mut script = Vec::new();
+            for _ in 0..1 + self.timeline.random.below(3) {
+                let kind = ["r", "u"][self.timeline.random.below(2)];
+                let key = ["x", "y", "z", "u", "v"][self.timeline.random.below(KEYS)];
+                script.push(format!("{kind}{key}"));
+            }
+            let transaction = self.start(&script.join(" "));
+            let end = self.timeline.end();
             let (call, outcome) = self.finish(transaction, end);
             self.timeline.next(self.keys[0], call, outcome);
         }
     }
 
-    /// Runs a script on the current state: `rx` reads x, `wx` writes it, and `ux` reads it first
-    /// unless writes are blind.
+    /// Runs a script on the current state, without committing it.
     fn start(&mut self, script: &str) -> Transaction {
         let mut transaction = Transaction { accesses: Vec::new(), view: self.state.clone() };
         self.proceed(&mut transaction, script);
         transaction
     }
 
+    /// Runs a further script on a transaction's own view.
     fn proceed(&mut self, transaction: &mut Transaction, script: &str) {
         for (kind, name) in script.split(' ').map(|access| access.split_at(1)) {
             let at = "xyzuv".find(name).expect("a key");
-            let (key, versions) = (self.keys[at], &mut transaction.view[at]);
+            let key = self.keys[at];
+            let versions = &mut transaction.view[at];
             if kind == "r" || (kind == "u" && !self.blind) {
                 let kind = match self.lists {
                     true => AccessKind::ReadList(Some(versions[..].into())),
@@ -91,6 +106,8 @@ impl Database<'_> {
         }
     }
 
+    /// Applies the writes if the transaction takes effect. Returns its call, in which reads have no
+    /// results, and its outcome.
     fn finish(&mut self, transaction: Transaction, end: End) -> (Call, Outcome) {
         let mut asked = transaction.accesses.clone();
         for Access { key, kind } in &mut asked {
@@ -98,13 +115,16 @@ impl Database<'_> {
                 AccessKind::Read(result) => *result = None,
                 AccessKind::ReadList(result) => *result = None,
                 AccessKind::Write(value) | AccessKind::Append(value) => {
-                    self.state[key.0 as usize].extend(end.has_effect().then_some(*value));
+                    if end.has_effect() {
+                        self.state[key.0 as usize].push(*value);
+                    }
                 }
             }
         }
         (Call::Txn(asked.into()), end.outcome(Reply::Txn(transaction.accesses.into())))
     }
 
+    /// Commits a transaction that overlaps no other answered one, and returns its ID.
     fn commit_alone(&mut self, transaction: Transaction) -> u64 {
         self.timeline.barrier();
         let id = self.end_together(transaction, End::Acknowledged);
@@ -115,9 +135,10 @@ impl Database<'_> {
     /// Ends a transaction that is concurrent with all others since the last barrier.
     fn end_together(&mut self, transaction: Transaction, end: End) -> u64 {
         let (call, outcome) = self.finish(transaction, end);
-        let interval =
-            (self.timeline.random.below(20) as i64, 20 + self.timeline.random.below(20) as i64);
-        self.timeline.during(interval, self.keys[0], call, outcome)
+        // All these intervals contain the time 20.
+        let from = self.timeline.random.below(20) as i64;
+        let to = 20 + self.timeline.random.below(20) as i64;
+        self.timeline.during((from, to), self.keys[0], call, outcome)
     }
 
     /// Commits concurrent transactions, and returns the ID of the last.
@@ -128,13 +149,11 @@ impl Database<'_> {
     /// Ends a writer whose effect a reader will prove, so that it may time out.
     fn end_writer(&mut self, writer: Transaction) {
         let timed_out = self.timeline.setting.timeouts && self.timeline.random.percent(50);
-        self.end_together(
-            writer,
-            if timed_out { End::TimedOutWithEffect } else { End::Acknowledged },
-        );
+        let end = if timed_out { End::TimedOutWithEffect } else { End::Acknowledged };
+        self.end_together(writer, end);
     }
 
-    /// A transaction whose snapshot has one key from another view.
+    /// Starts a transaction that sees the key `at` as it is in another transaction's `view`.
     fn reader(&mut self, view: &State, at: usize, script: &str) -> Transaction {
         let mut reader = Transaction { accesses: Vec::new(), view: self.state.clone() };
         reader.view[at].clone_from(&view[at]);
@@ -150,7 +169,9 @@ impl Database<'_> {
             self.commit_alone(read);
         }
         self.timeline.barrier();
-        let (anomaly, culprit) = match turn % if self.lists { 16 } else { 13 } {
+        // The last three anomalies need lists.
+        let kinds = if self.lists { 16 } else { 13 };
+        let (anomaly, culprit) = match turn % kinds {
             turn @ 0..7 => self.cycle(turn),
             turn @ 7..13 => self.bad_read(turn - 7),
             turn => self.bad_list(turn - 13),
@@ -158,6 +179,7 @@ impl Database<'_> {
         (anomaly.name(), culprit)
     }
 
+    /// Plants one of seven cycles of dependencies. Returns it with the ID of its culprit.
     fn cycle(&mut self, turn: usize) -> (Anomaly, u64) {
         match turn {
             0 => {
@@ -170,14 +192,14 @@ impl Database<'_> {
             }
             2 => {
                 let writer = self.start("ux uy");
-                let reader = self.reader(&writer.view, 1, "rx ry");
+                let reader = self.reader(&writer.view, Y, "rx ry");
                 self.end_writer(writer);
                 (Anomaly::ReadSkew, self.commit_together([reader]))
             }
             3 => {
                 let (one, other) = (self.start("ux"), self.start("uy"));
                 let readers =
-                    [self.reader(&one.view, 0, "rx ry"), self.reader(&other.view, 1, "rx ry")];
+                    [self.reader(&one.view, X, "rx ry"), self.reader(&other.view, Y, "rx ry")];
                 self.end_writer(one);
                 self.end_writer(other);
                 (Anomaly::LongFork, self.commit_together(readers))
@@ -187,9 +209,10 @@ impl Database<'_> {
                 (Anomaly::AntiDependencies, self.commit_together(all))
             }
             5 => {
+                // Each of two transactions reads the write of the other.
                 let mut one = self.start("ux");
-                let other = self.reader(&one.view, 0, "rx uy");
-                one.view[1].clone_from(&other.view[1]);
+                let other = self.reader(&one.view, X, "rx uy");
+                one.view[Y].clone_from(&other.view[Y]);
                 self.proceed(&mut one, "ry");
                 (Anomaly::CircularFlow, self.commit_together([one, other]))
             }
@@ -203,9 +226,10 @@ impl Database<'_> {
         }
     }
 
+    /// Plants one of six reads of x that are wrong without any cycle.
     fn bad_read(&mut self, turn: usize) -> (Anomaly, u64) {
         let mut writer = self.start("ux");
-        let mut reader = self.reader(&writer.view, 0, "ry rx");
+        let mut reader = self.reader(&writer.view, X, "ry rx");
         let anomaly = match turn {
             0 => {
                 self.end_together(writer, End::Failed);
@@ -216,18 +240,22 @@ impl Database<'_> {
                 self.end_writer(writer);
                 Anomaly::Intermediate
             }
+            // The writer is not recorded at all.
             2 => Anomaly::NeverWritten,
             3 => {
+                // The writer forgets its own write, and then reads the key.
                 writer.view = self.state.clone();
                 self.proceed(&mut writer, "rx");
                 reader = writer;
                 Anomaly::Internal
             }
             4 => {
+                // The write that was read moves to the end of the reader itself.
                 reader.accesses.extend(writer.accesses.pop());
                 Anomaly::FutureRead
             }
             _ => {
+                // The reader first reads the state before the write.
                 reader.accesses.splice(0..0, self.start("rx").accesses);
                 self.end_writer(writer);
                 Anomaly::Unrepeatable
@@ -235,19 +263,21 @@ impl Database<'_> {
         };
         // A list that no later read continues would also be an incompatible order.
         if self.lists && matches!(anomaly, Anomaly::Aborted | Anomaly::NeverWritten) {
-            self.state[0].clone_from(&reader.view[0]);
+            self.state[X].clone_from(&reader.view[X]);
         }
         (anomaly, self.commit_together([reader]))
     }
 
+    /// Plants one of three anomalies of lists. Two transactions append to x and y, and then the
+    /// last two elements of x are swapped, or the last one is repeated.
     fn bad_list(&mut self, turn: usize) -> (Anomaly, u64) {
         let writers = [self.start("wx wy"), self.start("wx wy")];
         let writer = self.commit_together(writers);
-        let length = self.state[0].len();
+        let length = self.state[X].len();
         let first = self.start("rx");
         match turn {
-            2 => self.state[0].push(self.state[0][length - 1]),
-            _ => self.state[0].swap(length - 2, length - 1),
+            2 => self.state[X].push(self.state[X][length - 1]),
+            _ => self.state[X].swap(length - 2, length - 1),
         }
         let second = self.start("rx ry");
         match turn {

@@ -1,73 +1,99 @@
-//! Verifies why a set is not eventually consistent. The level is about the end of the whole
-//! history, so each rule checks its definition there.
+//! Verifies why a set is not eventually consistent.
+//!
+//! The level is about the end of the whole history, so no order of the cited operations is tried.
+//! Instead each rule checks its definition in the whole history. A read is *final* if no update of
+//! its set was still to come; only a final read must be complete.
 
 use synod_check::history::{Call, Outcome};
 
-use super::template::{Rule, Term, apply};
+use super::template::{Rule, Term, apply, holes};
 use super::{Accepted, Case, Rejected};
 
 pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Rejected> {
     let first = case.cited.first().ok_or(Rejected::NoViolation)?;
     let key = case.history.key(case.op(*first).key);
+    // The templates have neither the key nor the number of missing elements.
     let sentence =
         sentence.replace(&format!(" of key \"{key}\""), "").replace(&format!(" of key {key}"), "");
     let counted =
         sentence.strip_suffix(" elements are missing)").and_then(|rest| rest.rsplit_once(" ("));
-    apply(case, &RULES, counted.map_or(&sentence, |(story, _)| story))
-        .ok_or(Rejected::FalseSentence)
+    let story = counted.map_or(sentence.as_str(), |(story, _)| story);
+    apply(case, &RULES, story).ok_or(Rejected::FalseSentence)
 }
 
 const RULES: [Rule; 6] = [
-    Rule("duplicate", "a read by {who} contains {value} twice", &[0], |case, t| {
-        case.count(t[0].op, t[1].value) > 1
-    }),
-    Rule(
-        "never written",
-        "a read by {who} contains {value}, but no process added it",
-        &[0],
-        never_added,
-    ),
-    Rule(
-        "aborted read",
-        "a read by {who} contains {value}, but the add of it by {who} failed",
-        &[0],
-        |case, t| case.op(t[2].op).call == Call::Add(t[1].value) && never_added(case, t),
-    ),
-    Rule(
-        "lost element",
-        "the final read by {who} lacks {value}, which {who} had added before",
-        &[0],
-        |case, t| {
-            case.op(t[2].op).call == Call::Add(t[1].value)
-                && case.op(t[2].op).is_ok()
-                && is_lost(case, t)
+    Rule {
+        anomaly: "duplicate",
+        template: "a read by {who} contains {value} twice",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, element] = holes(terms);
+            case.occurrences(read.op, element.value) > 1
         },
-    ),
-    Rule(
-        "lost element",
-        "the final read by {who} lacks {value}, which {who} had read before",
-        &[0],
-        |case, t| case.count(t[2].op, t[1].value) > 0 && is_lost(case, t),
-    ),
-    Rule(
-        "divergence",
-        "the final read by {who} contains {value}, but the one by {who} lacks it",
-        &[0, 2],
-        |case, t| {
-            case.count(t[0].op, t[1].value) > 0
-                && case.count(t[2].op, t[1].value) == 0
-                && is_final(case, t[0].op)
-                && is_final(case, t[2].op)
+    },
+    Rule {
+        anomaly: "never written",
+        template: "a read by {who} contains {value}, but no process added it",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, element] = holes(terms);
+            has_unadded(case, read, element)
         },
-    ),
+    },
+    Rule {
+        anomaly: "aborted read",
+        template: "a read by {who} contains {value}, but the add of it by {who} failed",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, element, add] = holes(terms);
+            case.op(add.op).call == Call::Add(element.value) && has_unadded(case, read, element)
+        },
+    },
+    Rule {
+        anomaly: "lost element",
+        template: "the final read by {who} lacks {value}, which {who} had added before",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, element, add] = holes(terms);
+            case.op(add.op).call == Call::Add(element.value)
+                && case.op(add.op).is_ok()
+                && is_lost(case, read, element, add)
+        },
+    },
+    Rule {
+        anomaly: "lost element",
+        template: "the final read by {who} lacks {value}, which {who} had read before",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, element, earlier] = holes(terms);
+            case.occurrences(earlier.op, element.value) > 0 && is_lost(case, read, element, earlier)
+        },
+    },
+    Rule {
+        anomaly: "divergence",
+        template: "the final read by {who} contains {value}, but the one by {who} lacks it",
+        blamed: &[0, 2],
+        claim: |case, terms| {
+            let [with, element, without] = holes(terms);
+            case.occurrences(with.op, element.value) > 0
+                && case.occurrences(without.op, element.value) == 0
+                && is_final(case, with.op)
+                && is_final(case, without.op)
+        },
+    },
 ];
 
-fn never_added(case: &Case<'_>, t: &[Term]) -> bool {
-    case.count(t[0].op, t[1].value) > 0 && case.calls(t[0].op, &Call::Add(t[1].value)).is_empty()
+/// Whether a read contains an element whose adds, if there are any, all failed.
+fn has_unadded(case: &Case<'_>, read: Term, element: Term) -> bool {
+    case.occurrences(read.op, element.value) > 0
+        && case.calls(read.op, &Call::Add(element.value)).is_empty()
 }
 
-fn is_lost(case: &Case<'_>, t: &[Term]) -> bool {
-    case.lacks(t[0].op, t[1].value) && case.before(t[2].op, t[0].op) && is_final(case, t[0].op)
+/// Whether a final read lacks an element, although it followed the `witness` of that element.
+fn is_lost(case: &Case<'_>, read: Term, element: Term, witness: Term) -> bool {
+    case.lacks(read.op, element.value)
+        && case.before(witness.op, read.op)
+        && is_final(case, read.op)
 }
 
 /// Whether a read was called after all updates of its set had been answered, or called if they

@@ -1,6 +1,10 @@
 //! Verifies a sentence about a cycle of transactions: each dependency that it states, and the
 //! definition of its anomaly (Adya, Liskov and O'Neil 2000).
 //!
+//! A sentence is either one of a few fixed forms, or a chain of clauses with one dependency each.
+//! Every dependency must hold in the history, and each must end where the next begins. The kinds of
+//! the dependencies then decide which name the cycle may have.
+//!
 //! A register does not reveal the order of its versions. One version counts as older than another
 //! if reads, real time or sessions show that, or if some of the cited reads are consistent, but not
 //! with the reverse order.
@@ -9,9 +13,11 @@ use synod_check::history::{Access, AccessKind, Call, Datum, History, Key, Outcom
 use synod_check::transactions::Anomaly;
 use synod_check::verdict::{Level, Why};
 
-use super::template::{Term, accesses, prefixes, result, whole};
+use super::template::{Term, accesses, holes, prefixes, result, whole};
 use super::{Accepted, Case, Rejected, isolation};
 
+/// A reason why the transaction `from` must come before the transaction `to`. Real time and
+/// sessions have no key.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Dependency {
     from: u32,
@@ -20,75 +26,154 @@ pub(super) struct Dependency {
     key: Option<Key>,
 }
 
-/// A template, and the dependencies that it states, in order, if they hold.
-type Statement = (&'static str, fn(&Case<'_>, &[Term]) -> Option<Vec<Dependency>>);
+/// A sentence or a clause, and its meaning.
+struct Statement {
+    template: &'static str,
+    /// The dependencies that the text states, in the order of the cycle; `None` if one is false.
+    dependencies: fn(&Case<'_>, &[Term]) -> Option<Vec<Dependency>>,
+}
 
+/// The sentences that state a whole cycle.
 const SENTENCES: [Statement; 8] = [
-    (
-        "{txn} read {read} and {wrote}, {txn} read {read} and {wrote}; both saw the old value and both wrote",
-        |case, t| Some(vec![case.misses_write(t[1], t[5])?, case.misses_write(t[4], t[2])?]),
-    ),
-    ("{txn} and {txn} both read {read}, and both replaced it", same_version),
-    ("{txn} and {txn} both read {read}, and both appended to it", same_version),
-    (
-        "{txn} read {read} and {txn} read {read}, and neither saw what the other wrote there",
-        |case, t| Some(vec![case.misses_any(t[1], t[2].op)?, case.misses_any(t[3], t[0].op)?]),
-    ),
-    (
-        "{txn} read {read} and {read}, {txn} read {read} and {read}: each saw one write and not the other",
-        |case, t| {
-            let half = |old: Term, new: Term| {
-                case.cited.iter().find_map(|&writer| {
-                    Some([case.misses_any(old, writer)?, case.sees_any(writer, new)?])
-                })
-            };
-            Some([half(t[2], t[4])?, half(t[5], t[1])?].concat())
+    Statement {
+        template: "{txn} read {read} and {wrote}, {txn} read {read} and {wrote}; \
+            both saw the old value and both wrote",
+        dependencies: |case, terms| {
+            let [_, read, write, _, other_read, other_write] = holes(terms);
+            Some(vec![case.misses_write(read, other_write)?, case.misses_write(other_read, write)?])
         },
-    ),
-    ("{txn} saw {txn}'s {write} but not its {write} (it read {read@0})", |case, t| {
-        Some(vec![case.sees_write(t[2], t[0].op)?, case.misses_write(t[4], t[3])?])
-    }),
-    ("{txn} read {read} after {txn}'s {write} had completed", |case, t| {
-        Some(vec![case.in_time(t[2].op, t[0].op)?, case.misses_write(t[1], t[3])?])
-    }),
-    ("{txn} read {read} after {txn}'s {write}", |case, t| {
-        Some(vec![case.follows(t[2].op, t[0].op)?, case.misses_write(t[1], t[3])?])
-    }),
+    },
+    Statement {
+        template: "{txn} and {txn} both read {read}, and both replaced it",
+        dependencies: same_version,
+    },
+    Statement {
+        template: "{txn} and {txn} both read {read}, and both appended to it",
+        dependencies: same_version,
+    },
+    Statement {
+        template: "{txn} read {read} and {txn} read {read}, and neither saw what the other wrote there",
+        dependencies: |case, terms| {
+            let [one, read, other, other_read] = holes(terms);
+            Some(vec![case.misses_any(read, other.op)?, case.misses_any(other_read, one.op)?])
+        },
+    },
+    Statement {
+        template: "{txn} read {read} and {read}, {txn} read {read} and {read}: \
+            each saw one write and not the other",
+        dependencies: long_fork,
+    },
+    Statement {
+        template: "{txn} saw {txn}'s {write} but not its {write} (it read {read@0})",
+        dependencies: |case, terms| {
+            let [reader, _, seen, missed, read] = holes(terms);
+            Some(vec![case.sees_write(seen, reader.op)?, case.misses_write(read, missed)?])
+        },
+    },
+    Statement {
+        template: "{txn} read {read} after {txn}'s {write} had completed",
+        dependencies: |case, terms| {
+            let [reader, read, writer, write] = holes(terms);
+            Some(vec![case.by_real_time(writer.op, reader.op)?, case.misses_write(read, write)?])
+        },
+    },
+    Statement {
+        template: "{txn} read {read} after {txn}'s {write}",
+        dependencies: |case, terms| {
+            let [reader, read, writer, write] = holes(terms);
+            Some(vec![case.by_session(writer.op, reader.op)?, case.misses_write(read, write)?])
+        },
+    },
 ];
 
+/// The clauses that state one dependency each.
 const CLAUSES: [Statement; 7] = [
-    ("{txn} read {read} from {txn}", |case, t| Some(vec![case.sees_any(t[2].op, t[1])?])),
-    ("{txn} saw {txn}'s {write}", |case, t| Some(vec![case.sees_write(t[2], t[0].op)?])),
-    ("{txn} read {read} without {txn}'s {write}", |case, t| {
-        Some(vec![case.misses_write(t[1], t[3])?])
-    }),
-    ("{txn}'s {write} came before {txn}'s {write}", |case, t| {
-        let shown =
-            case.list_order(t[1], t[3]).unwrap_or_else(|| case.shown_before(t[1].op, t[3].op));
-        (shown && t[1].key == t[3].key)
-            .then(|| vec![dependency(t[1].op, t[3].op, Why::WriteOrder, t[1].key)])
-    }),
-    ("{txn}'s {write} must come before {txn}'s {write}", |case, t| {
-        let holds = t[1].key == t[3].key && case.is_older(t[1].op, t[3].op);
-        holds.then(|| vec![dependency(t[1].op, t[3].op, Why::WriteOrder, t[1].key)])
-    }),
-    ("{txn} had completed before {txn} was called", |case, t| {
-        Some(vec![case.in_time(t[0].op, t[1].op)?])
-    }),
-    ("{txn} followed {txn} in its session", |case, t| Some(vec![case.follows(t[1].op, t[0].op)?])),
+    Statement {
+        template: "{txn} read {read} from {txn}",
+        dependencies: |case, terms| {
+            let [_, read, writer] = holes(terms);
+            Some(vec![case.sees_any(writer.op, read)?])
+        },
+    },
+    Statement {
+        template: "{txn} saw {txn}'s {write}",
+        dependencies: |case, terms| {
+            let [reader, _, write] = holes(terms);
+            Some(vec![case.sees_write(write, reader.op)?])
+        },
+    },
+    Statement {
+        template: "{txn} read {read} without {txn}'s {write}",
+        dependencies: |case, terms| {
+            let [_, read, _, write] = holes(terms);
+            Some(vec![case.misses_write(read, write)?])
+        },
+    },
+    Statement {
+        template: "{txn}'s {write} came before {txn}'s {write}",
+        dependencies: |case, terms| {
+            let [_, first, _, second] = holes(terms);
+            let is_shown = case
+                .list_order(first, second)
+                .unwrap_or_else(|| case.shown_before(first.op, second.op));
+            if !is_shown || first.key != second.key {
+                return None;
+            }
+            Some(vec![dependency(first.op, second.op, Why::WriteOrder, first.key)])
+        },
+    },
+    Statement {
+        template: "{txn}'s {write} must come before {txn}'s {write}",
+        dependencies: |case, terms| {
+            let [_, first, _, second] = holes(terms);
+            if first.key != second.key || !case.is_older(first.op, second.op) {
+                return None;
+            }
+            Some(vec![dependency(first.op, second.op, Why::WriteOrder, first.key)])
+        },
+    },
+    Statement {
+        template: "{txn} had completed before {txn} was called",
+        dependencies: |case, terms| {
+            let [earlier, later] = holes(terms);
+            Some(vec![case.by_real_time(earlier.op, later.op)?])
+        },
+    },
+    Statement {
+        template: "{txn} followed {txn} in its session",
+        dependencies: |case, terms| {
+            let [later, earlier] = holes(terms);
+            Some(vec![case.by_session(earlier.op, later.op)?])
+        },
+    },
 ];
 
-fn same_version(case: &Case<'_>, t: &[Term]) -> Option<Vec<Dependency>> {
-    let mut reads = case.reads(t[0].op).into_iter();
-    let same =
-        reads.find(|read| read.key == t[2].key && case.result(*read) == case.result(t[2]))?;
-    Some(vec![case.misses_any(same, t[1].op)?, case.misses_any(t[2], t[0].op)?])
+/// Two transactions read the same version of a key, and each misses the other's write of it.
+fn same_version(case: &Case<'_>, terms: &[Term]) -> Option<Vec<Dependency>> {
+    let [one, other, other_read] = holes(terms);
+    let is_same =
+        |read: &Term| read.key == other_read.key && case.result(*read) == case.result(other_read);
+    let read = case.reads(one.op).into_iter().find(is_same)?;
+    Some(vec![case.misses_any(read, other.op)?, case.misses_any(other_read, one.op)?])
+}
+
+/// Each of two readers misses a write that the other sees. The sentence does not name the writers,
+/// so they are looked for among the cited transactions.
+fn long_fork(case: &Case<'_>, terms: &[Term]) -> Option<Vec<Dependency>> {
+    let [_, one_new, one_old, _, other_new, other_old] = holes(terms);
+    let through_writer = |old: Term, new: Term| {
+        case.cited
+            .iter()
+            .find_map(|&writer| Some([case.misses_any(old, writer)?, case.sees_any(writer, new)?]))
+    };
+    Some([through_writer(one_old, other_new)?, through_writer(other_old, one_new)?].concat())
 }
 
 fn dependency(from: u32, to: u32, why: Why, key: Key) -> Dependency {
     Dependency { from, to, why, key: Some(key) }
 }
 
+/// Accepts a story that states a true cycle, if that cycle is the named anomaly.
 pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<Accepted, Rejected> {
     let story = story
         .strip_suffix(" (a value was written twice; its other source fails too)")
@@ -96,13 +181,12 @@ pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<A
     let as_written = story.strip_suffix(" (with versions in the order in which they were written)");
     let story = as_written.unwrap_or(story);
     let mut readings = clauses(case, story);
-    for (template, stated) in SENTENCES {
-        readings
-            .extend(whole(case, template, story).iter().filter_map(|terms| stated(case, terms)));
+    for sentence in SENTENCES {
+        for terms in whole(case, sentence.template, story) {
+            readings.extend((sentence.dependencies)(case, &terms));
+        }
     }
-    readings.retain(|steps| {
-        (0..steps.len()).all(|at| steps[at].to == steps[(at + 1) % steps.len()].from)
-    });
+    readings.retain(|steps| is_cycle(steps));
     if readings.is_empty() {
         return Err(Rejected::FalseSentence);
     }
@@ -116,23 +200,29 @@ pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<A
     Ok(Accepted { anomaly: anomaly.name(), accused: cycle.iter().map(|step| step.from).collect() })
 }
 
+fn is_cycle(steps: &[Dependency]) -> bool {
+    (0..steps.len()).all(|at| steps[at].to == steps[(at + 1) % steps.len()].from)
+}
+
 /// Every way to read a text as true clauses.
 fn clauses(case: &Case<'_>, text: &str) -> Vec<Vec<Dependency>> {
     let mut readings = Vec::new();
-    for (template, stated) in CLAUSES {
-        for (terms, rest) in prefixes(case, template, text) {
+    for clause in CLAUSES {
+        for (terms, rest) in prefixes(case, clause.template, text) {
             let tails = match rest.strip_prefix(", but ").or_else(|| rest.strip_prefix(", ")) {
                 Some(rest) => clauses(case, rest),
                 None if rest.is_empty() => vec![Vec::new()],
                 None => continue,
             };
-            let Some(head) = stated(case, &terms) else { continue };
+            let Some(head) = (clause.dependencies)(case, &terms) else { continue };
             readings.extend(tails.into_iter().map(|tail| [&head[..], &tail].concat()));
         }
     }
     readings
 }
 
+/// Whether a cycle may be called by the name of `anomaly`. `implies_level` says whether the cited
+/// transactions violate a level that forbids the anomaly.
 fn meets_definition(
     case: &Case<'_>,
     cycle: &[Dependency],
@@ -140,14 +230,20 @@ fn meets_definition(
     implies_level: impl Fn(Level) -> bool,
 ) -> bool {
     let count = |why: Why| cycle.iter().filter(|step| step.why == why).count();
-    let (rw, wr, time, session) =
-        (count(Why::Overwrites), count(Why::ReadsFrom), count(Why::RealTime), count(Why::Session));
+    // As in the paper, `rw` counts anti-dependencies and `wr` counts read dependencies.
+    let rw = count(Why::Overwrites);
+    let wr = count(Why::ReadsFrom);
+    let time = count(Why::RealTime);
+    let session = count(Why::Session);
     let one_key = cycle.iter().all(|step| step.key == cycle[0].key);
+    // In a long fork, the write that one reader misses is the write that the other reader sees.
     let is_fork = (rw, wr, cycle.len()) == (2, 2, 4)
         && (0..4).map(|at| (cycle[at], cycle[(at + 1) % 4])).all(|(step, next)| {
             step.why != Why::Overwrites || (next.why == Why::ReadsFrom && next.key == step.key)
         });
-    let ordered = matches!(case.level, Level::Linearizable | Level::Sequential | Level::Causal);
+    let keeps_sessions =
+        matches!(case.level, Level::Linearizable | Level::Sequential | Level::Causal);
+    // The isolation anomalies are cycles of data dependencies alone.
     let violates = |level: Level| time + session == 0 && implies_level(level);
     match anomaly {
         Anomaly::DirtyWrite => rw + wr == 0 && violates(Level::ReadCommitted),
@@ -166,7 +262,7 @@ fn meets_definition(
         Anomaly::StaleRead => case.level == Level::Linearizable && time > 0 && rw > 0,
         Anomaly::FutureRead => case.level == Level::Linearizable && time > 0 && rw == 0 && wr > 0,
         Anomaly::TwoOrders => case.level == Level::Linearizable && time > 0 && rw + wr == 0,
-        Anomaly::Session => ordered && session > 0,
+        Anomaly::Session => keeps_sessions && session > 0,
         _ => false,
     }
 }
@@ -174,10 +270,18 @@ fn meets_definition(
 impl Case<'_> {
     /// The reads of a transaction that show what others wrote.
     pub(super) fn reads(&self, op: u32) -> Vec<Term> {
-        let reads =
-            accesses(self.op(op)).iter().enumerate().filter(|(_, access)| result(access).is_some());
-        let terms = reads.map(|(at, access)| Term { op, key: access.key, value: Value::NIL, at });
-        terms.filter(|read| self.is_external(*read)).collect()
+        let mut reads = Vec::new();
+        for (at, access) in accesses(self.op(op)).iter().enumerate() {
+            let read = Term { op, key: access.key, value: Value::NIL, at };
+            if result(access).is_some() && self.is_external(read) {
+                reads.push(read);
+            }
+        }
+        reads
+    }
+
+    pub(super) fn has_read_from(&self, reader: u32, writer: u32) -> bool {
+        self.reads(reader).iter().any(|read| self.sees_any(writer, *read).is_some())
     }
 
     pub(super) fn writes(&self, op: u32, key: Key) -> Vec<Term> {
@@ -187,79 +291,92 @@ impl Case<'_> {
             .collect()
     }
 
-    fn in_time(&self, from: u32, to: u32) -> Option<Dependency> {
+    fn by_real_time(&self, from: u32, to: u32) -> Option<Dependency> {
         self.before(from, to).then_some(Dependency { from, to, why: Why::RealTime, key: None })
     }
 
-    fn follows(&self, from: u32, to: u32) -> Option<Dependency> {
+    fn by_session(&self, from: u32, to: u32) -> Option<Dependency> {
         self.in_session(from, to).then_some(Dependency { from, to, why: Why::Session, key: None })
     }
 
-    pub(super) fn sees_any(&self, writer: u32, read: Term) -> Option<Dependency> {
+    /// The read dependency, if a read returned any write of `writer`.
+    fn sees_any(&self, writer: u32, read: Term) -> Option<Dependency> {
         let sees = self.is_external(read)
-            && self.writes(writer, read.key).iter().any(|write| self.has(read, *write));
+            && self.writes(writer, read.key).iter().any(|write| self.observes(read, *write));
         (sees && writer != read.op).then_some(dependency(writer, read.op, Why::ReadsFrom, read.key))
     }
 
+    /// The read dependency, if any read of `reader` returned this write.
     fn sees_write(&self, write: Term, reader: u32) -> Option<Dependency> {
         self.reads(reader)
             .into_iter()
-            .filter(|read| self.has(*read, write))
+            .filter(|read| self.observes(*read, write))
             .find_map(|read| self.sees_any(write.op, read))
     }
 
+    /// The anti-dependency, if a read misses the last write of its key by `writer`.
     fn misses_any(&self, read: Term, writer: u32) -> Option<Dependency> {
         self.misses_write(read, *self.writes(writer, read.key).last()?)
     }
 
-    /// A read that returned a version older than a write.
+    /// The anti-dependency, if a read returned a version older than a write.
     fn misses_write(&self, read: Term, write: Term) -> Option<Dependency> {
-        let is_older = || match self.result(read) {
-            [value] if !self.is_list(read.key) && !self.is_initial(*value) => self
-                .sources(read.key, *value)
-                .iter()
-                .any(|&source| source != write.op && self.is_older(source, write.op)),
-            values => !self.is_list(read.key) || !values.contains(&write.value),
+        if read.op == write.op || read.key != write.key || !self.is_external(read) {
+            return None;
+        }
+        let is_older = match self.result(read) {
+            list if self.is_list(read.key) => !list.contains(&write.value),
+            [value] if !self.is_initial(*value) => {
+                let sources = self.sources(read.key, *value);
+                sources.iter().any(|&source| source != write.op && self.is_older(source, write.op))
+            }
+            // The initial version is older than every write.
+            _ => true,
         };
-        let holds =
-            read.op != write.op && read.key == write.key && self.is_external(read) && is_older();
-        holds.then_some(dependency(read.op, write.op, Why::Overwrites, read.key))
+        is_older.then_some(dependency(read.op, write.op, Why::Overwrites, read.key))
     }
 
-    /// Whether a cited list has one element first, if any has either of two.
+    /// Whether the append `one` precedes `other` in the first cited list that has either element.
+    /// `None` if no list has one, or if the key is a register.
     fn list_order(&self, one: Term, other: Term) -> Option<bool> {
+        if !self.is_list(one.key) {
+            return None;
+        }
         let reads =
             self.cited.iter().flat_map(|&i| self.reads(i)).filter(|read| read.key == one.key);
-        let mut elements =
-            reads.filter(|_| self.is_list(one.key)).flat_map(|read| self.result(read));
-        elements
-            .find(|value| [one.value, other.value].contains(value))
-            .map(|first| *first == one.value)
+        let mut elements = reads.flat_map(|read| self.result(read));
+        let first = elements.find(|value| [one.value, other.value].contains(value))?;
+        Some(*first == one.value)
     }
 
     /// Whether a path of reads, lists, real time and sessions leads from one cited transaction to
     /// another.
     fn shown_before(&self, first: u32, last: u32) -> bool {
-        let step = |one: u32, other: u32| {
-            let appends_first = |access: &Access| {
-                let (mine, theirs) = (self.writes(one, access.key), self.writes(other, access.key));
-                mine.first()
-                    .zip(theirs.last())
-                    .is_some_and(|(mine, theirs)| self.list_order(*mine, *theirs) == Some(true))
-            };
-            let seen_before = |i: u32| {
-                self.before(i, other)
-                    && self.reads(i).iter().any(|read| self.sees_any(one, *read).is_some())
-            };
-            self.before(one, other)
-                || (self.op(one).is_unknown() && self.all().any(seen_before))
-                || self.in_session(one, other)
-                || self.reads(other).iter().any(|read| self.sees_any(one, *read).is_some())
-                || accesses(self.op(one)).iter().any(appends_first)
-        };
-        self.has_path(first, last, &step)
+        self.has_path(first, last, &|one, other| self.directly_precedes(one, other))
     }
 
+    /// One step of such a path.
+    fn directly_precedes(&self, one: u32, other: u32) -> bool {
+        // A transaction that timed out has no end, but it had committed once its write was read.
+        let dates_one = |reader: u32| self.before(reader, other) && self.has_read_from(reader, one);
+        self.before(one, other)
+            || (self.op(one).is_unknown() && self.all().any(dates_one))
+            || self.in_session(one, other)
+            || self.has_read_from(other, one)
+            || accesses(self.op(one))
+                .iter()
+                .any(|access| self.appends_first(one, other, access.key))
+    }
+
+    /// Whether a cited list shows an append of `one` to a key before one of `other`.
+    fn appends_first(&self, one: u32, other: u32, key: Key) -> bool {
+        match (self.writes(one, key).first(), self.writes(other, key).last()) {
+            (Some(mine), Some(theirs)) => self.list_order(*mine, *theirs) == Some(true),
+            _ => false,
+        }
+    }
+
+    /// Whether the versions of `older` precede those of `newer`, as the opening comment defines it.
     fn is_older(&self, older: u32, newer: u32) -> bool {
         let level = match self.level {
             Level::Causal => Level::Sequential,
@@ -275,55 +392,75 @@ impl Case<'_> {
     /// Whether some of the cited reads satisfy a level, but not if `newer` commits before `older`
     /// starts.
     fn reads_force(&self, older: u32, newer: u32, level: Level) -> bool {
-        let mut alone = self.alone();
-        let (key, value) = (
-            Key(alone.keys.intern(Datum::text("probe"))),
-            Value(alone.values.intern(Datum::text("probe"))),
-        );
-        let reads = alone.operations.iter().enumerate().flat_map(|(i, operation)| {
-            accesses(operation)
-                .iter()
-                .enumerate()
-                .filter(|(_, access)| result(access).is_some())
-                .map(move |(at, _)| (i, at))
-        });
-        let mut reads: Vec<(usize, usize)> = reads.collect();
-        let holds = |kept: &[(usize, usize)], reversed: bool| {
-            let mut history: History = alone.clone();
-            for (i, operation) in history.operations.iter_mut().enumerate() {
-                let all = accesses(operation).iter().enumerate();
-                let mut rest: Vec<Access> = all
-                    .filter(|(at, access)| result(access).is_none() || kept.contains(&(i, *at)))
-                    .map(|(_, access)| access.clone())
-                    .collect();
-                rest.extend(
-                    (reversed && self.cited[i] == newer)
-                        .then_some(Access { key, kind: AccessKind::Write(value) }),
-                );
-                rest.extend(
-                    (reversed && self.cited[i] == older)
-                        .then_some(Access { key, kind: AccessKind::Read(Some(value)) }),
-                );
-                operation.call = Call::Txn(rest.clone().into());
-                operation.outcome = Outcome::Ok(Reply::Txn(rest.into()));
-            }
-            isolation::holds(&history, level) == Some(true)
+        let mut cited = self.cited_history();
+        // A new key that `newer` writes and `older` reads forces the reverse order.
+        let key = Key(cited.keys.intern(Datum::text("probe")));
+        let value = Value(cited.values.intern(Datum::text("probe")));
+        let reversal = [
+            (newer, Access { key, kind: AccessKind::Write(value) }),
+            (older, Access { key, kind: AccessKind::Read(Some(value)) }),
+        ];
+        let holds = |kept: &[ReadPosition], added: &[(u32, Access)]| {
+            isolation::holds(&self.edited(&cited, kept, added), level) == Some(true)
         };
-        // Each rotation of the reads gives a largest consistent set of them.
-        (0..2 * reads.len()).any(|round| {
+        // Each rotation of the reads, forwards and backwards, gives a largest consistent set of
+        // them.
+        let mut reads = read_positions(&cited);
+        for round in 0..2 * reads.len() {
             if round == reads.len() {
-                reads.reverse()
+                reads.reverse();
             } else {
-                reads.rotate_left(1)
+                reads.rotate_left(1);
             }
             let mut kept = Vec::new();
             for &read in &reads {
                 kept.push(read);
-                if !holds(&kept, false) {
+                if !holds(&kept, &[]) {
                     kept.pop();
                 }
             }
-            !holds(&kept, true)
-        })
+            if !holds(&kept, &reversal) {
+                return true;
+            }
+        }
+        false
     }
+
+    /// A copy of the `cited` history in which all transactions commit, only the `kept` reads
+    /// remain, and each of the `added` accesses is appended to its transaction.
+    fn edited(&self, cited: &History, kept: &[ReadPosition], added: &[(u32, Access)]) -> History {
+        let mut history = cited.clone();
+        for (i, operation) in history.operations.iter_mut().enumerate() {
+            let mut remaining = Vec::new();
+            for (at, access) in accesses(operation).iter().enumerate() {
+                if result(access).is_none() || kept.contains(&(i, at)) {
+                    remaining.push(access.clone());
+                }
+            }
+            for (transaction, access) in added {
+                if *transaction == self.cited[i] {
+                    remaining.push(access.clone());
+                }
+            }
+            operation.call = Call::Txn(remaining.clone().into());
+            operation.outcome = Outcome::Ok(Reply::Txn(remaining.into()));
+        }
+        history
+    }
+}
+
+/// The position of a transaction among the cited ones, and of a read in that transaction.
+type ReadPosition = (usize, usize);
+
+/// The reads that have a result.
+fn read_positions(history: &History) -> Vec<ReadPosition> {
+    let mut reads = Vec::new();
+    for (i, operation) in history.operations.iter().enumerate() {
+        for (at, access) in accesses(operation).iter().enumerate() {
+            if result(access).is_some() {
+                reads.push((i, at));
+            }
+        }
+    }
+    reads
 }

@@ -26,28 +26,37 @@ pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
     if all.len() > TRANSACTIONS_MAX {
         return None;
     }
-    let exist = |operations: &[Operation], must_precede: &dyn Fn(usize, usize) -> bool| {
+    let has_order = |operations: &[Operation], must_precede: &dyn Fn(usize, usize) -> bool| {
         Some(Orders { history, operations, must_precede, excuses: &[] }.exist())
     };
     match level {
-        Level::Linearizable => exist(&all, &|one, other| all[one].completed < all[other].invoked),
-        Level::Sequential => {
-            exist(&all, &|one, other| one < other && all[one].process == all[other].process)
+        Level::Linearizable => {
+            has_order(&all, &|one, other| all[one].completed < all[other].invoked)
         }
-        Level::Serializable | Level::RepeatableRead => exist(&all, &|_, _| false),
+        Level::Sequential => {
+            has_order(&all, &|one, other| one < other && all[one].process == all[other].process)
+        }
+        Level::Serializable | Level::RepeatableRead => has_order(&all, &|_, _| false),
         Level::SnapshotIsolation => {
+            // Transaction `i` has its snapshot at `2 * i` and its commit right after that.
             let halves: Vec<Operation> =
                 all.iter().enumerate().flat_map(|(i, one)| halves(history, i, one)).collect();
-            exist(&halves, &|one, other| one % 2 == 0 && other == one + 1)
+            has_order(&halves, &|one, other| one % 2 == 0 && other == one + 1)
         }
         _ => None,
     }
 }
 
-/// A transaction as its snapshot, which reads and locks the keys to be written, and its commit.
+/// Splits a transaction into its snapshot, which reads and locks the keys to be written, and its
+/// commit, which writes and unlocks them. The locks keep two writers of a key from overlapping, so
+/// a serial order of the halves is an execution under snapshot isolation.
 fn halves(history: &History, number: usize, transaction: &Operation) -> [Operation; 2] {
-    let (free, mine) = (history.initial, Value(u32::MAX - number as u32));
-    let (mut snapshot, mut commit): (Vec<Access>, Vec<Access>) = (Vec::new(), Vec::new());
+    // A lock is an extra register. Locks and their owners are numbered from the top, to stay apart
+    // from the keys and values of the history.
+    let free = history.initial;
+    let mine = Value(u32::MAX - number as u32);
+    let mut snapshot: Vec<Access> = Vec::new();
+    let mut commit: Vec<Access> = Vec::new();
     for access in accesses(transaction) {
         let key = access.key;
         let written = commit.iter().any(|own| own.key == key);
@@ -75,30 +84,36 @@ fn halves(history: &History, number: usize, transaction: &Operation) -> [Operati
 impl Case<'_> {
     /// Whether the cited transactions alone violate a level; `None` if that cannot be decided.
     pub(super) fn violates(&self, level: Level) -> Option<bool> {
-        let proved = || (level == Level::Causal && self.misses_a_cause()).then_some(true);
-        holds(&self.alone(), level).map(|holds| !holds).or_else(proved)
+        match holds(&self.cited_history(), level) {
+            Some(holds) => Some(!holds),
+            // There are too many transactions for brute force, but one missed cause is a proof.
+            None if level == Level::Causal && self.misses_a_cause() => Some(true),
+            None => None,
+        }
     }
 
-    /// Whether a read lacks a write in its causal past, and returned nothing that can be newer.
+    /// Whether some cited read misses a cited write in its causal past.
     fn misses_a_cause(&self) -> bool {
+        let mut reads = self.cited.iter().flat_map(|&i| self.reads(i));
+        reads.any(|read| self.cited.iter().any(|&writer| self.misses_cause(read, writer)))
+    }
+
+    /// Whether a read lacks the write of `writer`, which is in its causal past, and returned
+    /// nothing that can be newer.
+    fn misses_cause(&self, read: Term, writer: u32) -> bool {
         let step = |one: u32, other: u32| {
-            (self.in_session(one, other) && self.op(one).is_ok())
-                || self.reads(other).iter().any(|read| self.sees_any(one, *read).is_some())
+            (self.in_session(one, other) && self.op(one).is_ok()) || self.has_read_from(other, one)
         };
-        let misses = |read: Term, writer: u32| {
-            let older = |value: &Value| {
-                self.sources(read.key, *value)
-                    .iter()
-                    .all(|&source| self.has_path(source, writer, &step))
-            };
-            writer != read.op
-                && self.writes(writer, read.key).last().is_some_and(|write| !self.has(read, *write))
-                && (self.is_list(read.key) || self.result(read).iter().all(older))
-                && self.has_path(writer, read.op, &step)
+        let is_older = |value: &Value| {
+            let sources = self.sources(read.key, *value);
+            sources.iter().all(|&source| self.has_path(source, writer, &step))
         };
-        self.cited
-            .iter()
-            .flat_map(|&i| self.reads(i))
-            .any(|read| self.cited.iter().any(|&writer| misses(read, writer)))
+        writer != read.op
+            && self
+                .writes(writer, read.key)
+                .last()
+                .is_some_and(|write| !self.observes(read, *write))
+            && (self.is_list(read.key) || self.result(read).iter().all(is_older))
+            && self.has_path(writer, read.op, &step)
     }
 }

@@ -5,21 +5,32 @@
 //! 2. the anomaly that the sentence describes meets its definition;
 //! 3. every "before", "after" and "never" in the sentence holds in the whole history.
 //!
-//! A sentence that it cannot parse is rejected. It shares with the checker only the types of a
-//! history and the spelling of single operations and values.
+//! For example, "process 1 read 7 after 8 had replaced it" is accepted only if the cited operations
+//! have no legal order, and a write of 8 completed after the write of 7 and before the read.
+//!
+//! A sentence that it cannot parse is rejected. It shares with the checker's algorithms only the
+//! types of a history and the spelling of single operations and values, so a mistake in their
+//! reasoning is not repeated here. Trying all orders takes exponential time, which is affordable
+//! because an explanation cites few operations. The method is our own.
+//!
+//! [`verify`] picks the module for the model and the level. `template` parses sentences, and
+//! `orders` and `referee` try the orders. Operations are named by their positions in the history.
 
+mod containers;
 mod convergence;
 mod cycles;
 mod isolation;
 mod linearizable;
 mod orders;
 pub(crate) mod referee;
+mod registers;
+mod sets;
 mod template;
 mod transactions;
 mod weaker;
 
 use synod_check::explain::{self, piece};
-use synod_check::history::{Clock, History, ModelKind, Operation};
+use synod_check::history::{Call, Clock, History, ModelKind, Operation, Outcome};
 use synod_check::verdict::{Evidence, Finding, Level, Verdict, Why};
 
 /// What a user is shown of a violation.
@@ -68,7 +79,8 @@ pub(crate) enum Rejected {
     Unsupported,
 }
 
-/// A history with the operations that an explanation cites.
+/// A history with the operations that an explanation cites, and the level that they are said to
+/// violate. The other modules add their predicates to this type.
 struct Case<'a> {
     history: &'a History,
     cited: &'a [u32],
@@ -80,40 +92,56 @@ impl Case<'_> {
         &self.history.operations[i as usize]
     }
 
+    /// The positions of all operations, cited or not.
     fn all(&self) -> std::ops::Range<u32> {
         0..self.history.operations.len() as u32
     }
 
-    /// The first had completed before the second was called.
+    /// Whether `one` had completed before `other` was called. Without a shared clock this is never
+    /// known.
     fn before(&self, one: u32, other: u32) -> bool {
         self.history.clock == Clock::Shared && self.op(one).completed < self.op(other).invoked
     }
 
-    /// Whether steps among the cited operations lead from one to another.
+    /// The operations on the same object as `of` that did not fail, cited or not.
+    fn neighbours(&self, of: u32) -> impl Iterator<Item = u32> {
+        self.all().filter(move |&i| {
+            self.op(i).key == self.op(of).key && self.op(i).outcome != Outcome::Failed
+        })
+    }
+
+    /// The operations with this call on the same object as `of` that did not fail.
+    fn calls(&self, of: u32, call: &Call) -> Vec<u32> {
+        self.neighbours(of).filter(|&i| self.op(i).call == *call).collect()
+    }
+
+    /// Whether steps among the cited operations lead from `first` to `last`. An operation always
+    /// reaches itself.
     fn has_path(&self, first: u32, last: u32, step: &dyn Fn(u32, u32) -> bool) -> bool {
         let mut reached = vec![first];
-        while let Some(&next) = self
-            .cited
-            .iter()
-            .find(|&&i| !reached.contains(&i) && reached.iter().any(|&known| step(known, i)))
-        {
+        loop {
+            let is_next =
+                |i: u32| !reached.contains(&i) && reached.iter().any(|&known| step(known, i));
+            let Some(&next) = self.cited.iter().find(|&&i| is_next(i)) else { break };
             reached.push(next);
         }
         reached.contains(&last)
     }
 
-    /// One process called both, in this order.
+    /// Whether one process called both operations, `one` first.
     fn in_session(&self, one: u32, other: u32) -> bool {
         self.op(one).process == self.op(other).process && one < other
     }
 }
 
+/// Accepts an explanation if it is true of the history, and returns what it says.
 pub(crate) fn verify(history: &History, explanation: &Explanation) -> Result<Accepted, Rejected> {
     let Explanation { level, evidence, sentence } = explanation;
     let case = Case { history, cited: &evidence.operations, level: *level };
     let steps_hold = evidence.cycle.iter().all(|step| match step.why {
         Why::RealTime => case.before(step.before, step.after),
         Why::Session => case.in_session(step.before, step.after),
+        // The other steps depend on the model. They are verified where the sentence states them.
         _ => true,
     });
     if !steps_hold {

@@ -1,5 +1,9 @@
 //! Tries all orders of a few operations on registers, sets, queues or stacks, or of a few
 //! transactions.
+//!
+//! A depth-first search *places* one operation after another, if its reply fits the state. A pair
+//! of placed operations and state is explored once, but the cost is still exponential. The meaning
+//! of each call is written out here, and not taken from the checker's models.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -13,10 +17,18 @@ pub(super) const OPERATIONS_MAX: usize = 128;
 /// The content of each object; a register holds one element.
 type State = BTreeMap<Key, Vec<Value>>;
 
+/// A set of operations, with a bit for each.
+type Placed = u128;
+
+fn is_placed(placed: Placed, i: usize) -> bool {
+    placed & (1 << i) != 0
+}
+
 /// Operations, none of them failed, and the constraints on their order.
 pub(super) struct Orders<'a> {
     pub(super) history: &'a History,
     pub(super) operations: &'a [Operation],
+    /// Whether one operation must come before another, by their positions in `operations`.
     pub(super) must_precede: &'a dyn Fn(usize, usize) -> bool,
     /// Further writes of the only register, which may take effect, any number of times, wherever
     /// real time allows.
@@ -26,41 +38,54 @@ pub(super) struct Orders<'a> {
 impl Orders<'_> {
     /// Whether some order explains all replies. Operations of unknown outcome may be left out.
     pub(super) fn exist(&self) -> bool {
-        let all = self.operations.iter().enumerate();
         let excuses: Vec<Vec<&Operation>> =
             self.operations.iter().map(|one| self.excuses_of(one)).collect();
         let mut seen = HashSet::new();
-        let mut pending = vec![(0u128, State::new())];
+        let mut pending: Vec<(Placed, State)> = vec![(0, State::new())];
         while let Some((placed, state)) = pending.pop() {
-            let is_placed = |i: usize| placed & (1 << i) != 0;
-            let required =
-                || all.clone().filter(|(i, operation)| !is_placed(*i) && operation.is_ok());
-            if required().next().is_none() {
+            if self.required(placed).next().is_none() {
                 return true;
             }
-            let in_time = |write: &&&Operation| {
-                !required().any(|(_, other)| other.completed < write.invoked)
-                    && !all
-                        .clone()
-                        .any(|(i, other)| is_placed(i) && write.completed < other.invoked)
-            };
-            let mut next = Vec::new();
-            for (i, operation) in all.clone().filter(|(i, _)| !is_placed(*i)) {
-                if required().any(|(other, _)| other != i && (self.must_precede)(other, i)) {
+            for (i, operation) in self.operations.iter().enumerate() {
+                if !self.may_be_next(placed, i) {
                     continue;
                 }
-                next.extend(self.step(&state, operation).map(|state| (placed | 1 << i, state)));
-                for write in excuses[i].iter().filter(in_time) {
-                    let written =
-                        State::from([(write.key, write.value_written().into_iter().collect())]);
-                    next.extend(
-                        self.step(&written, operation).map(|state| (placed | 1 << i, state)),
-                    );
+                // The operation runs on the current state, or right after one of its excuses.
+                let mut outcomes = vec![self.step(&state, operation)];
+                for write in excuses[i].iter().filter(|write| self.is_in_time(placed, write)) {
+                    let content = write.value_written().into_iter().collect();
+                    outcomes.push(self.step(&State::from([(write.key, content)]), operation));
+                }
+                for after in outcomes.into_iter().flatten() {
+                    let next = (placed | 1 << i, after);
+                    if seen.insert(next.clone()) {
+                        pending.push(next);
+                    }
                 }
             }
-            pending.extend(next.into_iter().filter(|next| seen.insert(next.clone())));
         }
         false
+    }
+
+    /// The answered operations that are still to be placed.
+    fn required(&self, placed: Placed) -> impl Iterator<Item = usize> {
+        (0..self.operations.len())
+            .filter(move |&i| !is_placed(placed, i) && self.operations[i].is_ok())
+    }
+
+    fn may_be_next(&self, placed: Placed, i: usize) -> bool {
+        !is_placed(placed, i)
+            && !self.required(placed).any(|other| other != i && (self.must_precede)(other, i))
+    }
+
+    /// Whether real time lets an excuse take effect after the placed operations and before the
+    /// rest.
+    fn is_in_time(&self, placed: Placed, write: &Operation) -> bool {
+        let is_too_early =
+            self.required(placed).any(|i| self.operations[i].completed < write.invoked);
+        let is_too_late = (0..self.operations.len())
+            .any(|i| is_placed(placed, i) && write.completed < self.operations[i].invoked);
+        !is_too_early && !is_too_late
     }
 
     /// The excuses that no other one had overwritten before an operation was called.
@@ -70,13 +95,13 @@ impl Orders<'_> {
         self.excuses.iter().copied().filter(|write| Some(write.completed) >= last_call).collect()
     }
 
+    /// Applies an access of a transaction; false if it is a read that contradicts the state.
     fn access(&self, state: &mut State, access: &Access) -> bool {
         let content = state.get(&access.key).cloned().unwrap_or_default();
         let content = match &access.kind {
             AccessKind::Read(read) => {
-                return read.is_none_or(|read| {
-                    read == content.first().copied().unwrap_or(self.history.initial)
-                });
+                let current = content.first().copied().unwrap_or(self.history.initial);
+                return read.is_none_or(|read| read == current);
             }
             AccessKind::ReadList(read) => {
                 return read.as_ref().is_none_or(|read| read[..] == content);
@@ -88,16 +113,17 @@ impl Orders<'_> {
         true
     }
 
+    /// The state after an operation; `None` if its reply contradicts the state before it.
     fn step(&self, state: &State, operation: &Operation) -> Option<State> {
         let mut state = state.clone();
         if let Call::Txn(accesses) = &operation.call {
             return accesses.iter().all(|access| self.access(&mut state, access)).then_some(state);
         }
-        let register = self.history.model == ModelKind::Register;
-        let content = state
-            .entry(operation.key)
-            .or_insert_with(|| vec![self.history.initial; usize::from(register)]);
-        let flag_is =
+        let content = state.entry(operation.key).or_insert_with(|| match self.history.model {
+            ModelKind::Register => vec![self.history.initial],
+            _ => Vec::new(),
+        });
+        let flag_allows =
             |right: bool| !matches!(operation.reply(), Some(Reply::Flag(said)) if *said != right);
         let possible = match (&operation.call, operation.reply()) {
             (Call::Read, Some(Reply::Value(value))) => content[..] == [*value],
@@ -114,18 +140,20 @@ impl Orders<'_> {
                 true
             }
             (Call::Add(value) | Call::Remove(value), _) => {
-                let (was_there, adds) =
-                    (content.contains(value), operation.call == Call::Add(*value));
+                let was_there = content.contains(value);
+                let adds = operation.call == Call::Add(*value);
                 content.retain(|member| member != value);
-                content.extend(adds.then_some(*value));
+                if adds {
+                    content.push(*value);
+                }
+                // Equal sets must be equal states.
                 content.sort_unstable();
-                flag_is(was_there != adds)
+                flag_allows(was_there != adds)
             }
             (Call::Enqueue(value), _) => {
-                content.insert(
-                    if self.history.model == ModelKind::Stack { content.len() } else { 0 },
-                    *value,
-                );
+                // Elements leave at the end of the vector.
+                let at = if self.history.model == ModelKind::Stack { content.len() } else { 0 };
+                content.insert(at, *value);
                 true
             }
             (Call::Dequeue, reply) => {

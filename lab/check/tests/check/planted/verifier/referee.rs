@@ -1,7 +1,8 @@
 //! Brute force: checks the isolation levels of a handful of transactions by their definitions.
 //!
-//! It shares no code with the real algorithms. Lists only grow: every read returns a prefix of the
-//! final list.
+//! The real algorithms infer dependencies from the reads. This module infers nothing and shares no
+//! code with them: it enumerates every execution that a definition allows, in factorial time. Lists
+//! only grow, so every read returns a prefix of the final list.
 //!
 //! - serializable (strict, by session, plain): some order of the transactions replays
 //! - repeatable read: some order of each key's versions whose dependencies have no cycle (Adya)
@@ -16,7 +17,7 @@ use synod_check::verdict::Level;
 
 /// One access, with the key's number and what was written or read.
 #[derive(Clone, Debug, PartialEq)]
-enum Act {
+enum Step {
     Write(usize, Value),
     Append(usize, Value),
     Read(usize, Value),
@@ -25,14 +26,15 @@ enum Act {
 
 #[derive(Clone, Debug)]
 struct Txn {
-    acts: Vec<Act>,
+    steps: Vec<Step>,
     process: u32,
     invoked: i64,
     completed: i64,
-    sure: bool,
+    /// False if the outcome is unknown.
+    is_committed: bool,
 }
 
-/// The state of a key.
+/// The state of a key, which is used either as a register or as a list.
 #[derive(Clone, Debug, PartialEq)]
 struct Cell {
     value: Value,
@@ -41,93 +43,130 @@ struct Cell {
 
 type State = Vec<Cell>;
 
-/// Whether the level holds.
+/// Whether the level holds if some subset of the transactions of unknown outcome committed.
 pub(crate) fn holds(history: &History, level: Level) -> bool {
     let all: Vec<Txn> = history.operations.iter().filter_map(txn).collect();
-    let unsure: Vec<usize> = (0..all.len()).filter(|&i| !all[i].sure).collect();
-    let keys = history.keys.len();
-    (0..1u32 << unsure.len()).any(|set| {
-        let kept =
-            |i: usize| unsure.iter().position(|&u| u == i).is_none_or(|at| set & (1 << at) != 0);
-        let txns: Vec<Txn> = (0..all.len()).filter(|&i| kept(i)).map(|i| all[i].clone()).collect();
-        let start = vec![Cell { value: history.initial, list: Vec::new() }; keys];
-        match level {
-            Level::Linearizable => serial(&txns, &start, 0, &|a, b| a.completed < b.invoked),
-            Level::Sequential => serial(&txns, &start, 0, &|a, b| in_session(a, b)),
-            Level::Serializable => serial(&txns, &start, 0, &|_, _| false),
-            Level::SnapshotIsolation => {
-                snapshots(&txns, &start, &mut Vec::new(), &mut vec![None; txns.len()])
-            }
-            Level::RepeatableRead => dependencies(&txns, &start, true),
-            Level::ReadCommitted => dependencies(&txns, &start, false),
-            Level::Causal => visible(&txns, &start, true),
-            Level::ReadAtomic => visible(&txns, &start, false),
-            _ => panic!("no level of transactions: {level:?}"),
-        }
+    let unknown: Vec<usize> = (0..all.len()).filter(|&i| !all[i].is_committed).collect();
+    let start = vec![Cell { value: history.initial, list: Vec::new() }; history.keys.len()];
+    (0..1u32 << unknown.len()).any(|subset| {
+        let is_kept = |i: usize| match unknown.iter().position(|&other| other == i) {
+            Some(at) => contains(subset, at),
+            None => true,
+        };
+        let txns: Vec<Txn> =
+            (0..all.len()).filter(|&i| is_kept(i)).map(|i| all[i].clone()).collect();
+        holds_if_all_commit(&txns, &start, level)
     })
 }
 
+fn holds_if_all_commit(txns: &[Txn], start: &State, level: Level) -> bool {
+    match level {
+        Level::Linearizable => serial(txns, start, 0, &|a, b| a.completed < b.invoked),
+        Level::Sequential => serial(txns, start, 0, &in_session),
+        Level::Serializable => serial(txns, start, 0, &|_, _| false),
+        Level::SnapshotIsolation => {
+            snapshots(txns, start, &mut Vec::new(), &mut vec![None; txns.len()])
+        }
+        Level::RepeatableRead | Level::ReadCommitted => {
+            let has_anti_dependencies = level == Level::RepeatableRead;
+            Graph { txns, start, has_anti_dependencies, edges: Vec::new() }.order_versions(0)
+        }
+        Level::Causal => some_order(txns, |order| {
+            keeps_sessions(txns, order)
+                && causal_views(txns, start, order, 0, &mut vec![0; txns.len()])
+        }),
+        Level::ReadAtomic => some_order(txns, |order| atomic_views(txns, start, order)),
+        _ => panic!("no level of transactions: {level:?}"),
+    }
+}
+
+/// Whether a set with a bit for each position has this position.
+fn contains(set: u32, position: usize) -> bool {
+    set & (1 << position) != 0
+}
+
+/// `None` for a transaction that failed. Reads without a result are dropped.
 fn txn(operation: &Operation) -> Option<Txn> {
     let accesses = match (&operation.outcome, &operation.call) {
         (Outcome::Failed, _) => return None,
         (Outcome::Ok(Reply::Txn(accesses)), _) | (_, Call::Txn(accesses)) => accesses,
         _ => panic!("transactions only"),
     };
-    let acts = accesses.iter().filter_map(|access| {
+    let steps = accesses.iter().filter_map(|access| {
         let key = access.key.0 as usize;
         match &access.kind {
-            AccessKind::Write(value) => Some(Act::Write(key, *value)),
-            AccessKind::Append(value) => Some(Act::Append(key, *value)),
-            AccessKind::Read(value) => value.map(|value| Act::Read(key, value)),
-            AccessKind::ReadList(list) => list.as_ref().map(|list| Act::List(key, list.to_vec())),
+            AccessKind::Write(value) => Some(Step::Write(key, *value)),
+            AccessKind::Append(value) => Some(Step::Append(key, *value)),
+            AccessKind::Read(value) => value.map(|value| Step::Read(key, value)),
+            AccessKind::ReadList(list) => list.as_ref().map(|list| Step::List(key, list.to_vec())),
         }
     });
     Some(Txn {
-        acts: acts.collect(),
+        steps: steps.collect(),
         process: operation.process.0,
         invoked: operation.invoked,
         completed: operation.completed,
-        sure: operation.is_ok(),
+        is_committed: operation.is_ok(),
     })
 }
 
+/// Whether `a` precedes `b` in one process. A transaction of unknown outcome precedes nothing,
+/// because it may take effect at any later time.
 fn in_session(a: &Txn, b: &Txn) -> bool {
-    a.process == b.process && a.sure && a.invoked < b.invoked
+    a.process == b.process && a.is_committed && a.invoked < b.invoked
 }
 
-/// The state after a transaction, if its reads agree with the one before.
+/// The state after a transaction; `None` if one of its reads contradicts the state.
 fn run(txn: &Txn, state: &State) -> Option<State> {
     let mut state = state.clone();
-    for act in &txn.acts {
-        match act {
-            Act::Write(key, value) => state[*key].value = *value,
-            Act::Append(key, value) => state[*key].list.push(*value),
-            Act::Read(key, value) if state[*key].value != *value => return None,
-            Act::List(key, list) if state[*key].list != *list => return None,
+    for step in &txn.steps {
+        match step {
+            Step::Write(key, value) => state[*key].value = *value,
+            Step::Append(key, value) => state[*key].list.push(*value),
+            Step::Read(key, value) if state[*key].value != *value => return None,
+            Step::List(key, list) if state[*key].list != *list => return None,
             _ => {}
         }
     }
     Some(state)
 }
 
-fn serial(txns: &[Txn], state: &State, done: u32, before: &dyn Fn(&Txn, &Txn) -> bool) -> bool {
-    let left = |i: &usize| done & (1 << i) == 0;
-    let mut rest = (0..txns.len()).filter(left).peekable();
-    if rest.peek().is_none() {
-        return true;
+/// Applies the writes of a transaction, and ignores its reads.
+fn apply_writes(txn: &Txn, state: &mut State) {
+    for step in &txn.steps {
+        match step {
+            Step::Write(key, value) => state[*key].value = *value,
+            Step::Append(key, value) => state[*key].list.push(*value),
+            _ => {}
+        }
     }
-    rest.any(|i| {
-        (0..txns.len()).filter(left).all(|j| j == i || !before(&txns[j], &txns[i]))
-            && run(&txns[i], state).is_some_and(|after| serial(txns, &after, done | 1 << i, before))
-    })
+}
+
+/// Whether the transactions that are not in the set `done` replay in an order that respects
+/// `before`.
+fn serial(txns: &[Txn], state: &State, done: u32, before: &dyn Fn(&Txn, &Txn) -> bool) -> bool {
+    let left = || (0..txns.len()).filter(|&i| !contains(done, i));
+    for i in left() {
+        let must_wait = left().any(|j| j != i && before(&txns[j], &txns[i]));
+        if !must_wait
+            && let Some(after) = run(&txns[i], state)
+            && serial(txns, &after, done | 1 << i, before)
+        {
+            return true;
+        }
+    }
+    left().next().is_none()
 }
 
 fn writes(txn: &Txn, key: usize) -> bool {
-    txn.acts.iter().any(|act| matches!(act, Act::Write(of, _) | Act::Append(of, _) if *of == key))
+    txn.steps
+        .iter()
+        .any(|step| matches!(step, Step::Write(of, _) | Step::Append(of, _) if *of == key))
 }
 
-/// `commits`: who committed, in order, and the state then. `begun`: how many had when each
-/// transaction took its snapshot.
+/// Whether a partial execution under snapshot isolation can be completed. In each step one
+/// transaction takes its snapshot or commits. `commits` has the transactions that committed, in
+/// order, each with the state after it. `begun` has the number of commits before each snapshot.
 fn snapshots(
     txns: &[Txn],
     start: &State,
@@ -151,6 +190,7 @@ fn snapshots(
                 begun[i] = None;
             }
             Some(since) if commits.iter().all(|(other, _)| *other != i) => {
+                // The first committer wins.
                 let conflict = commits[since..].iter().any(|(other, _)| {
                     (0..start.len()).any(|key| writes(&txns[i], key) && writes(&txns[*other], key))
                 });
@@ -158,13 +198,7 @@ fn snapshots(
                     continue;
                 }
                 let mut state = commits.last().map_or(start, |(_, state)| state).clone();
-                for act in &txns[i].acts {
-                    match act {
-                        Act::Write(key, value) => state[*key].value = *value,
-                        Act::Append(key, value) => state[*key].list.push(*value),
-                        _ => {}
-                    }
-                }
+                apply_writes(&txns[i], &mut state);
                 commits.push((i, state));
                 if snapshots(txns, start, commits, begun) {
                     return true;
@@ -189,11 +223,14 @@ fn permutations(items: &[usize]) -> Vec<Vec<usize>> {
     all
 }
 
+/// Whether all nodes can be removed, each when no other remaining node has an edge to it.
 fn acyclic(count: usize, edges: &[(usize, usize)]) -> bool {
     let mut left: Vec<usize> = (0..count).collect();
-    while let Some(at) =
-        left.iter().position(|i| !edges.iter().any(|(a, b)| b == i && a != b && left.contains(a)))
-    {
+    loop {
+        let has_predecessor = |node: &usize| {
+            edges.iter().any(|(from, to)| to == node && from != to && left.contains(from))
+        };
+        let Some(at) = left.iter().position(|node| !has_predecessor(node)) else { break };
         left.remove(at);
     }
     left.is_empty()
@@ -201,215 +238,221 @@ fn acyclic(count: usize, edges: &[(usize, usize)]) -> bool {
 
 /// The last value that a transaction writes to a register.
 fn last_write(txn: &Txn, key: usize) -> Option<Value> {
-    txn.acts.iter().rev().find_map(|act| match act {
-        Act::Write(of, value) if *of == key => Some(*value),
+    txn.steps.iter().rev().find_map(|step| match step {
+        Step::Write(of, value) if *of == key => Some(*value),
         _ => None,
     })
 }
 
 fn appended(txn: &Txn, key: usize) -> Vec<Value> {
-    let of_key = |act: &Act| match act {
-        Act::Append(of, value) if *of == key => Some(*value),
+    let of_key = |step: &Step| match step {
+        Step::Append(of, value) if *of == key => Some(*value),
         _ => None,
     };
-    txn.acts.iter().filter_map(of_key).collect()
+    txn.steps.iter().filter_map(of_key).collect()
 }
 
-/// Adya: some order of each key's versions without a forbidden circle. With anti-dependencies it is
-/// PL-2.99, without them PL-2.
-fn dependencies(txns: &[Txn], start: &State, anti: bool) -> bool {
-    by_key(txns, start, anti, 0, &mut Vec::new())
+/// A search for an order of each key's versions whose dependencies have no cycle (Adya).
+struct Graph<'a> {
+    txns: &'a [Txn],
+    start: &'a State,
+    /// Whether a reader must precede the next writer of its key: PL-2.99 if so, and PL-2 if not.
+    has_anti_dependencies: bool,
+    /// The dependencies that follow from the choices made so far.
+    edges: Vec<(usize, usize)>,
 }
 
-fn by_key(
-    txns: &[Txn],
-    start: &State,
-    anti: bool,
-    key: usize,
-    edges: &mut Vec<(usize, usize)>,
-) -> bool {
-    if key == start.len() {
-        return acyclic(txns.len(), edges);
+impl Graph<'_> {
+    /// Tries every order of the writers of `key`, and then of each later key.
+    fn order_versions(&mut self, key: usize) -> bool {
+        let txns = self.txns;
+        if key == self.start.len() {
+            return acyclic(txns.len(), &self.edges);
+        }
+        let writers: Vec<usize> = (0..txns.len()).filter(|&i| writes(&txns[i], key)).collect();
+        let mut steps = txns.iter().flat_map(|txn| &txn.steps);
+        let is_list =
+            steps.any(|step| matches!(step, Step::Append(of, _) | Step::List(of, _) if *of == key));
+        for order in permutations(&writers) {
+            let known = self.edges.len();
+            self.edges.extend(order.windows(2).map(|pair| (pair[0], pair[1])));
+            let found = if is_list {
+                self.add_list_reads(key, &order) && self.order_versions(key + 1)
+            } else {
+                external_reads(txns, key)
+                    .is_some_and(|reads| self.choose_sources(key, &order, &reads))
+            };
+            self.edges.truncate(known);
+            if found {
+                return true;
+            }
+        }
+        false
     }
-    let writers: Vec<usize> = (0..txns.len()).filter(|&i| writes(&txns[i], key)).collect();
-    let list = txns.iter().any(|txn| {
-        txn.acts
-            .iter()
-            .any(|act| matches!(act, Act::Append(of, _) | Act::List(of, _) if *of == key))
-    });
-    permutations(&writers).into_iter().any(|order| {
-        let known = edges.len();
-        edges.extend(order.windows(2).map(|pair| (pair[0], pair[1])));
-        let found = if list {
-            read_lists(txns, anti, key, &order, edges) && by_key(txns, start, anti, key + 1, edges)
-        } else {
-            let mut reads = Vec::new();
-            for (i, txn) in txns.iter().enumerate() {
-                let (mut own, mut sees) = (None, true);
-                for act in &txn.acts {
-                    match act {
-                        Act::Write(of, value) if *of == key => own = Some(*value),
-                        Act::Read(of, value) if *of == key => match own {
-                            Some(own) => sees &= own == *value,
-                            None => reads.push((i, *value)),
-                        },
-                        _ => {}
+
+    /// Tries every version that each read of a register can have returned: the initial one, or the
+    /// last write of another transaction. Then continues with the next key.
+    fn choose_sources(&mut self, key: usize, order: &[usize], reads: &[(usize, Value)]) -> bool {
+        let Some((&(reader, value), rest)) = reads.split_first() else {
+            return self.order_versions(key + 1);
+        };
+        let txns = self.txns;
+        let written = order.iter().filter_map(|&i| Some((Some(i), last_write(&txns[i], key)?)));
+        let versions = std::iter::once((None, self.start[key].value)).chain(written);
+        for (at, (writer, version)) in versions.enumerate() {
+            if version != value || writer == Some(reader) {
+                continue;
+            }
+            let known = self.edges.len();
+            if let Some(writer) = writer {
+                self.edges.push((writer, reader));
+            }
+            if self.has_anti_dependencies
+                && let Some(&next) = order[at..].iter().find(|&&next| next != reader)
+            {
+                self.edges.push((reader, next));
+            }
+            let found = self.choose_sources(key, order, rest);
+            self.edges.truncate(known);
+            if found {
+                return true;
+            }
+        }
+        false
+    }
+
+    /// Adds the dependencies of all reads of a list; false if one contradicts this order of
+    /// writers.
+    fn add_list_reads(&mut self, key: usize, order: &[usize]) -> bool {
+        let txns = self.txns;
+        // The final list, with the writer of each element.
+        let mut all: Vec<(usize, Value)> = Vec::new();
+        for &writer in order {
+            all.extend(appended(&txns[writer], key).into_iter().map(|value| (writer, value)));
+        }
+        for (reader, txn) in txns.iter().enumerate() {
+            let mut own_appends = 0;
+            for step in &txn.steps {
+                let list = match step {
+                    Step::List(of, list) if *of == key => list,
+                    Step::Append(of, _) if *of == key => {
+                        own_appends += 1;
+                        continue;
                     }
-                }
-                if !sees {
-                    edges.truncate(known);
+                    _ => continue,
+                };
+                let is_prefix = list.len() <= all.len()
+                    && all.iter().zip(list).all(|((_, one), other)| one == other);
+                if !is_prefix {
                     return false;
                 }
-            }
-            read_registers(txns, start, anti, key, &order, &reads, edges)
-        };
-        edges.truncate(known);
-        found
-    })
-}
-
-/// Each read of a register returned the last write of some transaction, or what was there at first.
-fn read_registers(
-    txns: &[Txn],
-    start: &State,
-    anti: bool,
-    key: usize,
-    order: &[usize],
-    reads: &[(usize, Value)],
-    edges: &mut Vec<(usize, usize)>,
-) -> bool {
-    let Some((&(reader, value), rest)) = reads.split_first() else {
-        return by_key(txns, start, anti, key + 1, edges);
-    };
-    let versions = std::iter::once((None, start[key].value))
-        .chain(order.iter().filter_map(|&i| Some((Some(i), last_write(&txns[i], key)?))));
-    versions.enumerate().any(|(at, (writer, version))| {
-        if version != value || writer == Some(reader) {
-            return false;
-        }
-        let known = edges.len();
-        edges.extend(writer.map(|writer| (writer, reader)));
-        if anti {
-            edges.extend(
-                order[at..]
-                    .iter()
-                    .filter(|next| **next != reader)
-                    .take(1)
-                    .map(|next| (reader, *next)),
-            );
-        }
-        let found = read_registers(txns, start, anti, key, order, rest, edges);
-        edges.truncate(known);
-        found
-    })
-}
-
-/// Each read of a list is a beginning of the final one, up to a last element of some transaction,
-/// with the reader's own so far.
-fn read_lists(
-    txns: &[Txn],
-    anti: bool,
-    key: usize,
-    order: &[usize],
-    edges: &mut Vec<(usize, usize)>,
-) -> bool {
-    let all: Vec<(usize, Value)> = order
-        .iter()
-        .flat_map(|&i| appended(&txns[i], key).into_iter().map(move |value| (i, value)))
-        .collect();
-    txns.iter().enumerate().all(|(reader, txn)| {
-        let mut own = 0;
-        txn.acts.iter().all(|act| match act {
-            Act::Append(of, _) if *of == key => {
-                own += 1;
-                true
-            }
-            Act::List(of, list) if *of == key => {
-                let begins = list.len() <= all.len()
-                    && all.iter().zip(list).all(|((_, one), other)| one == other);
-                let shown = &all[..list.len().min(all.len())];
-                let others = shown.iter().rev().find(|(writer, _)| *writer != reader);
-                let complete = others.is_none_or(|(writer, value)| {
-                    appended(&txns[*writer], key).last() == Some(value)
-                });
-                edges.extend(others.map(|(writer, _)| (*writer, reader)));
-                if anti {
-                    let next = all[shown.len()..].iter().find(|(writer, _)| *writer != reader);
-                    edges.extend(next.map(|(writer, _)| (reader, *writer)));
+                let (seen, unseen) = all.split_at(list.len());
+                if seen.iter().filter(|(writer, _)| *writer == reader).count() != own_appends {
+                    return false;
                 }
-                begins
-                    && complete
-                    && shown.iter().filter(|(writer, _)| *writer == reader).count() == own
+                if let Some((writer, value)) = seen.iter().rfind(|(writer, _)| *writer != reader) {
+                    let is_intermediate = appended(&txns[*writer], key).last() != Some(value);
+                    if is_intermediate {
+                        return false;
+                    }
+                    self.edges.push((*writer, reader));
+                }
+                if self.has_anti_dependencies
+                    && let Some((next, _)) = unseen.iter().find(|(writer, _)| *writer != reader)
+                {
+                    self.edges.push((reader, *next));
+                }
             }
-            _ => true,
-        })
-    })
+        }
+        true
+    }
 }
 
-/// Cerone et al.: an order of all transactions in which each sees some of those before it, and of
-/// each key the last of these.
-fn visible(txns: &[Txn], start: &State, causal: bool) -> bool {
-    let all: Vec<usize> = (0..txns.len()).collect();
-    permutations(&all).into_iter().any(|order| {
-        let begins = order.iter().all(|i| beginnings(txns, &order, *i));
-        let keeps_sessions = || {
-            let late = |at: usize| {
-                order[at..].iter().any(|later| in_session(&txns[*later], &txns[order[at]]))
-            };
-            !(0..order.len()).any(late)
-        };
-        begins
-            && if causal {
-                keeps_sessions() && past(txns, start, &order, 0, &mut vec![0; txns.len()])
-            } else {
-                // What one sees is nothing to the others.
-                (0..order.len())
-                    .all(|at| (0..1u32 << at).any(|set| explains(txns, start, &order, at, set)))
-            }
-    })
-}
-
-/// Whether a transaction reads what those of a set of earlier ones wrote, in order.
-fn explains(txns: &[Txn], start: &State, order: &[usize], at: usize, set: u32) -> bool {
-    let mut state = start.clone();
-    for &other in
-        order[..at].iter().enumerate().filter(|(place, _)| set & (1 << place) != 0).map(|(_, i)| i)
-    {
-        for act in &txns[other].acts {
-            match act {
-                Act::Write(key, value) => state[*key].value = *value,
-                Act::Append(key, value) => state[*key].list.push(*value),
+/// The reads of a register that precede their transaction's own writes, as reader and value. `None`
+/// if a later read does not return the transaction's own last write.
+fn external_reads(txns: &[Txn], key: usize) -> Option<Vec<(usize, Value)>> {
+    let mut reads = Vec::new();
+    for (reader, txn) in txns.iter().enumerate() {
+        let mut own = None;
+        for step in &txn.steps {
+            match step {
+                Step::Write(of, value) if *of == key => own = Some(*value),
+                Step::Read(of, value) if *of == key => match own {
+                    Some(own) if own != *value => return None,
+                    Some(_) => {}
+                    None => reads.push((reader, *value)),
+                },
                 _ => {}
             }
         }
     }
+    Some(reads)
+}
+
+/// Whether an order of all transactions fits the reads of lists and is accepted by `has_views`.
+///
+/// As in Cerone et al., each transaction has a *view*: a set of those before it in the order, whose
+/// writes it sees. A view has a bit for each position in the order.
+fn some_order(txns: &[Txn], has_views: impl Fn(&[usize]) -> bool) -> bool {
+    let all: Vec<usize> = (0..txns.len()).collect();
+    permutations(&all).iter().any(|order| lists_are_prefixes(txns, order) && has_views(order))
+}
+
+/// Whether every read of a list is a prefix of the final list that this order gives.
+fn lists_are_prefixes(txns: &[Txn], order: &[usize]) -> bool {
+    txns.iter().flat_map(|txn| &txn.steps).all(|step| {
+        let Step::List(key, list) = step else { return true };
+        let all: Vec<Value> = order.iter().flat_map(|&i| appended(&txns[i], *key)).collect();
+        all.starts_with(list)
+    })
+}
+
+fn keeps_sessions(txns: &[Txn], order: &[usize]) -> bool {
+    (0..order.len())
+        .all(|at| !order[at..].iter().any(|&later| in_session(&txns[later], &txns[order[at]])))
+}
+
+/// Whether a view explains the reads of the transaction at position `at` of the order.
+fn explains(txns: &[Txn], start: &State, order: &[usize], at: usize, view: u32) -> bool {
+    let mut state = start.clone();
+    for position in (0..at).filter(|&position| contains(view, position)) {
+        apply_writes(&txns[order[position]], &mut state);
+    }
     run(&txns[order[at]], &state).is_some()
 }
 
-/// Goes along the order and gives each transaction every set of earlier ones that contains its
-/// session and what its members saw.
-fn past(txns: &[Txn], start: &State, order: &[usize], at: usize, seen: &mut Vec<u32>) -> bool {
-    let Some(&i) = order.get(at) else { return true };
-    (0..1u32 << at).any(|set| {
-        let needed = (0..at).fold(0, |needed, place| {
-            let session = in_session(&txns[order[place]], &txns[i]);
-            let known = if set & (1 << place) != 0 { seen[place] } else { 0 };
-            needed | known | u32::from(session) << place
-        });
-        if needed & !set != 0 || !explains(txns, start, order, at, set) {
-            return false;
-        }
-        seen[at] = set;
-        past(txns, start, order, at + 1, seen)
-    })
+/// Read atomic: each transaction has some view, whatever the views of the others are.
+fn atomic_views(txns: &[Txn], start: &State, order: &[usize]) -> bool {
+    (0..order.len()).all(|at| (0..1u32 << at).any(|view| explains(txns, start, order, at, view)))
 }
 
-fn beginnings(txns: &[Txn], order: &[usize], i: usize) -> bool {
-    txns[i].acts.iter().all(|act| match act {
-        Act::List(key, list) => {
-            let all: Vec<Value> = order.iter().flat_map(|&i| appended(&txns[i], *key)).collect();
-            all.starts_with(list)
+/// Causal: each transaction from position `at` on has a view that contains its session, and the
+/// views of all that it sees. `views` has the choices for the earlier positions.
+fn causal_views(
+    txns: &[Txn],
+    start: &State,
+    order: &[usize],
+    at: usize,
+    views: &mut [u32],
+) -> bool {
+    let Some(&i) = order.get(at) else { return true };
+    for view in 0..1u32 << at {
+        let mut needed = 0;
+        for position in 0..at {
+            if in_session(&txns[order[position]], &txns[i]) {
+                needed |= 1 << position;
+            }
+            if contains(view, position) {
+                needed |= views[position];
+            }
         }
-        _ => true,
-    })
+        if needed & !view != 0 || !explains(txns, start, order, at, view) {
+            continue;
+        }
+        views[at] = view;
+        if causal_views(txns, start, order, at + 1, views) {
+            return true;
+        }
+    }
+    false
 }

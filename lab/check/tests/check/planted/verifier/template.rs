@@ -1,45 +1,74 @@
 //! Matches a sentence against a template, and resolves its holes to the cited operations.
 //!
+//! A *template* is a sentence with *holes*, such as "{did}, which was never written". A hole
+//! matches the spelling of a cited operation or of a part of one, and the match is called a *term*.
+//! Two operations may be spelt alike, so a sentence can have several *readings*; all are tried.
+//!
 //! | hole | stands for |
 //! |---|---|
-//! | `{did}`, `{last}`, `{the}`, `{own}`, `{who}` | an operation: "process 1 read 2", "process 1 last read 2", "process 1's read of 2", "read of 2", "process 1" |
+//! | `{did}` | an operation: "process 1 read 2" |
+//! | `{last}` | an operation: "process 1 last read 2" |
+//! | `{the}` | an operation: "process 1's read of 2" |
+//! | `{own}` | an operation: "read of 2" |
+//! | `{who}` | an operation, by its process: "process 1" |
 //! | `{value}`, `{assignment}` | a value in a cited operation: `2`, `x=2` |
 //! | `{txn}` | a transaction: "process 1", "process 1 (line 7)" |
-//! | `{read}`, `{wrote}`, `{write}` | an access of the transaction named last, or with `@0` of the one named first |
+//! | `{read}`, `{wrote}`, `{write}` | an access of the transaction named last |
+//! | `{read@0}` | a read of the transaction named first |
 
 use synod_check::explain::words;
 use synod_check::history::{Access, AccessKind, Call, Key, Operation, Outcome, Reply, Value};
 
 use super::{Accepted, Case, UNNAMED};
 
-/// What a hole stands for.
+/// How many operations a sentence without a pattern lists before it says "and 2 more".
+const OPERATIONS_LISTED: usize = 6;
+
+/// How many consecutive elements of a long list a sentence shows.
+const ELEMENTS_SHOWN: usize = 8;
+
+/// What a hole stands for: an operation, or a value or an access in it.
 #[derive(Clone, Copy, Debug)]
 pub(super) struct Term {
+    /// The position of the operation in the history.
     pub(super) op: u32,
     pub(super) key: Key,
+    /// The value that the hole names; nil if it names a whole operation or a list.
     pub(super) value: Value,
-    /// The position of an access in its transaction.
+    /// The position of an access in its transaction; 0 if the term is no access.
     pub(super) at: usize,
 }
 
-/// A kind of sentence: its anomaly, its template, the terms that it blames, and what it claims.
-pub(super) struct Rule(
-    pub(super) &'static str,
-    pub(super) &'static str,
-    pub(super) &'static [usize],
-    pub(super) fn(&Case<'_>, &[Term]) -> bool,
-);
+/// A kind of sentence, and what must be true for it to be accepted.
+pub(super) struct Rule {
+    pub(super) anomaly: &'static str,
+    pub(super) template: &'static str,
+    /// The holes, counted from 0, whose operations the sentence blames.
+    pub(super) blamed: &'static [usize],
+    /// Whether the sentence is true, given a term for each hole.
+    pub(super) claim: fn(&Case<'_>, &[Term]) -> bool,
+}
 
-/// The first rule that the sentence matches and whose claims hold.
+/// The terms of a template with `N` holes, as an array, so that a claim can name them.
+pub(super) fn holes<const N: usize>(terms: &[Term]) -> [Term; N] {
+    terms.try_into().expect("a claim names every hole of its template")
+}
+
+/// Accepts a sentence by the first rule that it matches and whose claim holds.
 pub(super) fn apply<'r>(
     case: &Case<'_>,
     rules: impl IntoIterator<Item = &'r Rule>,
     text: &str,
 ) -> Option<Accepted> {
-    rules.into_iter().find_map(|Rule(anomaly, template, blamed, claim)| {
-        let terms = whole(case, template, text).into_iter().find(|terms| claim(case, terms))?;
-        Some(Accepted { anomaly, accused: blamed.iter().map(|&at| terms[at].op).collect() })
-    })
+    for rule in rules {
+        for terms in whole(case, rule.template, text) {
+            if (rule.claim)(case, &terms) {
+                let accused = rule.blamed.iter().map(|&hole| terms[hole].op).collect();
+                return Some(Accepted { anomaly: rule.anomaly, accused });
+            }
+        }
+    }
+    None
 }
 
 /// Every way to read all of a text as the template.
@@ -59,16 +88,20 @@ pub(super) fn prefixes<'t>(
 ) -> Vec<(Vec<Term>, &'t str)> {
     let mut readings = vec![(Vec::new(), text)];
     for (position, part) in template.split(['{', '}']).enumerate() {
+        // Literal text and names of holes alternate.
+        let is_literal = position % 2 == 0;
         let mut next = Vec::new();
         for (terms, rest) in readings {
-            if position % 2 == 0 {
-                next.extend(rest.strip_prefix(part).map(|rest| (terms, rest)));
+            if is_literal {
+                if let Some(rest) = rest.strip_prefix(part) {
+                    next.push((terms, rest));
+                }
                 continue;
             }
             for (spelling, term) in spellings(case, part, &terms) {
-                next.extend(
-                    rest.strip_prefix(&spelling).map(|rest| ([&terms[..], &[term]].concat(), rest)),
-                );
+                if let Some(rest) = rest.strip_prefix(&spelling) {
+                    next.push(([&terms[..], &[term]].concat(), rest));
+                }
             }
         }
         readings = next;
@@ -80,13 +113,20 @@ pub(super) fn prefixes<'t>(
 /// more".
 pub(super) fn unnamed(case: &Case<'_>, sentence: &str) -> Option<Accepted> {
     let text = sentence.strip_prefix("no order of the operations explains that ")?;
-    let mut clauses: Vec<String> = case.cited.iter().take(6).map(|&i| did(case, i, "")).collect();
-    clauses.extend((case.cited.len() > 6).then(|| format!("{} more", case.cited.len() - 6)));
+    let listed = case.cited.iter().take(OPERATIONS_LISTED);
+    let mut clauses: Vec<String> = listed.map(|&i| did(case, i, "")).collect();
+    if case.cited.len() > OPERATIONS_LISTED {
+        clauses.push(format!("{} more", case.cited.len() - OPERATIONS_LISTED));
+    }
     let last = clauses.pop().unwrap_or_default();
     let list = if clauses.is_empty() { last } else { format!("{} and {last}", clauses.join(", ")) };
-    (text == list).then(|| Accepted { anomaly: UNNAMED, accused: case.cited.to_vec() })
+    if text != list {
+        return None;
+    }
+    Some(Accepted { anomaly: UNNAMED, accused: case.cited.to_vec() })
 }
 
+/// An operation as a clause, with an adverb before its verb: "process 1 last read 2".
 fn did(case: &Case<'_>, i: u32, adverb: &str) -> String {
     format!(
         "{} {adverb}{}",
@@ -112,6 +152,8 @@ pub(super) fn result(access: &Access) -> Option<&[Value]> {
     }
 }
 
+/// The values in the call and the reply of an operation. Of a transaction, only the values that it
+/// read.
 fn values(operation: &Operation) -> Vec<Value> {
     let mut values = match operation.call {
         Call::Write(value) | Call::Add(value) | Call::Remove(value) | Call::Enqueue(value) => {
@@ -129,39 +171,43 @@ fn values(operation: &Operation) -> Vec<Value> {
     values
 }
 
-fn spellings(case: &Case<'_>, hole: &str, terms: &[Term]) -> Vec<(String, Term)> {
-    let (hole, owner) =
-        hole.strip_suffix("@0").map_or((hole, terms.last()), |hole| (hole, terms.first()));
+/// Every text that can fill a hole, with its term. `earlier` has the terms of the holes before it.
+fn spellings(case: &Case<'_>, hole: &str, earlier: &[Term]) -> Vec<(String, Term)> {
+    let (hole, owner) = match hole.strip_suffix("@0") {
+        Some(hole) => (hole, earlier.first()),
+        None => (hole, earlier.last()),
+    };
     if let ("read" | "wrote" | "write", Some(owner)) = (hole, owner) {
         return access_spellings(case, hole, owner.op);
     }
-    let (history, mut out) = (case.history, Vec::new());
+    let history = case.history;
+    let mut out = Vec::new();
     for &op in case.cited {
         let operation = case.op(op);
         let term = Term { op, key: operation.key, value: Value::NIL, at: 0 };
-        let (who, the) = (words::who(history, operation), || words::the(history, operation));
+        let who = words::who(history, operation);
         match hole {
             "did" => out.push((did(case, op, ""), term)),
             "last" => out.push((did(case, op, "last "), term)),
-            "the" => out.push((the(), term)),
-            "own" => out.push((the()[who.len() + "'s ".len()..].to_string(), term)),
+            "the" => out.push((words::the(history, operation), term)),
+            "own" => {
+                let with_owner = words::the(history, operation);
+                out.push((with_owner[who.len() + "'s ".len()..].to_string(), term));
+            }
             "who" => out.push((who, term)),
             "txn" => {
-                let places = [
-                    format!(" (line {})", operation.line),
-                    format!(" (id {})", operation.id),
-                    String::new(),
-                ];
-                out.extend(places.map(|place| (format!("{who}{place}"), term)));
+                out.push((format!("{who} (line {})", operation.line), term));
+                out.push((format!("{who} (id {})", operation.id), term));
+                out.push((who, term));
             }
             "value" | "assignment" => {
                 for value in values(operation) {
-                    let (key, text) =
-                        (words::key(history, operation.key), words::value(history, value));
-                    out.extend(
-                        (hole == "assignment")
-                            .then(|| (format!("{key}={text}"), Term { value, ..term })),
-                    );
+                    let text = words::value(history, value);
+                    if hole == "assignment" {
+                        let key = words::key(history, operation.key);
+                        out.push((format!("{key}={text}"), Term { value, ..term }));
+                    }
+                    // A sentence about a single register leaves out the key of an assignment.
                     out.push((text, Term { value, ..term }));
                 }
             }
@@ -171,43 +217,48 @@ fn spellings(case: &Case<'_>, hole: &str, terms: &[Term]) -> Vec<(String, Term)>
     out
 }
 
+/// Every text that can fill a hole with an access of the transaction `op`.
 fn access_spellings(case: &Case<'_>, hole: &str, op: u32) -> Vec<(String, Term)> {
+    let text = |value: &Value| words::value(case.history, *value);
     let mut out = Vec::new();
     for (at, access) in accesses(case.op(op)).iter().enumerate() {
-        let (key, text) = (words::key(case.history, access.key), |value: &Value| {
-            words::value(case.history, *value)
-        });
-        let mut add = |spelling, value: &Value| {
-            out.push((spelling, Term { op, key: access.key, value: *value, at }))
-        };
-        match (hole, &access.kind) {
-            ("wrote", AccessKind::Write(value)) => {
-                add(format!("wrote {key}={}", text(value)), value)
-            }
+        let key = words::key(case.history, access.key);
+        let term = Term { op, key: access.key, value: Value::NIL, at };
+        let (spelling, value) = match (hole, &access.kind) {
+            ("wrote", AccessKind::Write(value)) => (format!("wrote {key}={}", text(value)), value),
             ("write", AccessKind::Write(value)) => {
-                add(format!("write of {key}={}", text(value)), value)
+                (format!("write of {key}={}", text(value)), value)
             }
             ("wrote", AccessKind::Append(value)) => {
-                add(format!("appended {} to {key}", text(value)), value)
+                (format!("appended {} to {key}", text(value)), value)
             }
             ("write", AccessKind::Append(value)) => {
-                add(format!("append of {} to {key}", text(value)), value)
+                (format!("append of {} to {key}", text(value)), value)
             }
-            ("read", AccessKind::Read(Some(value))) => add(format!("{key}={}", text(value)), value),
+            ("read", AccessKind::Read(Some(value))) => (format!("{key}={}", text(value)), value),
             ("read", AccessKind::ReadList(Some(list))) => {
-                // Any eight consecutive elements, with an ellipsis for the rest.
-                for start in 0..=list.len().saturating_sub(8) {
-                    let end = list.len().min(start + 8);
-                    let (head, tail) = (
-                        if start > 0 { "… " } else { "" },
-                        if end < list.len() { " …" } else { "" },
-                    );
-                    let shown: Vec<String> = list[start..end].iter().map(text).collect();
-                    add(format!("{key}=[{head}{}{tail}]", shown.join(" ")), &Value::NIL);
+                for excerpt in excerpts(case, list) {
+                    out.push((format!("{key}=[{excerpt}]"), term));
                 }
+                continue;
             }
-            _ => {}
-        }
+            _ => continue,
+        };
+        out.push((spelling, Term { value: *value, ..term }));
+    }
+    out
+}
+
+/// Every way to show a list: any run of consecutive elements, with an ellipsis for the rest.
+fn excerpts(case: &Case<'_>, list: &[Value]) -> Vec<String> {
+    let mut out = Vec::new();
+    for start in 0..=list.len().saturating_sub(ELEMENTS_SHOWN) {
+        let end = list.len().min(start + ELEMENTS_SHOWN);
+        let head = if start > 0 { "… " } else { "" };
+        let tail = if end < list.len() { " …" } else { "" };
+        let shown: Vec<String> =
+            list[start..end].iter().map(|value| words::value(case.history, *value)).collect();
+        out.push(format!("{head}{}{tail}", shown.join(" ")));
     }
     out
 }

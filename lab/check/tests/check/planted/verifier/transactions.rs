@@ -1,23 +1,28 @@
-//! Verifies why transactions violate a level: the cited ones by brute force, and anomalies that
-//! need no cycle.
+//! Verifies why transactions violate a level.
+//!
+//! A sentence is a *story* followed by the name of an anomaly: "process 1 read x=7, which no
+//! transaction wrote: read of a value that was never written". First the cited transactions must
+//! violate the level by brute force (`isolation`). Then the story must be true and fit the name.
+//! The stories that need no cycle of dependencies are verified here, and the others in `cycles`.
 
 use synod_check::history::{AccessKind, Call, History, Key, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
 
-use super::template::{Rule, Term, accesses, apply, result, unnamed};
+use super::template::{Rule, Term, accesses, apply, holes, result, unnamed};
 use super::{Accepted, Case, Rejected, cycles};
 
 pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Rejected> {
     let named = sentence.rsplit_once(": ").and_then(|(story, name)| {
         Some((story, Anomaly::ALL.into_iter().find(|anomaly| anomaly.name() == name)?))
     });
-    let plain = named.and_then(|(story, _)| apply(case, &RULES, story));
+    let without_cycle = named.and_then(|(story, _)| apply(case, &RULES, story));
     // Lists that are not prefixes of each other contradict every level, whatever else was appended.
-    let forked = plain.as_ref().is_some_and(|found| found.anomaly == Anomaly::TwoOrders.name());
-    if !forked && !case.violates(case.level).ok_or(Rejected::Unsupported)? {
+    let has_two_orders =
+        without_cycle.as_ref().is_some_and(|found| found.anomaly == Anomaly::TwoOrders.name());
+    if !has_two_orders && !case.violates(case.level).ok_or(Rejected::Unsupported)? {
         return Err(Rejected::NoViolation);
     }
-    match (named, plain) {
+    match (named, without_cycle) {
         (Some((_, anomaly)), Some(found)) if found.anomaly == anomaly.name() => Ok(found),
         (Some(_), Some(_)) => Err(Rejected::WrongName),
         (Some((story, anomaly)), None) => cycles::verify(case, story, anomaly),
@@ -28,83 +33,133 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
 const NEVER_WRITTEN: &str = "read of a value that was never written";
 
 const RULES: [Rule; 9] = [
-    Rule("aborted read (G1a)", "{txn} read {read}, but {txn}'s {write} failed", &[0], |case, t| {
-        case.has(t[1], t[3]) && case.sources(t[3].key, t[3].value).is_empty()
-    }),
-    Rule(
-        "intermediate read (G1b)",
-        "{txn} read {read}, but {txn} {wrote} and then {wrote} in one transaction",
-        &[0],
-        |case, t| {
-            t[0].op != t[2].op
-                && t[3].key == t[4].key
-                && t[3].at < t[4].at
-                && case.has(t[1], t[3])
-                && !case.has(t[1], t[4])
+    Rule {
+        anomaly: "aborted read (G1a)",
+        template: "{txn} read {read}, but {txn}'s {write} failed",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [_, read, _, write] = holes(terms);
+            case.observes(read, write) && case.sources(write.key, write.value).is_empty()
         },
-    ),
-    Rule(NEVER_WRITTEN, "{txn} read {read}, which no transaction wrote", &[0], |case, t| {
-        !case.is_initial(t[1].value) && case.sources(t[1].key, t[1].value).is_empty()
-    }),
-    Rule(
-        NEVER_WRITTEN,
-        "{txn} read {read} with {value}, which no transaction appended",
-        &[0],
-        |case, t| {
-            case.result(t[1]).contains(&t[2].value) && case.sources(t[1].key, t[2].value).is_empty()
+    },
+    Rule {
+        anomaly: "intermediate read (G1b)",
+        template: "{txn} read {read}, but {txn} {wrote} and then {wrote} in one transaction",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [reader, read, writer, first, second] = holes(terms);
+            reader.op != writer.op
+                && first.key == second.key
+                && first.at < second.at
+                && case.observes(read, first)
+                && !case.observes(read, second)
         },
-    ),
-    Rule("internal inconsistency", "{txn} {wrote} and then read {read}", &[0], |case, t| {
-        let is_last = case.is_list(t[1].key) || case.own(t[2]).last() == Some(&t[1].value);
-        t[1].key == t[2].key && t[1].at < t[2].at && is_last && !case.has(t[2], t[1])
-    }),
-    Rule("future read", "{txn} read {read} and only then {wrote}", &[0], |case, t| {
-        t[1].at < t[2].at && case.has(t[1], t[2]) && !case.own(t[1]).contains(&t[2].value)
-    }),
-    Rule("non-repeatable read", "{txn} read {read} and then {read}", &[0], |case, t| {
-        let of_others = |read: Term| -> Vec<Value> {
-            let own = case.own(read);
-            case.result(read)
-                .iter()
-                .copied()
-                .filter(|value| !own.contains(value) && *value != Value::NIL)
-                .collect()
-        };
-        t[1].key == t[2].key
-            && t[1].at < t[2].at
-            && case.is_external(t[2])
-            && of_others(t[1]) != of_others(t[2])
-    }),
-    Rule(
-        "duplicate element",
-        "{txn} {wrote} once, but {txn} read {read} with {value} twice",
-        &[0, 2],
-        |case, t| {
-            (t[1].key, t[1].value) == (t[3].key, t[4].value)
-                && case.sources(t[1].key, t[1].value) == [t[0].op]
-                && case.result(t[3]).iter().filter(|value| **value == t[1].value).count() > 1
+    },
+    Rule {
+        anomaly: NEVER_WRITTEN,
+        template: "{txn} read {read}, which no transaction wrote",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [_, read] = holes(terms);
+            !case.is_initial(read.value) && case.sources(read.key, read.value).is_empty()
         },
-    ),
-    Rule("incompatible order", "{txn} read {read}, but {txn} read {read}", &[0, 2], |case, t| {
-        let (one, other) = (case.result(t[1]), case.result(t[3]));
-        let is_list = |read: Term| {
-            matches!(accesses(case.op(read.op))[read.at].kind, AccessKind::ReadList(_))
-        };
-        t[1].key == t[3].key
-            && is_list(t[1])
-            && is_list(t[3])
-            && !one.starts_with(other)
-            && !other.starts_with(one)
-    }),
+    },
+    Rule {
+        anomaly: NEVER_WRITTEN,
+        template: "{txn} read {read} with {value}, which no transaction appended",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [_, read, element] = holes(terms);
+            case.result(read).contains(&element.value)
+                && case.sources(read.key, element.value).is_empty()
+        },
+    },
+    Rule {
+        anomaly: "internal inconsistency",
+        template: "{txn} {wrote} and then read {read}",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [_, write, read] = holes(terms);
+            // A list keeps every append, but a register only the transaction's last write.
+            let must_be_seen =
+                case.is_list(write.key) || case.own_writes(read).last() == Some(&write.value);
+            write.key == read.key
+                && write.at < read.at
+                && must_be_seen
+                && !case.observes(read, write)
+        },
+    },
+    Rule {
+        anomaly: "future read",
+        template: "{txn} read {read} and only then {wrote}",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [_, read, write] = holes(terms);
+            read.at < write.at
+                && case.observes(read, write)
+                && !case.own_writes(read).contains(&write.value)
+        },
+    },
+    Rule {
+        anomaly: "non-repeatable read",
+        template: "{txn} read {read} and then {read}",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [_, first, second] = holes(terms);
+            first.key == second.key
+                && first.at < second.at
+                && case.is_external(second)
+                && case.result_of_others(first) != case.result_of_others(second)
+        },
+    },
+    Rule {
+        anomaly: "duplicate element",
+        template: "{txn} {wrote} once, but {txn} read {read} with {value} twice",
+        blamed: &[0, 2],
+        claim: |case, terms| {
+            let [writer, append, _, read, element] = holes(terms);
+            let copies = case.result(read).iter().filter(|value| **value == append.value).count();
+            append.key == read.key
+                && append.value == element.value
+                && case.sources(append.key, append.value) == [writer.op]
+                && copies > 1
+        },
+    },
+    Rule {
+        anomaly: "incompatible order",
+        template: "{txn} read {read}, but {txn} read {read}",
+        blamed: &[0, 2],
+        claim: |case, terms| {
+            let [_, one, _, other] = holes(terms);
+            one.key == other.key
+                && case.reads_list(one)
+                && case.reads_list(other)
+                && !case.result(one).starts_with(case.result(other))
+                && !case.result(other).starts_with(case.result(one))
+        },
+    },
 ];
 
 impl Case<'_> {
+    /// The value that a read returned, or the elements if it read a list.
     pub(super) fn result(&self, read: Term) -> &[Value] {
         result(&accesses(self.op(read.op))[read.at]).unwrap_or_default()
     }
 
+    /// The result of a read without nil and without the transaction's own earlier writes.
+    fn result_of_others(&self, read: Term) -> Vec<Value> {
+        let own = self.own_writes(read);
+        let mut values = self.result(read).to_vec();
+        values.retain(|value| !own.contains(value) && *value != Value::NIL);
+        values
+    }
+
+    fn reads_list(&self, read: Term) -> bool {
+        matches!(accesses(self.op(read.op))[read.at].kind, AccessKind::ReadList(_))
+    }
+
     /// Whether a read returned the value of a write.
-    pub(super) fn has(&self, read: Term, write: Term) -> bool {
+    pub(super) fn observes(&self, read: Term, write: Term) -> bool {
         read.key == write.key && self.result(read).contains(&write.value)
     }
 
@@ -112,12 +167,13 @@ impl Case<'_> {
         value == Value::NIL || value == self.history.initial
     }
 
+    /// Whether any transaction of the history appends to this key.
     pub(super) fn is_list(&self, key: Key) -> bool {
         let mut all = self.all().flat_map(|i| accesses(self.op(i)));
         all.any(|access| access.key == key && matches!(access.kind, AccessKind::Append(_)))
     }
 
-    /// What a transaction wrote to a key in its first accesses.
+    /// The values that a transaction wrote to a key before its access number `until`.
     pub(super) fn written(&self, transaction: u32, key: Key, until: usize) -> Vec<Value> {
         let of_key =
             accesses(self.op(transaction)).iter().take(until).filter(|access| access.key == key);
@@ -128,14 +184,14 @@ impl Case<'_> {
         values.collect()
     }
 
-    /// What the transaction of a read had written to its key before.
-    fn own(&self, read: Term) -> Vec<Value> {
+    /// The values that the transaction of a read had written to its key before the read.
+    fn own_writes(&self, read: Term) -> Vec<Value> {
         self.written(read.op, read.key, read.at)
     }
 
     /// Whether a read shows what other transactions wrote.
     pub(super) fn is_external(&self, read: Term) -> bool {
-        self.is_list(read.key) || self.own(read).is_empty()
+        self.is_list(read.key) || self.own_writes(read).is_empty()
     }
 
     /// The transactions that wrote a value and did not fail.
@@ -149,12 +205,13 @@ impl Case<'_> {
 
     /// The cited transactions as a history. What they read from other transactions is ignored, so
     /// that leaving those out cannot create a violation.
-    pub(super) fn alone(&self) -> History {
+    pub(super) fn cited_history(&self) -> History {
         let mut alone = self.history.restricted(self.cited);
         for (operation, &op) in alone.operations.iter_mut().zip(self.cited) {
             let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
             for (at, access) in accesses.iter_mut().enumerate() {
-                let (key, Some(read)) = (access.key, result(access)) else { continue };
+                let key = access.key;
+                let Some(read) = result(access) else { continue };
                 let is_cited = |value: &Value| {
                     self.sources(key, *value).iter().all(|i| self.cited.contains(i))
                 };
@@ -164,6 +221,7 @@ impl Case<'_> {
                         AccessKind::ReadList(Some(elements.filter(is_cited).collect()))
                     }
                     [value] if !self.is_external(Term { op, key, value: *value, at }) => continue,
+                    // A read without a result constrains nothing.
                     [value] if !is_cited(value) => AccessKind::Read(None),
                     [] | [Value::NIL] => AccessKind::Read(Some(self.history.initial)),
                     _ => continue,

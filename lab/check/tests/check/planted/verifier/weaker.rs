@@ -1,14 +1,15 @@
 //! Verifies why registers violate a level below linearizability.
 //!
 //! Real time does not count here. "A must come before B" is true if a path of sessions and reads
-//! leads from A to B.
+//! leads from A to B. The cited operations are judged by `synod_check::brute`, which tries the
+//! definition of the level and is not one of the algorithms under test.
 
 use synod_check::brute;
 use synod_check::history::{Clock, Outcome};
 use synod_check::verdict::Level;
 
-use super::linearizable::{TIMELESS, saw};
-use super::template::{Rule, apply, unnamed};
+use super::registers::{TIMELESS, value_found};
+use super::template::{Rule, Term, apply, holes, unnamed};
 use super::{Accepted, Case, Rejected};
 
 pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Rejected> {
@@ -22,12 +23,15 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
             .or_else(timeless)
             .ok_or(Rejected::FalseSentence);
     }
-    let sources = |&i: &u32| saw(case.op(i)).map_or(Vec::new(), |value| case.writers(i, value));
-    let complete = case.cited.iter().flat_map(sources).all(|write| case.cited.contains(&write));
+    // A read that is cited without its writes would violate every level.
+    let sources =
+        |&i: &u32| value_found(case.op(i)).map_or(Vec::new(), |value| case.writers(i, value));
+    let is_complete = case.cited.iter().flat_map(sources).all(|write| case.cited.contains(&write));
+    // Linearizability gets here only without a shared clock, where sessions are all that is known.
     let level = case.level.max(Level::Sequential);
-    if brute::holds(&case.history.restricted(case.cited), level).ok_or(Rejected::Unsupported)?
-        || !complete
-    {
+    let holds =
+        brute::holds(&case.history.restricted(case.cited), level).ok_or(Rejected::Unsupported)?;
+    if holds || !is_complete {
         return Err(Rejected::NoViolation);
     }
     unnamed(case, sentence)
@@ -36,63 +40,111 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
         .ok_or(Rejected::FalseSentence)
 }
 
-const DIVERGENCE: Rule =
-    Rule("divergence", "when all writes had completed, {last} and {last}", &[0, 1], |case, t| {
-        let is_final = |read: u32| {
-            case.all().filter(|&i| case.op(i).key == t[0].key).all(|i| {
-                match case.op(i).value_written() {
-                    Some(_) => case.before(i, read) || case.history.clock != Clock::Shared,
-                    None => !case.in_session(read, i) || case.op(i).value_read().is_none(),
-                }
-            })
-        };
-        t[0].key == t[1].key
-            && saw(case.op(t[0].op)) != saw(case.op(t[1].op))
-            && is_final(t[0].op)
-            && is_final(t[1].op)
-    });
+const DIVERGENCE: Rule = Rule {
+    anomaly: "divergence",
+    template: "when all writes had completed, {last} and {last}",
+    blamed: &[0, 1],
+    claim: |case, terms| {
+        let [one, other] = holes(terms);
+        one.key == other.key
+            && value_found(case.op(one.op)) != value_found(case.op(other.op))
+            && is_final(case, one)
+            && is_final(case, other)
+    },
+};
+
+/// Whether a read is the last of its process on its key, and, if there is a shared clock, follows
+/// all writes of that key.
+fn is_final(case: &Case<'_>, read: Term) -> bool {
+    let mut on_key = case.all().filter(|&i| case.op(i).key == read.key);
+    on_key.all(|i| match case.op(i).value_written() {
+        Some(_) => case.before(i, read.op) || case.history.clock != Clock::Shared,
+        None => !case.in_session(read.op, i) || case.op(i).value_read().is_none(),
+    })
+}
 
 const RULES: [Rule; 5] = [
-    Rule("stale read", "{did} after its own {own}", &[0], |case, t| {
-        case.in_session(t[1].op, t[0].op) && case.replaces(t[1].op, t[0].op)
-    }),
-    Rule("stale read", "{did} after it had read the newer {assignment}", &[0], |case, t| {
-        case.in_session(t[1].op, t[0].op)
-            && case.op(t[1].op).value_read() == Some(t[1].value)
-            && case.writers(t[1].op, t[1].value).iter().any(|&write| case.replaces(write, t[0].op))
-    }),
-    Rule("stale read", "{did} although {the} must come before that", &[0], |case, t| {
-        case.causes(t[1].op, t[0].op) && case.replaces(t[1].op, t[0].op)
-    }),
-    Rule("future read", "{did} although {the} must come after that", &[0], |case, t| {
-        case.reads_from(t[1].op, t[0].op) && case.causes(t[0].op, t[1].op)
-    }),
-    Rule("stale read", "{did} again after {assignment}", &[0], |case, t| {
-        let (again, between) = (saw(case.op(t[0].op)), t[1].op);
-        let is_first = |&i: &u32| {
-            case.in_session(i, between) && case.op(i).key == t[0].key && saw(case.op(i)) == again
-        };
-        (t[1].key, saw(case.op(between))) == (t[0].key, Some(t[1].value))
-            && again != Some(t[1].value)
-            && case.in_session(between, t[0].op)
-            && case.cited.iter().any(is_first)
-    }),
+    Rule {
+        anomaly: "stale read",
+        template: "{did} after its own {own}",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, write] = holes(terms);
+            case.in_session(write.op, read.op) && case.replaces(write.op, read.op)
+        },
+    },
+    Rule {
+        anomaly: "stale read",
+        template: "{did} after it had read the newer {assignment}",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, newer] = holes(terms);
+            let writers = case.writers(newer.op, newer.value);
+            case.in_session(newer.op, read.op)
+                && case.op(newer.op).value_read() == Some(newer.value)
+                && writers.iter().any(|&write| case.replaces(write, read.op))
+        },
+    },
+    Rule {
+        anomaly: "stale read",
+        template: "{did} although {the} must come before that",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, write] = holes(terms);
+            case.causes(write.op, read.op) && case.replaces(write.op, read.op)
+        },
+    },
+    Rule {
+        anomaly: "future read",
+        template: "{did} although {the} must come after that",
+        blamed: &[0],
+        claim: |case, terms| {
+            let [read, write] = holes(terms);
+            case.reads_from(write.op, read.op) && case.causes(read.op, write.op)
+        },
+    },
+    Rule {
+        anomaly: "stale read",
+        template: "{did} again after {assignment}",
+        blamed: &[0],
+        claim: returns_to_old_value,
+    },
 ];
 
+/// One process found a value, then another value, and then the first one again.
+fn returns_to_old_value(case: &Case<'_>, terms: &[Term]) -> bool {
+    let [read, between] = holes(terms);
+    let repeated = value_found(case.op(read.op));
+    let found_it_first = |&i: &u32| {
+        case.in_session(i, between.op)
+            && case.op(i).key == read.key
+            && value_found(case.op(i)) == repeated
+    };
+    between.key == read.key
+        && value_found(case.op(between.op)) == Some(between.value)
+        && repeated != Some(between.value)
+        && case.in_session(between.op, read.op)
+        && case.cited.iter().any(found_it_first)
+}
+
 impl Case<'_> {
+    /// Whether `write` is the only operation that can have written the value that `read` found.
     fn reads_from(&self, write: u32, read: u32) -> bool {
-        saw(self.op(read)).is_some_and(|value| self.writers(read, value) == [write])
+        value_found(self.op(read)).is_some_and(|value| self.writers(read, value) == [write])
     }
 
+    /// Whether a path of sessions and reads leads from `first` to `last`.
     fn causes(&self, first: u32, last: u32) -> bool {
         self.has_path(first, last, &|one, other| {
             self.in_session(one, other) || self.reads_from(one, other)
         })
     }
 
-    /// Whether a write causally follows the one that an operation saw.
+    /// Whether `write` has another value than `read` found, and causally follows every write of the
+    /// value found.
     fn replaces(&self, write: u32, read: u32) -> bool {
-        let (Some(old), Some(new)) = (saw(self.op(read)), self.op(write).value_written()) else {
+        let (Some(old), Some(new)) = (value_found(self.op(read)), self.op(write).value_written())
+        else {
             return false;
         };
         self.op(read).key == self.op(write).key
