@@ -92,7 +92,8 @@ async fn find(
                 Error::Start(ErrorKind::Application.caused_by("cannot inspect its files", error))
             })?,
         };
-        let (step, page) = decide(protocol, &config, contents, files, stored.as_ref()).await??;
+        let (step, page) =
+            decide(protocol, &config, &disk, contents, files, stored.as_ref()).await??;
         config.launch.state = match (step, page) {
             (Step::Resume, _) if config.is_forced => {
                 tracing::warn!(
@@ -226,6 +227,7 @@ type Verdict = Result<(Step, Option<Page>), Error>;
 async fn decide(
     protocol: &'static ProtocolType,
     config: &Config,
+    disk: &RealDisk,
     contents: Contents,
     files: StateFiles,
     stored: Option<&NodeFile>,
@@ -258,8 +260,7 @@ async fn decide(
     let watches_holder = start.forces() && stored.is_some() && !config.witness.ignores_holder;
     let mut inquiry = Inquiry::new(start, process);
     if watches_holder {
-        let directory = RealDisk::read_only(&config.data_dir).map_err(Error::of_log)?;
-        inquiry.watch_holder(&directory, config.witness.open(protocol).map_err(Error::start)?);
+        inquiry.watch_holder(disk, config.witness.open(protocol).map_err(Error::start)?);
     }
     let verdict = loop {
         match inquiry.next_step().await {

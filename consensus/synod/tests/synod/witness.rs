@@ -4,9 +4,15 @@ use std::sync::Arc;
 
 use object_store::memory::InMemory;
 use synod::witness::Bucket;
-use synod::{Config, Node};
+use synod::{Config, DiskStateMachine, Node};
 
 use crate::site::{Site, fails_with, until};
+
+async fn await_protection<S: DiskStateMachine>(nodes: &[Node<S>]) {
+    let is_protected =
+        |node: &Node<S>| node.status().witness.is_some_and(|witness| witness.can_lose_member);
+    until(async || nodes.iter().all(is_protected)).await;
+}
 
 /// Either node continues alone, and the holder's shutdown waits until its peer has caught up.
 #[tokio::test]
@@ -16,12 +22,7 @@ async fn either_node_continues_alone() {
     let with_witness =
         |config: Config| config.witness_store("bucket", Bucket::new(bucket.clone(), "pair"));
     let nodes = site.ledgers(with_witness).await;
-    until(async || {
-        nodes
-            .iter()
-            .all(|node| node.status().witness.is_some_and(|witness| witness.can_lose_member))
-    })
-    .await;
+    await_protection(&nodes).await;
     nodes[0].shutdown().await.unwrap();
     until(async || nodes[1].read(|_| ()).await.is_ok()).await;
     nodes[1].propose(5).await.unwrap();
@@ -30,6 +31,29 @@ async fn either_node_continues_alone() {
     let restart = Node::start(with_witness(site.config(1)), site.ledger(1));
     let ((), first) = tokio::try_join!(nodes[1].shutdown(), restart).unwrap();
     until(async || first.read(|ledger| ledger.sum).await == Ok(5)).await;
+}
+
+/// A forced start is refused beside a holder that it cannot reach, unless the check is overridden.
+#[tokio::test]
+async fn a_forced_start_is_refused_beside_the_holder() {
+    let site = Site::with_founders(2);
+    let bucket = Arc::new(InMemory::new());
+    let with_witness =
+        |config: Config| config.witness_store("bucket", Bucket::new(bucket.clone(), "pair"));
+    let nodes = site.ledgers(with_witness).await;
+    await_protection(&nodes).await;
+    nodes[0].shutdown().await.unwrap();
+    until(async || nodes[1].read(|_| ()).await.is_ok()).await;
+    nodes[1].shutdown().await.unwrap();
+
+    // At other addresses, the holder and its peer do not find each other.
+    let elsewhere = with_witness(site.config(2)).moved([(1, &site.0[2]), (2, &site.0[3])]);
+    let holder = Node::start(elsewhere, site.ledger(2)).await.unwrap();
+    until(async || holder.read(|_| ()).await.is_ok()).await;
+    let forced = with_witness(site.config(1)).force_new_cluster();
+    fails_with(Node::start(forced.clone(), site.ledger(1)).await, &["still writes"]);
+    let survivor = Node::start(forced.witness_ignore_holder(), site.ledger(1)).await.unwrap();
+    assert_eq!(survivor.propose(5).await, Ok(5));
 }
 
 /// A URL that names no `synod witness` stops the start.
