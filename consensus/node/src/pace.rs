@@ -140,6 +140,7 @@ mod tests {
         let mut liveness = Liveness::default();
         let mut watch = PaceWatch::default();
         node.drive(|view, out| {
+            liveness.judge_peers(view, out);
             for (peer, sync_time) in [B, C].into_iter().zip(sync_times) {
                 let beat = Beat { term: 1, leader: Some(A), sync_time, ..Beat::default() };
                 liveness.on_heard(view, peer, out);

@@ -130,6 +130,7 @@ mod tests {
         node.followers =
             vec![Peer { id: B, matched: Index(matched), silent: None, snapshotting: false }];
         let mut liveness = Liveness::default();
+        node.drive(|view, out| liveness.judge_peers(view, out));
         let mut placement = Placement::default();
         let mut found = Vec::new();
         for round in 0..12 {
