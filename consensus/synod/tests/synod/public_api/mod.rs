@@ -1,10 +1,10 @@
 //! The public API of `synod` and `synod::sim` in release 0.3 (commit 5a96480a), as a program that uses every item.
+//! The module `release_0_4` adds the items of release 0.4.
 //!
 //! Nothing here runs. If this module no longer compiles, a user's program may no longer compile either: restore the item,
 //! and do not edit its use here. Items are named by their public paths, so they may move between our crates.
 //!
-//! `synod::protocol` and `synod::engine` may change with a minor version, and are not pinned. The names from
-//! `synod::protocol` below appear only because pinned signatures mention them.
+//! `synod::protocol` and `synod::engine` are pinned as release 0.4 has them, and not as release 0.3 had them.
 //!
 //! | function | what it pins |
 //! |---|---|
@@ -18,6 +18,7 @@
 #![allow(clippy::all, reason = "the signatures are spelled out as the release has them")]
 
 mod node;
+mod release_0_4;
 mod sim;
 mod traits;
 mod values;

@@ -1,4 +1,5 @@
 //! The public API of `synod-check` in release 0.3 (commit 5a96480a), as a program that uses every item.
+//! The module `release_0_4` adds the items of release 0.4.
 //!
 //! Nothing here runs. If this module no longer compiles, a user's program may no longer compile either: restore the item,
 //! and do not edit its use here. Items that were added later may be pinned in the same way when they are released.
@@ -24,6 +25,7 @@ mod formats;
 mod history;
 mod model;
 mod reexports;
+mod release_0_4;
 mod traits;
 mod verdict;
 
