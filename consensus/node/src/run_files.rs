@@ -20,10 +20,10 @@ use synod_wal::{Disk, DiskFile};
 
 use crate::mutants::Mutant;
 use crate::runs::{PeerRecord, Runs, Usability};
-use crate::witness::record::{WITNESS_FILE, WitnessRecord};
 
 const RUNS: &str = "runs";
 const PEERS: &str = "peers";
+pub(crate) const WITNESS: &str = "witness";
 const MAGIC: &[u8; 8] = b"SYNODRN1";
 const HEADER_BYTES: usize = 16;
 const COPY_OFFSET: usize = 4096;
@@ -62,7 +62,7 @@ impl RunWrite {
         RunWrite { kind, body: Vec::from_iter(peers.clone()).to_bytes() }
     }
 
-    pub(crate) fn of_witness(record: &Option<WitnessRecord>) -> RunWrite {
+    pub(crate) fn of_witness(record: &impl Wire) -> RunWrite {
         RunWrite { kind: WriteKind::Witness, body: record.to_bytes() }
     }
 
@@ -111,7 +111,7 @@ impl RunWrite {
                 content.resize(length + RESERVE_BYTES, 0);
                 replace(disk, RUNS, &content)
             }
-            WriteKind::Witness => replace(disk, WITNESS_FILE, &content),
+            WriteKind::Witness => replace(disk, WITNESS, &content),
         }
     }
 }

@@ -11,8 +11,6 @@ use super::carrier::{WitnessOperation, WitnessPurpose, WitnessRequest};
 use super::registration::Registration;
 use crate::run_files;
 
-pub(crate) const WITNESS_FILE: &str = "witness";
-
 /// Where the registered object is.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct WitnessRecord {
@@ -33,7 +31,7 @@ impl WitnessRecord {
     /// Reads the file. Returns `None` without a registration, or if the file is damaged.
     #[must_use]
     pub fn read(disk: &dyn Disk) -> Option<WitnessRecord> {
-        run_files::read(disk, WITNESS_FILE, 0)?
+        run_files::read(disk, run_files::WITNESS, 0)?
     }
 
     /// The request that reads the object.
