@@ -44,6 +44,8 @@ mod plan;
 mod ranking;
 mod replay;
 pub mod revisions;
+#[cfg(test)]
+mod revisions_tests;
 pub mod search;
 mod searcher;
 mod set_lifetimes;

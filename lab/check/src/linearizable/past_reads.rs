@@ -1,14 +1,15 @@
 //! Checks reads of a past revision of etcd's store, for [`revisions`](super::revisions).
 //!
-//! The store of the replay has only its current contents. So a log records what each operation left
-//! in the keys. A read at revision 7 must then agree with the key's last record up to revision 7.
+//! The store of the replay has only its current contents. So a log records what each operation or
+//! expiry left in the keys. A read at revision 7 must then agree with the key's last record up to
+//! revision 7.
 //!
 //! Only reads of a single key are checked, and only if the log has a record of that key. Each check
 //! scans the log from its end.
 
 use crate::etcd::{Range, RangeEnd, RangeReply, ReplyBody, Request};
 use crate::history::{Call, Key, Operation, Reply};
-use crate::model::store::{Entry, Mismatch, Names, Slot, Store, agrees};
+use crate::model::store::{Mismatch, Names, Slot, Store, agrees};
 
 /// An answered read that names a revision.
 pub(super) struct PastRead<'a> {
@@ -35,8 +36,7 @@ impl PastRead<'_> {
 struct Record {
     key: Key,
     revision: i64,
-    /// `None` if the key was absent, or its contents were not known.
-    entry: Option<Entry>,
+    slot: Slot,
 }
 
 /// The earlier contents of the store, in order of revision.
@@ -61,23 +61,16 @@ impl ChangeLog {
         let key = match &**request {
             Request::Put(put) => put.key,
             Request::Delete(range) if range.end == RangeEnd::Single => range.key,
-            // Any other request may have changed many keys, so record all of them.
-            _ => {
-                for (key, slot) in store.slots(names) {
-                    self.push(key, store.revision, slot);
-                }
-                return;
-            }
+            _ => return self.record_all(names, store),
         };
-        self.push(key, store.revision, store.slot(names, key));
+        self.records.push(Record { key, revision: store.revision, slot: store.slot(names, key) });
     }
 
-    fn push(&mut self, key: Key, revision: i64, slot: Slot) {
-        let entry = match slot {
-            Slot::Present(entry) => Some(entry),
-            Slot::Absent | Slot::Unknown => None,
-        };
-        self.records.push(Record { key, revision, entry });
+    /// Records all keys, after a change that may have affected many, such as the end of a lease.
+    pub(super) fn record_all(&mut self, names: &Names, store: &Store) {
+        for (key, slot) in store.slots(names) {
+            self.records.push(Record { key, revision: store.revision, slot });
+        }
     }
 
     /// Compares the reply of a read with what its key held at the revision that it names.
@@ -88,16 +81,16 @@ impl ChangeLog {
         }
         let mut newest_first = self.records.iter().rev();
         let record = newest_first.find(|record| record.key == key && record.revision <= revision);
-        let Some(Record { entry, revision: changed, .. }) = record else { return Ok(()) };
-        match (entry, read.reply.pairs.first()) {
-            (Some(entry), Some(pair)) => agrees(entry, pair),
-            (Some(_), None) => Err(Mismatch(format!(
+        let Some(Record { slot, revision: changed, .. }) = record else { return Ok(()) };
+        match (slot, read.reply.pairs.first()) {
+            (Slot::Present(entry), Some(pair)) => agrees(entry, pair),
+            (Slot::Present(_), None) => Err(Mismatch(format!(
                 "a key written at revision {changed} is missing at {revision}"
             ))),
-            (None, Some(_)) => Err(Mismatch(format!(
+            (Slot::Absent, Some(_)) => Err(Mismatch(format!(
                 "a key deleted at revision {changed} is answered at {revision}"
             ))),
-            (None, None) => Ok(()),
+            (Slot::Absent, None) | (Slot::Unknown, _) => Ok(()),
         }
     }
 }

@@ -97,10 +97,11 @@ impl<'a> Replay<'a> {
     pub(super) fn run(mut self, budget: &Budget<'_>) -> Verdict {
         let mut store = Store::new(&self.names, self.origin);
         let mut group = 0;
-        // The first failure had the most promising candidates, so it is the one to report.
-        let mut first_failure: Option<Evidence> = None;
+        // An earlier failure may have been repaired by backtracking, so the one to report is the
+        // failure that got furthest. It is kept with the index of its group.
+        let mut furthest_failure: Option<(usize, Evidence)> = None;
         let mut next_check = STEPS_BETWEEN_LOOKS;
-        while group < self.groups.len() {
+        loop {
             if self.steps >= next_check {
                 next_check = self.steps + STEPS_BETWEEN_LOOKS;
                 // The copies of the store in the choices take most of the memory.
@@ -111,20 +112,27 @@ impl<'a> Replay<'a> {
                 }
                 budget.watcher.progress("revisions", group as u64, self.groups.len() as u64);
             }
-            let Err(failure) = self.replay_group(&mut store, group) else {
-                group += 1;
-                continue;
+            let failure = if group < self.groups.len() {
+                let Err(failure) = self.replay_group(&mut store, group) else {
+                    group += 1;
+                    continue;
+                };
+                failure
+            } else {
+                let Err(failure) = self.check_unranked_past_reads(store.revision) else {
+                    return Verdict::Holds(Witness { order: self.order });
+                };
+                failure
             };
-            let failure = first_failure.unwrap_or(failure);
+            let (failed_group, failure) = match furthest_failure {
+                Some((furthest, earlier)) if furthest >= group => (furthest, earlier),
+                _ => (group, failure),
+            };
             let Some(resume_at) = self.backtrack(&mut store) else {
                 return Verdict::Violated(failure);
             };
-            first_failure = Some(failure);
+            furthest_failure = Some((failed_group, failure));
             group = resume_at;
-        }
-        match self.check_unranked_past_reads() {
-            Ok(()) => Verdict::Holds(Witness { order: self.order }),
-            Err(evidence) => Verdict::Violated(evidence),
         }
     }
 
@@ -270,6 +278,9 @@ impl<'a> Replay<'a> {
                 Candidate::Operation(operation) => self.try_unknown(store, operation, revision),
                 Candidate::Expiry(lease) => {
                     store.revoke(lease);
+                    if self.has_past_reads {
+                        self.change_log.record_all(&self.names, store);
+                    }
                     store.revision == revision
                 }
             };
@@ -297,13 +308,12 @@ impl<'a> Replay<'a> {
     }
 
     /// Checks the reads of the past that have no place in the order, now that the log is complete.
-    fn check_unranked_past_reads(&self) -> Result<(), Evidence> {
-        // The log cannot tell a key of unknown contents from a deleted one.
-        if self.origin != Origin::Fresh {
-            return Ok(());
-        }
+    fn check_unranked_past_reads(&self, last_revision: i64) -> Result<(), Evidence> {
         for &i in self.unranked_past_reads {
-            if let Some(read) = PastRead::of(&self.history.operations[i as usize]) {
+            // After the last revision that a reply shows, the store may have changed unnoticed.
+            if let Some(read) = PastRead::of(&self.history.operations[i as usize])
+                && read.range.revision <= last_revision
+            {
                 self.change_log.check(&read).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
             }
         }

@@ -276,7 +276,8 @@ impl Store {
         let mut has_changed = false;
         for (i, operation) in branch.iter().enumerate() {
             match (operation, replies.get(i)) {
-                (TxnOp::Range(range), Some(TxnReply::Range(reply))) => {
+                // A read that names a revision may differ from the current contents.
+                (TxnOp::Range(range), Some(TxnReply::Range(reply))) if range.revision <= 0 => {
                     self.range(names, range, reply)?;
                 }
                 (TxnOp::Range(_), _) => {}

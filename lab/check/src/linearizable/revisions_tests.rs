@@ -1,0 +1,98 @@
+//! Tests of [`revisions`](super::revisions) on short histories in which a reply leaves something
+//! open. Most have a correct history, and a similar one that must remain a violation.
+
+use super::revisions::{self, Binds};
+use crate::budget::Budget;
+use crate::formats::{self, Options};
+
+/// A request, and its reply. An empty reply stands for an unknown outcome.
+type Exchange<'a> = (&'a str, &'a str);
+
+const GRANT: &str = r#"{"lease_grant":{"id":7}}"#;
+const PUT_A: &str = r#"{"put":{"key":"a","value":"1"}}"#;
+const PUT_B: &str = r#"{"put":{"key":"b","value":"2"}}"#;
+const PUT_LEASED_A: &str = r#"{"put":{"key":"a","value":"1","lease":7}}"#;
+
+/// Whether operations that run one after another hold; `None` if that is unknown. Real time and the
+/// order of the session must give the same answer.
+fn holds(exchanges: &[Exchange<'_>]) -> Option<bool> {
+    let mut text = String::new();
+    for (i, (request, reply)) in exchanges.iter().enumerate() {
+        let (start, end) = (2 * i, 2 * i + 1);
+        // A process ends with its first operation of unknown outcome.
+        let outcome = match *reply {
+            "" => format!(r#""process":{end}"#),
+            _ => format!(r#""process":0,"end":{end},"reply":{{{reply}}}"#),
+        };
+        text += &format!("{{\"start\":{start},\"request\":{request},{outcome}}}\n");
+    }
+    let by_real_time = judge(&text, Binds::RealTime);
+    assert_eq!(by_real_time, judge(&text, Binds::Session), "{text}");
+    by_real_time
+}
+
+fn judge(text: &str, binds: Binds) -> Option<bool> {
+    let history =
+        formats::read_all(text.as_bytes(), "test", &Options::default()).unwrap().remove(0);
+    let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+    revisions::check(&history, &all, binds, &Budget::default()).unwrap().decided()
+}
+
+/// A read of the past sees that a lease has expired, from the revision of the expiry on.
+#[test]
+fn a_past_read_sees_an_expiry() {
+    for (revision, expected) in [(3, true), (2, false)] {
+        let read = format!(r#"{{"range":{{"key":"a","revision":{revision}}}}}"#);
+        let history = [
+            (GRANT, r#""revision":1"#),
+            (PUT_LEASED_A, r#""revision":2"#),
+            (PUT_B, r#""revision":4"#),
+            (&read, r#""revision":4,"pairs":[]"#),
+        ];
+        assert_eq!(holds(&history), Some(expected));
+    }
+}
+
+/// A read of the past may find a key that is older than the history.
+#[test]
+fn a_past_read_may_find_an_unknown_key() {
+    let history = [
+        (
+            r#"{"txn":{"then":[{"put":{"key":"b","value":"2"}}]}}"#,
+            r#""revision":11,"succeeded":true"#,
+        ),
+        (PUT_B, r#""revision":12"#),
+        (
+            r#"{"range":{"key":"a","revision":11}}"#,
+            r#""revision":12,"pairs":[{"key":"a","value":"0"}]"#,
+        ),
+    ];
+    assert_eq!(holds(&history), Some(true));
+}
+
+/// A read of the past without a revision in its reply may decide how a gap was filled, and may see
+/// a revision that no other reply shows.
+#[test]
+fn a_past_read_without_a_revision_may_see_unknown_writes() {
+    let overwrite = r#"{"put":{"key":"a","value":"3"}}"#;
+    let read = r#"{"range":{"key":"a","revision":3}}"#;
+    let found = r#""pairs":[{"key":"a","value":"3"}]"#;
+    let first = (PUT_A, r#""revision":2"#);
+    let last = (PUT_B, r#""revision":4"#);
+    assert_eq!(holds(&[first, (PUT_B, ""), (overwrite, ""), last, (read, found)]), Some(true));
+    assert_eq!(holds(&[first, (overwrite, ""), (read, found)]), Some(true));
+    assert_eq!(holds(&[first, (PUT_B, ""), last, (read, found)]), Some(false));
+}
+
+/// A read of the past in a transaction is not compared with the current contents.
+#[test]
+fn a_transaction_may_read_the_past() {
+    let history = [
+        (PUT_A, r#""revision":2"#),
+        (
+            r#"{"txn":{"then":[{"range":{"key":"a","revision":1}}]}}"#,
+            r#""revision":2,"succeeded":true,"replies":[{"range":{"pairs":[]}}]"#,
+        ),
+    ];
+    assert_eq!(holds(&history), Some(true));
+}
