@@ -17,12 +17,15 @@ use crate::history::{Call, History, Key, Operation, Reply, Time, Value};
 use crate::model::store::{Entry, Names, Slot, Store};
 
 /// What may have created a revision that no reply claims.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Copy, Debug, PartialEq)]
 pub(super) enum Candidate {
     /// The operation of unknown outcome at this position in the history.
     Operation(u32),
     /// The expiry of the lease with this ID.
     Expiry(i64),
+    /// The answered operation at this position. Its reply has the revision, but does not say
+    /// whether it changed the store.
+    Answered(u32),
 }
 
 /// A change of one key that a reply or a watch event shows.
@@ -101,7 +104,9 @@ impl<'a> Clues<'a> {
     /// Whether a candidate may delete `key`, which is attached to `lease`.
     fn may_delete(&self, candidate: Candidate, key: Key, lease: i64) -> bool {
         let operation = match candidate {
-            Candidate::Operation(i) => &self.history.operations[i as usize],
+            Candidate::Operation(i) | Candidate::Answered(i) => {
+                &self.history.operations[i as usize]
+            }
             Candidate::Expiry(expired) => return expired == lease,
         };
         let Call::Etcd(request) = &operation.call else { return true };

@@ -2,8 +2,9 @@
 //! [`revisions`](super::revisions).
 //!
 //! A *group* is the answered operations with one revision. A *gap* is a revision that none of them
-//! created. Before each group, the replay fills the gaps with *candidates*: operations of unknown
-//! outcome, or expiries of leases. A wrong candidate may show only many revisions later, when a
+//! is known to have created. Before each group, the replay fills the gaps with *candidates*:
+//! operations of unknown outcome, expiries of leases, or members of the group whose replies do not
+//! say whether they changed the store. A wrong candidate may show only many revisions later, when a
 //! reply differs. So each choice keeps a copy of the store, and the replay backtracks to the latest
 //! choice that has another candidate. The history is violated only if no choice has one.
 //!
@@ -13,6 +14,7 @@ use super::gaps::{Candidate, Clues};
 use super::past_reads::{ChangeLog, PastRead};
 use super::ranking::{Binds, Ranked, Ranking, Role, reads_the_past};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
+use crate::etcd::Request;
 use crate::history::{Call, History, NEVER, Reply, Time};
 use crate::model::store::{Mismatch, Names, Origin, Slot, Store};
 use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
@@ -32,8 +34,6 @@ struct Group<'a> {
 struct Choice {
     /// The index of the group after the gap.
     group: usize,
-    /// The revision that a candidate must create.
-    revision: i64,
     /// The store before the gap.
     store: Store,
     /// The lengths of the replay's lists before the gap.
@@ -48,6 +48,7 @@ struct Choice {
 pub(super) struct Replay<'a> {
     history: &'a History,
     names: Names,
+    binds: Binds,
     origin: Origin,
     groups: Vec<Group<'a>>,
     unranked_past_reads: &'a [u32],
@@ -81,6 +82,7 @@ impl<'a> Replay<'a> {
         Replay {
             history,
             names: Names::new(history),
+            binds,
             origin,
             groups: groups(history, &ranking.ranked),
             unranked_past_reads: &ranking.unranked_past_reads,
@@ -139,50 +141,115 @@ impl<'a> Replay<'a> {
     /// Fills the gaps before the group at `index`, and replays the group.
     fn replay_group(&mut self, store: &mut Store, index: usize) -> Result<(), Evidence> {
         let group = self.groups[index];
-        let creator = self.creator(store, group);
-        // If no member created the group's revision, that revision is a gap too.
-        let last_gap = if creator.is_some() { group.revision - 1 } else { group.revision };
+        let first = group.members[0];
+        // Unless a member certainly created the group's revision, that revision is a gap too.
+        let last_gap =
+            if first.role == Role::Creator { group.revision - 1 } else { group.revision };
         while store.revision < last_gap {
             self.fill_gap(store, index)?;
         }
-        if let Some(creator) = creator {
-            self.replay_answered(store, creator)?;
-        }
+        // A member that has filled the last gap must not be replayed again.
+        let replayed = self.order.last().copied();
         for member in group.members {
-            if Some(member.operation) == creator {
+            if Some(member.operation) == replayed {
                 continue;
             }
-            if let Some(creator) = creator
-                && member.role == Role::Creator
-            {
-                return Err(two_creators(creator, member.operation, group.revision));
+            if member.role == Role::Creator && member.operation != first.operation {
+                return Err(two_creators(first.operation, member.operation, group.revision));
             }
             self.replay_answered(store, member.operation)?;
         }
         Ok(())
     }
 
-    /// The member that created a group's revision, if one is known to have.
-    fn creator(&self, store: &Store, group: Group<'_>) -> Option<u32> {
-        let first = group.members[0];
-        if first.role == Role::Creator {
-            return Some(first.operation);
+    /// The candidates for the store's next revision, which is a gap before `group`. The most
+    /// promising is first.
+    fn candidates(&mut self, store: &Store, group: Group<'_>) -> Vec<Candidate> {
+        let mut others = self.clues.candidates(&self.names, store, group.deadline, &self.used);
+        let is_groups_revision = store.revision + 1 == group.revision;
+        if !is_groups_revision {
+            return others;
         }
-        // Whether a possible creator changes anything depends on the store just before the
-        // revision.
-        if store.revision != group.revision - 1 {
-            return None;
+        let possible = group.members.iter().filter(|member| member.role == Role::PossibleCreator);
+        let mut members: Vec<u32> = possible.map(|member| member.operation).collect();
+        members.retain(|&member| self.may_be_first(member, group));
+        let mut members = members.into_iter();
+        let Some((creator, created)) =
+            members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i))?)))
+        else {
+            return others;
+        };
+
+        // A revocation that finds keys would also find them after the expiry of another lease.
+        if let Some(Request::LeaseRevoke { id }) = self.request(creator)
+            && others.contains(&Candidate::Expiry(*id))
+        {
+            others.retain(|other| !matches!(other, Candidate::Expiry(_)));
         }
-        let possible =
-            group.members.iter().take_while(|member| member.role == Role::PossibleCreator);
-        for member in possible {
-            // The model also compares the revision in the reply, so success means that it changed.
-            let mut trial = store.clone();
-            if self.apply(&mut trial, member.operation).is_ok() {
-                return Some(member.operation);
+        let mut candidates = vec![Candidate::Answered(creator)];
+        for other in members.map(Candidate::Answered).chain(others) {
+            if self.is_alternative(store, other, creator, &created) {
+                candidates.push(other);
             }
         }
-        None
+        candidates
+    }
+
+    /// Whether no member of its group has to come before the operation `i`.
+    fn may_be_first(&self, i: u32, group: Group<'_>) -> bool {
+        let operation = &self.history.operations[i as usize];
+        !group.members.iter().any(|member| {
+            let other = &self.history.operations[member.operation as usize];
+            match self.binds {
+                Binds::RealTime => other.precedes(operation),
+                Binds::Session => other.process == operation.process && member.operation < i,
+            }
+        })
+    }
+
+    /// Whether `other` can fill a gap with another result than the member `creator`, which turns
+    /// `store` into `created`.
+    ///
+    /// For example, a lease may have expired just before its revocation, but the same keys are gone
+    /// either way. If that were a choice, each revocation would double the time to find a
+    /// violation.
+    fn is_alternative(
+        &mut self,
+        store: &Store,
+        other: Candidate,
+        creator: u32,
+        created: &Store,
+    ) -> bool {
+        let Some(mut other_first) = self.after(store, other) else { return false };
+        if self.apply(&mut other_first, creator).is_err() {
+            return false;
+        }
+        let mut creator_first = created.clone();
+        // An answered operation has taken effect in either order.
+        if let Candidate::Answered(i) = other
+            && self.apply(&mut creator_first, i).is_err()
+        {
+            return true;
+        }
+        !other_first.slots(&self.names).eq(creator_first.slots(&self.names))
+    }
+
+    /// A copy of the store after a candidate; `None` unless the candidate creates a revision.
+    fn after(&mut self, store: &Store, candidate: Candidate) -> Option<Store> {
+        self.steps += 1;
+        let mut after = store.clone();
+        match candidate {
+            Candidate::Operation(i) | Candidate::Answered(i) => self.apply(&mut after, i).ok()?,
+            Candidate::Expiry(lease) => after.revoke(lease),
+        }
+        (after.revision > store.revision).then_some(after)
+    }
+
+    fn request(&self, i: u32) -> Option<&'a Request> {
+        match &self.history.operations[i as usize].call {
+            Call::Etcd(request) => Some(request),
+            _ => None,
+        }
     }
 
     /// Executes an operation, and compares its reply if it has one. After a mismatch the store is
@@ -221,19 +288,17 @@ impl<'a> Replay<'a> {
     /// Creates the store's next revision, which is a gap before the group at index `group`.
     fn fill_gap(&mut self, store: &mut Store, group: usize) -> Result<(), Evidence> {
         let revision = store.revision + 1;
-        let Group { members, deadline, .. } = self.groups[group];
-        let mut untried = self.clues.candidates(&self.names, store, deadline, &self.used);
+        let mut untried = self.candidates(store, self.groups[group]);
         untried.reverse();
         // A single candidate is no choice, so the store need not be copied.
-        if let [Candidate::Operation(only)] = untried[..] {
-            if self.try_unknown(store, only, revision) {
+        if let [only] = untried[..] {
+            if self.try_candidate(store, only) {
                 return Ok(());
             }
             untried.clear();
         }
         self.choices.push(Choice {
             group,
-            revision,
             store: store.clone(),
             change_log_len: self.change_log.len(),
             order_len: self.order.len(),
@@ -247,13 +312,33 @@ impl<'a> Replay<'a> {
             "revision {revision} must have been made by someone, but no operation of unknown \
              outcome can have made it"
         );
-        Err(Evidence { operations: vec![members[0].operation], reason, ..Evidence::default() })
+        let operations = vec![self.groups[group].members[0].operation];
+        Err(Evidence { operations, reason, ..Evidence::default() })
     }
 
-    /// Executes an operation of unknown outcome. If that creates `revision`, it appends the
-    /// operation to the order and returns true. Otherwise the store is of no further use.
-    fn try_unknown(&mut self, store: &mut Store, i: u32, revision: i64) -> bool {
-        let has_created_revision = self.apply(store, i).is_ok() && store.revision == revision;
+    /// Executes a candidate, and returns whether that has created a revision. If not, the store is
+    /// of no further use.
+    fn try_candidate(&mut self, store: &mut Store, candidate: Candidate) -> bool {
+        match candidate {
+            Candidate::Operation(i) => self.try_unknown(store, i),
+            // The model compares the revision in the reply, so success means that it was created.
+            Candidate::Answered(i) => self.replay_answered(store, i).is_ok(),
+            // Only leases that have keys are candidates.
+            Candidate::Expiry(lease) => {
+                store.revoke(lease);
+                if self.has_past_reads {
+                    self.change_log.record_all(&self.names, store);
+                }
+                true
+            }
+        }
+    }
+
+    /// Executes an operation of unknown outcome. If that creates a revision, it appends the
+    /// operation to the order and returns true.
+    fn try_unknown(&mut self, store: &mut Store, i: u32) -> bool {
+        let revision_before = store.revision;
+        let has_created_revision = self.apply(store, i).is_ok() && store.revision > revision_before;
         if !has_created_revision {
             return false;
         }
@@ -273,18 +358,7 @@ impl<'a> Replay<'a> {
         {
             self.steps += 1;
             store.clone_from(&choice.store);
-            let revision = choice.revision;
-            let has_filled_gap = match candidate {
-                Candidate::Operation(operation) => self.try_unknown(store, operation, revision),
-                Candidate::Expiry(lease) => {
-                    store.revoke(lease);
-                    if self.has_past_reads {
-                        self.change_log.record_all(&self.names, store);
-                    }
-                    store.revision == revision
-                }
-            };
-            if has_filled_gap {
+            if self.try_candidate(store, candidate) {
                 return true;
             }
         }

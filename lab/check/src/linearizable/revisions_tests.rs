@@ -9,6 +9,7 @@ use crate::formats::{self, Options};
 type Exchange<'a> = (&'a str, &'a str);
 
 const GRANT: &str = r#"{"lease_grant":{"id":7}}"#;
+const DELETE_A: &str = r#"{"delete":{"key":"a"}}"#;
 const PUT_A: &str = r#"{"put":{"key":"a","value":"1"}}"#;
 const PUT_B: &str = r#"{"put":{"key":"b","value":"2"}}"#;
 const PUT_LEASED_A: &str = r#"{"put":{"key":"a","value":"1","lease":7}}"#;
@@ -93,6 +94,27 @@ fn a_transaction_may_read_the_past() {
             r#"{"txn":{"then":[{"range":{"key":"a","revision":1}}]}}"#,
             r#""revision":2,"succeeded":true,"replies":[{"range":{"pairs":[]}}]"#,
         ),
+    ];
+    assert_eq!(holds(&history), Some(true));
+}
+
+/// A deletion without a count may create its revision after a gap.
+#[test]
+fn a_deletion_may_follow_a_gap() {
+    let put = (PUT_A, r#""revision":2"#);
+    assert_eq!(holds(&[put, (PUT_B, ""), (DELETE_A, r#""revision":4"#)]), Some(true));
+    assert_eq!(holds(&[put, (PUT_B, ""), (DELETE_A, r#""revision":5"#)]), Some(false));
+}
+
+/// A deletion without a count may have found nothing, because another had created its revision.
+#[test]
+fn a_deletion_may_come_second() {
+    let history = [
+        (PUT_A, r#""revision":2"#),
+        (PUT_B, r#""revision":3"#),
+        (r#"{"delete":{"key":"a","end":"c"}}"#, ""),
+        (DELETE_A, r#""revision":4"#),
+        (r#"{"range":{"key":"b"}}"#, r#""revision":4,"pairs":[]"#),
     ];
     assert_eq!(holds(&history), Some(true));
 }
