@@ -5,7 +5,7 @@
 //! one comes first. Operations are named by their positions in the history.
 
 use crate::etcd::{Reply, ReplyBody, Request, TxnOp, TxnReply};
-use crate::history::{Call, History, Outcome, Reply as AnyReply};
+use crate::history::{Call, History, Operation, Outcome, Reply as AnyReply, Time};
 use crate::model::store::{Changes, changes};
 use crate::verdict::{Edge, Evidence, Why};
 
@@ -18,13 +18,13 @@ pub enum Binds {
     Session,
 }
 
-/// How an operation relates to the revision in its reply. The operations of one revision are
-/// ordered as these variants are.
-#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+/// How an operation relates to the revision in its reply.
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum Role {
     /// It changed the store, and so created the revision.
     Creator,
-    /// Its reply does not say whether it changed the store.
+    /// Its reply does not say whether it changed the store. It is ranked like an observer, and the
+    /// replay moves it to the front if it did.
     PossibleCreator,
     /// It found the store at that revision, and left it there.
     Observer,
@@ -40,7 +40,8 @@ pub(super) struct Ranked {
 
 /// The operations that the replay needs.
 pub(super) struct Ranking {
-    /// The answered operations, sorted by revision, then role, then invocation.
+    /// The answered operations, sorted by revision. Within a revision, an operation that certainly
+    /// created it is first, and the others follow by their [`moment`].
     pub(super) ranked: Vec<Ranked>,
     /// The operations of unknown outcome that may have changed the store, in order of invocation.
     pub(super) unknown: Vec<u32>,
@@ -75,7 +76,8 @@ impl Ranking {
             }
         }
         ranked.sort_unstable_by_key(|&Ranked { revision, role, operation }| {
-            (revision, role, history.operations[operation as usize].invoked, operation)
+            let is_later = role != Role::Creator;
+            (revision, is_later, moment(&history.operations[operation as usize]), operation)
         });
         Some(Ranking { ranked, unknown, unranked_past_reads })
     }
@@ -115,8 +117,10 @@ impl Ranking {
             let process = history.operations[current.operation as usize].process;
             let last = &mut last_by_process[process.0 as usize];
             // The history is sorted by invocation, so positions give the order of each session.
+            // Revisions do not order two operations that found the store at the same one.
             if let Some(previous) = *last
                 && previous.operation > current.operation
+                && (previous.revision < current.revision || previous.role == Role::Creator)
             {
                 let revision = previous.revision;
                 let reason =
@@ -131,6 +135,20 @@ impl Ranking {
             *last = Some(current);
         }
         None
+    }
+}
+
+/// The time at which an operation that created no revision is assumed to have taken effect.
+///
+/// Any time between its invocation and its completion agrees with real time. A grant takes the
+/// latest, so that it follows a concurrent revocation of the same ID. In the other order, a later
+/// put with that lease would look wrong.
+fn moment(operation: &Operation) -> Time {
+    match &operation.call {
+        Call::Etcd(request) if matches!(**request, Request::LeaseGrant { .. }) => {
+            operation.completed
+        }
+        _ => operation.invoked,
     }
 }
 

@@ -9,6 +9,8 @@ use crate::formats::{self, Options};
 type Exchange<'a> = (&'a str, &'a str);
 
 const GRANT: &str = r#"{"lease_grant":{"id":7}}"#;
+const REVOKE: &str = r#"{"lease_revoke":{"id":7}}"#;
+const READ_A: &str = r#"{"range":{"key":"a"}}"#;
 const DELETE_A: &str = r#"{"delete":{"key":"a"}}"#;
 const PUT_A: &str = r#"{"put":{"key":"a","value":"1"}}"#;
 const PUT_B: &str = r#"{"put":{"key":"b","value":"2"}}"#;
@@ -117,4 +119,33 @@ fn a_deletion_may_come_second() {
         (r#"{"range":{"key":"b"}}"#, r#""revision":4,"pairs":[]"#),
     ];
     assert_eq!(holds(&history), Some(true));
+}
+
+/// A revocation or deletion that removes nothing may follow other operations of its revision.
+#[test]
+fn a_request_that_removes_nothing_need_not_be_first() {
+    let unchanged = r#""revision":1"#;
+    assert_eq!(holds(&[(GRANT, unchanged), (REVOKE, unchanged)]), Some(true));
+    assert_eq!(holds(&[(READ_A, unchanged), (DELETE_A, unchanged)]), Some(true));
+}
+
+/// A deletion cannot have created a revision that was read before the deletion began.
+#[test]
+fn a_deletion_is_not_seen_before_it_begins() {
+    let put = (PUT_A, r#""revision":2"#);
+    let read = (READ_A, r#""revision":3,"pairs":[]"#);
+    let delete = (DELETE_A, r#""revision":3"#);
+    assert_eq!(holds(&[put, read, delete]), Some(false));
+    assert_eq!(holds(&[put, (DELETE_A, ""), read, delete]), Some(true));
+}
+
+/// A grant may take effect after a revocation of its ID that began later.
+#[test]
+fn a_grant_may_follow_a_concurrent_revocation() {
+    let text = format!(
+        r#"{{"process":0,"start":0,"end":5,"request":{GRANT},"reply":{{"revision":1}}}}
+        {{"process":1,"start":1,"end":2,"request":{REVOKE},"reply":{{"revision":1}}}}
+        {{"process":0,"start":6,"end":7,"request":{PUT_LEASED_A},"reply":{{"revision":2}}}}"#
+    );
+    assert_eq!(judge(&text, Binds::RealTime), Some(true));
 }

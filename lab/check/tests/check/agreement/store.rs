@@ -73,7 +73,9 @@ impl Store {
                 let deleted = i64::from(self.pairs[at].take().is_some());
                 self.revision += deleted;
                 let delete = etcd::DeleteRange { key, end: etcd::RangeEnd::Single };
-                (etcd::Request::Delete(delete), etcd::ReplyBody::Deleted(deleted))
+                // Without its count, the reply does not say whether it created its revision.
+                let count = if dice.one_in(2) { deleted } else { etcd::UNRECORDED };
+                (etcd::Request::Delete(delete), etcd::ReplyBody::Deleted(count))
             }
             _ => {
                 let guess = dice.below(self.revision as u64 + 1) as i64;
