@@ -17,7 +17,7 @@ use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 use crate::etcd::Request;
 use crate::history::{Call, History, NEVER, Reply, Time};
 use crate::model::store::{Mismatch, Names, Origin, Slot, Store};
-use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
+use crate::verdict::{Evidence, Exhausted, Limit, Verdict, Witness};
 
 /// The answered operations whose replies contain one revision.
 #[derive(Clone, Copy)]
@@ -62,6 +62,8 @@ pub(super) struct Replay<'a> {
     used: Vec<u32>,
     /// The choices that led here, the latest last.
     choices: Vec<Choice>,
+    /// Whether the branch of a transaction was ever guessed. The other branch is not tried.
+    has_guessed: bool,
     /// The operations and candidates that were tried. The budget limits this count.
     steps: u64,
 }
@@ -92,6 +94,7 @@ impl<'a> Replay<'a> {
             order: Vec::new(),
             used: Vec::new(),
             choices: Vec::new(),
+            has_guessed: false,
             steps: 0,
         }
     }
@@ -131,11 +134,21 @@ impl<'a> Replay<'a> {
                 _ => (group, failure),
             };
             let Some(resume_at) = self.backtrack(&mut store) else {
-                return Verdict::Violated(failure);
+                return self.verdict_on(failure);
             };
             furthest_failure = Some((failed_group, failure));
             group = resume_at;
         }
+    }
+
+    /// The verdict once all choices are exhausted.
+    fn verdict_on(&self, failure: Evidence) -> Verdict {
+        // A wrong guess may have caused the failure, unless its operations prove it by themselves.
+        if self.has_guessed && !failure.sufficient {
+            let progress = "the history does not show which branch a transaction took".to_string();
+            return Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
+        }
+        Verdict::Violated(failure)
     }
 
     /// Fills the gaps before the group at `index`, and replays the group.
@@ -254,13 +267,14 @@ impl<'a> Replay<'a> {
 
     /// Executes an operation, and compares its reply if it has one. After a mismatch the store is
     /// of no further use.
-    fn apply(&self, store: &mut Store, operation: u32) -> Result<(), Mismatch> {
+    fn apply(&mut self, store: &mut Store, operation: u32) -> Result<(), Mismatch> {
         let operation = &self.history.operations[operation as usize];
         let Call::Etcd(request) = &operation.call else { return Ok(()) };
         let reply = match operation.reply() {
             Some(Reply::Etcd(reply)) => Some(&**reply),
             _ => None,
         };
+        self.has_guessed |= store.must_guess(&self.names, request, reply);
         store.apply(&self.names, request, reply)
     }
 

@@ -149,3 +149,69 @@ fn a_grant_may_follow_a_concurrent_revocation() {
     );
     assert_eq!(judge(&text, Binds::RealTime), Some(true));
 }
+
+/// The first reply of a history on a store that was not empty.
+const LATE_START: Exchange<'_> = (PUT_B, r#""revision":11"#);
+
+/// A deletion may find keys from before the history, but no more than can exist.
+#[test]
+fn a_deletion_may_find_old_keys() {
+    let delete_all = r#"{"delete":{"key":"a","end":"z"}}"#;
+    for (request, reply, expected) in [
+        (DELETE_A, r#""revision":12,"deleted":1"#, true),
+        (DELETE_A, r#""revision":11,"deleted":0"#, true),
+        (DELETE_A, r#""revision":12"#, true),
+        (DELETE_A, r#""revision":11"#, true),
+        (delete_all, r#""revision":12,"deleted":9"#, true),
+        (DELETE_A, r#""revision":12,"deleted":2"#, false),
+        (DELETE_A, r#""revision":11,"deleted":1"#, false),
+        (delete_all, r#""revision":11,"deleted":0"#, false),
+    ] {
+        assert_eq!(holds(&[LATE_START, (request, reply)]), Some(expected), "{request} {reply}");
+    }
+    let twice = [
+        LATE_START,
+        (DELETE_A, r#""revision":12,"deleted":1"#),
+        (DELETE_A, r#""revision":13,"deleted":1"#),
+    ];
+    assert_eq!(holds(&twice), Some(false));
+}
+
+/// A request of unknown outcome may have created a revision because of keys from before the
+/// history.
+#[test]
+fn old_keys_may_explain_a_gap() {
+    let swap = r#"{"txn":{"compare":[{"key":"a","target":"mod","to":5}],"then":[{"put":{"key":"a","value":"1"}}]}}"#;
+    for request in [DELETE_A, REVOKE, swap] {
+        let history = [LATE_START, (request, ""), (PUT_B, r#""revision":13"#)];
+        assert_eq!(holds(&history), Some(true), "{request}");
+    }
+}
+
+/// Only a lease from before the history may take old keys with it.
+#[test]
+fn an_old_lease_may_have_old_keys() {
+    let revoke = (REVOKE, r#""revision":12"#);
+    let found = (READ_A, r#""revision":11,"pairs":[{"key":"a","value":"0"}]"#);
+    let gone = (READ_A, r#""revision":12,"pairs":[]"#);
+    assert_eq!(holds(&[LATE_START, found, revoke, gone]), Some(true));
+    assert_eq!(holds(&[LATE_START, (GRANT, r#""revision":11"#), revoke]), Some(false));
+}
+
+/// The count of a limited read includes old keys that the history never names.
+#[test]
+fn a_count_may_include_old_keys() {
+    let read = r#"{"range":{"key":"b","end":"c","limit":1}}"#;
+    let reply = r#""revision":11,"pairs":[{"key":"b","value":"2"}],"count":5"#;
+    assert_eq!(holds(&[LATE_START, (read, reply)]), Some(true));
+}
+
+/// A failure after a guess at the branch of a transaction is no violation.
+#[test]
+fn a_guessed_branch_proves_nothing() {
+    let txn = format!(
+        r#"{{"txn":{{"compare":[{{"key":"a","target":"mod","to":5}}],"then":[{PUT_A}],"else":[{DELETE_A}]}}}}"#
+    );
+    let read = (READ_A, r#""revision":12,"pairs":[{"key":"a","value":"1"}]"#);
+    assert_eq!(holds(&[LATE_START, (&txn, ""), read]), None);
+}

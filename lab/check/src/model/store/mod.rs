@@ -8,7 +8,8 @@
 //! The model checks only what the history shows. Fields that a recorded reply lacks (a number of
 //! -1, a missing body) are not checked. A lease without a recorded grant is assumed to exist, until
 //! it is revoked. Contents from before the history are [`Slot::Unknown`], and become known at the
-//! first read. Authentication is not modelled, nor the sort order of a range: importers sort pairs.
+//! first read. Their leases are assumed not to expire until a read has shown them. Authentication
+//! is not modelled, nor the sort order of a range: importers sort pairs.
 //!
 //! [`Store`] executes requests. If replies have revisions, the checker replays them in that order.
 //! Otherwise it searches for an order, with [`StoreModel`].

@@ -18,7 +18,7 @@ pub enum Slot {
     Present(Entry),
 }
 
-/// A key's value and metadata. A revision or version that is not known is [`UNRECORDED`].
+/// A key's value and metadata. A number that is not known is [`UNRECORDED`].
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct Entry {
     /// The value that was written last.
@@ -38,15 +38,14 @@ pub struct Entry {
 pub struct Mismatch(pub String);
 
 impl Slot {
-    /// The slot of an unknown key, after a read has returned it. A lease that was not recorded
-    /// counts as none.
+    /// The slot of an unknown key, after a read has returned it.
     pub(super) fn learned_from(pair: &KeyValue) -> Slot {
         Slot::Present(Entry {
             value: pair.value,
             create: pair.create,
             modified: pair.modified,
             version: pair.version,
-            lease: pair.lease.max(0),
+            lease: pair.lease,
         })
     }
 
@@ -71,7 +70,9 @@ impl Slot {
     /// The lease that the key is known to be attached to.
     pub(super) fn lease(&self) -> Option<i64> {
         match self {
-            Slot::Present(entry) if entry.lease != 0 => Some(entry.lease),
+            Slot::Present(entry) if entry.lease != 0 && entry.lease != UNRECORDED => {
+                Some(entry.lease)
+            }
             _ => None,
         }
     }

@@ -10,8 +10,8 @@ use std::collections::BTreeMap;
 use super::names::Names;
 use super::slot::{Mismatch, Slot, agrees};
 use crate::etcd::{
-    Compare, DeleteRange, Put, Range, RangeReply, Reply, ReplyBody, Request, Txn, TxnOp, TxnReply,
-    UNRECORDED,
+    Compare, DeleteRange, Put, Range, RangeEnd, RangeReply, Reply, ReplyBody, Request, Txn, TxnOp,
+    TxnReply, UNRECORDED,
 };
 use crate::history::Key;
 
@@ -33,6 +33,8 @@ pub struct Store {
     slots: Vec<Slot>,
     /// The leases that the history has granted or revoked. Any other lease may exist or not.
     leases: BTreeMap<i64, Lease>,
+    /// Whether the store may have keys that the history never names, because it was not fresh.
+    has_unnamed_keys: bool,
     /// Reads below this revision are refused. It is 0 until the history shows a compaction.
     pub compacted: i64,
 }
@@ -42,6 +44,15 @@ enum Lease {
     /// Revoked or expired.
     Revoked,
     Granted,
+}
+
+/// Whether a request has changed a key. The effect of several steps is the greatest of theirs.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+enum Effect {
+    Unchanged,
+    /// It has removed no known key, but may have removed one from before the history.
+    Unclear,
+    Changed,
 }
 
 /// An estimate of the memory for one entry of `Store::leases`, with its share of the tree.
@@ -57,7 +68,8 @@ impl Store {
             Origin::Unknown(revision) => (revision, Slot::Unknown),
         };
         let slots = vec![slot; names.keys().len()];
-        Store { revision, slots, leases: BTreeMap::new(), compacted: 0 }
+        let has_unnamed_keys = origin != Origin::Fresh;
+        Store { revision, slots, leases: BTreeMap::new(), has_unnamed_keys, compacted: 0 }
     }
 
     /// What a key holds at the current revision.
@@ -87,15 +99,26 @@ impl Store {
     /// unknown. After a mismatch the store may be half changed, and must not be used any more.
     pub fn apply(&mut self, names: &Names, request: &Request, reply: Option<&Reply>) -> Checked {
         let body = reply.map(|reply| &reply.body);
+        let mut effect = Effect::Unchanged;
         match request {
             Request::Range(range) => self.on_range(names, range, body)?,
-            Request::Put(put) => self.on_put(names, put, body)?,
-            Request::Delete(range) => self.on_delete(names, range, body)?,
-            Request::Txn(txn) => self.on_txn(names, txn, body)?,
+            Request::Put(put) => effect = self.on_put(names, put, body)?,
+            Request::Delete(range) => effect = self.on_delete(names, range, body)?,
+            Request::Txn(txn) => effect = self.on_txn(names, txn, body)?,
             Request::LeaseGrant { id, .. } => self.on_lease_grant(*id, body)?,
-            Request::LeaseRevoke { id } => self.on_lease_revoke(*id, body)?,
+            Request::LeaseRevoke { id } => effect = self.on_lease_revoke(*id, body)?,
             Request::Compact { revision } => self.on_compact(*revision, body)?,
             Request::LeaseKeepAlive { .. } | Request::Other => {}
+        }
+        let creates_revision = match effect {
+            Effect::Unchanged => false,
+            // Believe the reply. Without one, assume a change: a request that changed nothing is
+            // like one that never arrived, and the caller tries that too.
+            Effect::Unclear => reply.is_none_or(|reply| reply.revision > self.revision),
+            Effect::Changed => true,
+        };
+        if creates_revision {
+            self.revision += 1;
         }
         // The header of a reply has the revision after the request. A refusal has no header.
         if let Some(reply) = reply
@@ -138,7 +161,7 @@ impl Store {
         let mut pairs = reply.pairs.iter().peekable();
         // How many keys are known to exist in the range so far, and whether there may be more.
         let mut count = 0;
-        let mut is_count_exact = true;
+        let mut is_count_exact = is_complete || !self.may_have_unnamed_keys(range.end);
         for rank in names.ranks(range.key, range.end) {
             let pair = pairs.next_if(|pair| pair.key == names.keys()[rank]);
             match (self.slots[rank], pair) {
@@ -180,16 +203,24 @@ impl Store {
         Ok(())
     }
 
-    fn on_put(&mut self, names: &Names, put: &Put, body: Option<&ReplyBody>) -> Checked {
+    fn may_have_unnamed_keys(&self, end: RangeEnd) -> bool {
+        self.has_unnamed_keys && end != RangeEnd::Single
+    }
+
+    fn on_put(
+        &mut self,
+        names: &Names,
+        put: &Put,
+        body: Option<&ReplyBody>,
+    ) -> Result<Effect, Mismatch> {
         if let Some(ReplyBody::LeaseRefused) = body {
             if self.leases.get(&put.lease) == Some(&Lease::Granted) {
                 return Err(Mismatch(format!("the lease {} was refused, but is there", put.lease)));
             }
-            return Ok(());
+            return Ok(Effect::Unchanged);
         }
         self.put(names, put, body)?;
-        self.revision += 1;
-        Ok(())
+        Ok(Effect::Changed)
     }
 
     /// Writes a key at the next revision. The caller advances the revision, because all changes of
@@ -215,45 +246,64 @@ impl Store {
         names: &Names,
         range: &DeleteRange,
         body: Option<&ReplyBody>,
-    ) -> Checked {
+    ) -> Result<Effect, Mismatch> {
         let reported = match body {
             Some(ReplyBody::Deleted(count)) => *count,
             _ => UNRECORDED,
         };
-        // A deletion that finds no key creates no revision.
-        if self.delete(names, range, reported)? > 0 {
-            self.revision += 1;
-        }
-        Ok(())
+        self.delete(names, range, reported)
     }
 
-    /// Deletes a range, and returns the number of keys in it. `reported` is that number according
-    /// to the reply. The caller advances the revision.
+    /// Deletes a range. `reported` is the number of keys in it according to the reply.
     fn delete(
         &mut self,
         names: &Names,
         range: &DeleteRange,
         reported: i64,
-    ) -> Result<i64, Mismatch> {
-        let mut deleted = 0;
+    ) -> Result<Effect, Mismatch> {
+        let mut present = 0;
+        let mut unknown = 0;
         for slot in &mut self.slots[names.ranks(range.key, range.end)] {
-            if matches!(slot, Slot::Present(_)) {
-                deleted += 1;
+            match slot {
+                Slot::Present(_) => present += 1,
+                Slot::Unknown => unknown += 1,
+                Slot::Absent => {}
             }
             *slot = Slot::Absent;
         }
-        if reported != UNRECORDED && reported != deleted {
-            let problem = format!("it says {reported} keys deleted, but there were {deleted}");
+        // Keys from before the history count too, so only the bounds of the number are known.
+        let at_most =
+            if self.may_have_unnamed_keys(range.end) { i64::MAX } else { present + unknown };
+        if reported != UNRECORDED && !(present..=at_most).contains(&reported) {
+            let actual = if present == at_most {
+                present.to_string()
+            } else if reported < present {
+                format!("at least {present}")
+            } else {
+                format!("at most {at_most}")
+            };
+            let problem = format!("it says {reported} keys deleted, but there were {actual}");
             return Err(Mismatch(problem));
         }
-        Ok(deleted)
+        Ok(if present > 0 || reported > 0 {
+            Effect::Changed
+        } else if reported == UNRECORDED && at_most > 0 {
+            Effect::Unclear
+        } else {
+            Effect::Unchanged
+        })
     }
 
-    fn on_txn(&mut self, names: &Names, txn: &Txn, body: Option<&ReplyBody>) -> Checked {
+    fn on_txn(
+        &mut self,
+        names: &Names,
+        txn: &Txn,
+        body: Option<&ReplyBody>,
+    ) -> Result<Effect, Mismatch> {
         let (reported, replies) = match body {
             // The cause of a transaction's refusal is not checked.
             Some(ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision) => {
-                return Ok(());
+                return Ok(Effect::Unchanged);
             }
             Some(ReplyBody::Txn { succeeded, replies }) => (*succeeded, &replies[..]),
             _ => (None, &[][..]),
@@ -269,11 +319,12 @@ impl Store {
             (Some(actual), _) => actual,
             // The comparison involves unknown contents, so believe the reply.
             (None, Some(reported)) => reported,
-            (None, None) => false,
+            // Nothing shows the branch, so prefer one that can change the store. See `must_guess`.
+            (None, None) => only_reads(&txn.otherwise),
         };
 
         let branch = if succeeded { &txn.then } else { &txn.otherwise };
-        let mut has_changed = false;
+        let mut effect = Effect::Unchanged;
         for (i, operation) in branch.iter().enumerate() {
             match (operation, replies.get(i)) {
                 // A read that names a revision may differ from the current contents.
@@ -283,20 +334,35 @@ impl Store {
                 (TxnOp::Range(_), _) => {}
                 (TxnOp::Put(put), _) => {
                     self.put(names, put, body)?;
-                    has_changed = true;
+                    effect = Effect::Changed;
                 }
                 (TxnOp::Delete(range), Some(TxnReply::Deleted(count))) => {
-                    has_changed |= self.delete(names, range, *count)? > 0;
+                    effect = effect.max(self.delete(names, range, *count)?);
                 }
                 (TxnOp::Delete(range), _) => {
-                    has_changed |= self.delete(names, range, UNRECORDED)? > 0;
+                    effect = effect.max(self.delete(names, range, UNRECORDED)?);
                 }
             }
         }
-        if has_changed {
-            self.revision += 1;
-        }
-        Ok(())
+        Ok(effect)
+    }
+
+    /// Whether [`Store::apply`] would have to guess the branch of a transaction. A mismatch after a
+    /// guess proves nothing.
+    pub(crate) fn must_guess(
+        &self,
+        names: &Names,
+        request: &Request,
+        reply: Option<&Reply>,
+    ) -> bool {
+        let Request::Txn(txn) = request else { return false };
+        let is_open = match reply.map(|reply| &reply.body) {
+            Some(ReplyBody::Txn { succeeded: Some(_), .. }) => false,
+            Some(_) => !only_reads(&txn.then) || !only_reads(&txn.otherwise),
+            // Without a reply, a branch that only reads is like a request that never arrived.
+            None => !only_reads(&txn.then) && !only_reads(&txn.otherwise),
+        };
+        is_open && self.all_hold(names, &txn.compares).is_none()
     }
 
     /// Whether all comparisons hold; `None` if that depends on unknown contents. One comparison
@@ -326,34 +392,41 @@ impl Store {
         }
     }
 
-    fn on_lease_revoke(&mut self, id: i64, body: Option<&ReplyBody>) -> Checked {
+    fn on_lease_revoke(&mut self, id: i64, body: Option<&ReplyBody>) -> Result<Effect, Mismatch> {
         match body {
             // Even a granted lease may be missing, because it can expire unnoticed. But its keys
             // would then be gone.
             Some(ReplyBody::LeaseRefused) if self.expirable().contains(&id) => {
                 Err(Mismatch(format!("lease {id} was refused as missing, but keys hang on it")))
             }
-            Some(ReplyBody::LeaseRefused) => Ok(()),
-            _ => {
-                self.revoke(id);
-                Ok(())
-            }
+            Some(ReplyBody::LeaseRefused) => Ok(Effect::Unchanged),
+            _ => Ok(self.end_lease(id)),
         }
     }
 
     /// Ends a lease, by revocation or expiry. If it has keys, they are deleted at one new revision.
     pub fn revoke(&mut self, lease: i64) {
-        self.leases.insert(lease, Lease::Revoked);
-        let mut has_deleted = false;
-        for slot in &mut self.slots {
-            if matches!(slot, Slot::Present(entry) if entry.lease == lease) {
-                *slot = Slot::Absent;
-                has_deleted = true;
-            }
-        }
-        if has_deleted {
+        if self.end_lease(lease) == Effect::Changed {
             self.revision += 1;
         }
+    }
+
+    /// Ends a lease, and deletes its keys. The caller advances the revision.
+    fn end_lease(&mut self, lease: i64) -> Effect {
+        let is_known = self.leases.insert(lease, Lease::Revoked).is_some();
+        // A lease from before the history may have keys from before the history.
+        let may_have_old_keys = self.has_unnamed_keys && !is_known;
+        let mut effect = if may_have_old_keys { Effect::Unclear } else { Effect::Unchanged };
+        for slot in &mut self.slots {
+            let Slot::Present(entry) = slot else { continue };
+            if entry.lease == lease {
+                *slot = Slot::Absent;
+                effect = Effect::Changed;
+            } else if entry.lease == UNRECORDED && may_have_old_keys {
+                *slot = Slot::Unknown;
+            }
+        }
+        effect
     }
 
     fn is_revoked(&self, lease: i64) -> bool {
@@ -377,6 +450,10 @@ impl Store {
     }
 }
 
+fn only_reads(branch: &[TxnOp]) -> bool {
+    branch.iter().all(|operation| matches!(operation, TxnOp::Range(_)))
+}
+
 fn held_or_not(holds: bool) -> &'static str {
     if holds { "held" } else { "did not hold" }
 }
@@ -385,7 +462,7 @@ fn held_or_not(holds: bool) -> &'static str {
 mod tests {
     use super::*;
     use crate::builder::Builder;
-    use crate::etcd::{KeyValue, RangeEnd};
+    use crate::etcd::KeyValue;
     use crate::history::{Datum, ModelKind};
 
     /// A limited read may omit a known key, even if an unknown key lies before it.
