@@ -79,10 +79,7 @@ impl<'a> Clues<'a> {
         let mut candidates = Vec::new();
         for (&i, &session_revision) in self.unknown.iter().zip(&self.session_revisions) {
             let operation = &self.history.operations[i as usize];
-            let is_early_enough = match self.binds {
-                Binds::RealTime => operation.invoked <= deadline,
-                Binds::Session => session_revision < revision,
-            };
+            let is_early_enough = self.is_early_enough(i, session_revision, revision, deadline);
             if is_early_enough && !used.contains(&i) && can_cause_all(operation, seen) {
                 candidates.push(Candidate::Operation(i));
             }
@@ -99,6 +96,51 @@ impl<'a> Clues<'a> {
             candidates.sort_by_key(|&candidate| !self.may_delete(candidate, deletion.key, lease));
         }
         candidates
+    }
+
+    /// The grants of unknown outcome that the operation `i` needs to create the next revision of
+    /// `store`, because it names leases that have ended. `deadline` and `used` are as for
+    /// [`Clues::candidates`].
+    pub(super) fn needed_grants(
+        &self,
+        store: &Store,
+        i: u32,
+        deadline: Time,
+        used: &[u32],
+    ) -> Vec<u32> {
+        let mut leases = attached_leases(&self.history.operations[i as usize]);
+        leases.retain(|&lease| store.is_revoked(lease));
+        let mut grants = Vec::new();
+        for (&grant, &session_revision) in self.unknown.iter().zip(&self.session_revisions) {
+            if leases.is_empty() {
+                break;
+            }
+            if let Call::Etcd(request) = &self.history.operations[grant as usize].call
+                && let Request::LeaseGrant { id, .. } = **request
+                && leases.contains(&id)
+                && !used.contains(&grant)
+                && self.is_early_enough(grant, session_revision, store.revision + 1, deadline)
+            {
+                leases.retain(|&lease| lease != id);
+                grants.push(grant);
+            }
+        }
+        grants
+    }
+
+    /// Whether the operation `i` of unknown outcome can have taken effect before `revision`
+    /// existed.
+    fn is_early_enough(
+        &self,
+        i: u32,
+        session_revision: i64,
+        revision: i64,
+        deadline: Time,
+    ) -> bool {
+        match self.binds {
+            Binds::RealTime => self.history.operations[i as usize].invoked <= deadline,
+            Binds::Session => session_revision < revision,
+        }
     }
 
     /// Whether a candidate may delete `key`, which is attached to `lease`.
@@ -204,6 +246,26 @@ fn can_cause(request: &Request, change: &SeenChange) -> bool {
         }),
         _ => false,
     }
+}
+
+/// The leases to which an operation may attach keys.
+fn attached_leases(operation: &Operation) -> Vec<i64> {
+    let Call::Etcd(request) = &operation.call else { return Vec::new() };
+    let mut leases = Vec::new();
+    match &**request {
+        Request::Put(put) if put.lease != 0 => leases.push(put.lease),
+        Request::Txn(txn) => {
+            for step in both_branches(txn) {
+                if let TxnOp::Put(put) = step
+                    && put.lease != 0
+                {
+                    leases.push(put.lease);
+                }
+            }
+        }
+        _ => {}
+    }
+    leases
 }
 
 /// The steps that a transaction of unknown outcome may have executed.

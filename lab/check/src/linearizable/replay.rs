@@ -58,7 +58,7 @@ pub(super) struct Replay<'a> {
     change_log: ChangeLog,
     /// The operations that have been replayed, in order.
     order: Vec<u32>,
-    /// The operations of unknown outcome that fill a gap.
+    /// The operations of unknown outcome that have been executed.
     used: Vec<u32>,
     /// The choices that led here, the latest last.
     choices: Vec<Choice>,
@@ -160,6 +160,9 @@ impl<'a> Replay<'a> {
             if first.role == Role::Creator { group.revision - 1 } else { group.revision };
         while store.revision < last_gap {
             self.fill_gap(store, index)?;
+        }
+        if first.role == Role::Creator {
+            self.grant_again(store, first.operation, group.deadline);
         }
         // A member that has filled the last gap must not be replayed again.
         let replayed = self.order.last().copied();
@@ -306,7 +309,7 @@ impl<'a> Replay<'a> {
         untried.reverse();
         // A single candidate is no choice, so the store need not be copied.
         if let [only] = untried[..] {
-            if self.try_candidate(store, only) {
+            if self.try_candidate(store, only, group) {
                 return Ok(());
             }
             untried.clear();
@@ -330,11 +333,24 @@ impl<'a> Replay<'a> {
         Err(Evidence { operations, reason, ..Evidence::default() })
     }
 
-    /// Executes a candidate, and returns whether that has created a revision. If not, the store is
-    /// of no further use.
-    fn try_candidate(&mut self, store: &mut Store, candidate: Candidate) -> bool {
+    /// Executes the grants of unknown outcome without which the operation `i` would be refused.
+    /// They create no revision, so they are never candidates themselves.
+    fn grant_again(&mut self, store: &mut Store, i: u32, deadline: Time) {
+        for grant in self.clues.needed_grants(store, i, deadline, &self.used) {
+            self.apply(store, grant).expect("a grant without a reply contradicts nothing");
+            self.used.push(grant);
+            self.order.push(grant);
+        }
+    }
+
+    /// Executes a candidate for a gap before the group at index `group`, and returns whether that
+    /// has created a revision. If not, the store is of no further use.
+    fn try_candidate(&mut self, store: &mut Store, candidate: Candidate, group: usize) -> bool {
         match candidate {
-            Candidate::Operation(i) => self.try_unknown(store, i),
+            Candidate::Operation(i) => {
+                self.grant_again(store, i, self.groups[group].deadline);
+                self.try_unknown(store, i)
+            }
             // The model compares the revision in the reply, so success means that it was created.
             Candidate::Answered(i) => self.replay_answered(store, i).is_ok(),
             // Only leases that have keys are candidates.
@@ -372,7 +388,11 @@ impl<'a> Replay<'a> {
         {
             self.steps += 1;
             store.clone_from(&choice.store);
-            if self.try_candidate(store, candidate) {
+            self.order.truncate(choice.order_len);
+            self.change_log.truncate(choice.change_log_len);
+            self.used.truncate(choice.used_len);
+            let group = choice.group;
+            if self.try_candidate(store, candidate, group) {
                 return true;
             }
         }
@@ -383,9 +403,6 @@ impl<'a> Replay<'a> {
     /// Returns the index of the group to continue with, or `None` if all choices are exhausted.
     fn backtrack(&mut self, store: &mut Store) -> Option<usize> {
         while let Some(choice) = self.choices.last() {
-            self.order.truncate(choice.order_len);
-            self.change_log.truncate(choice.change_log_len);
-            self.used.truncate(choice.used_len);
             let group = choice.group;
             if self.try_next_candidate(store) {
                 return Some(group);

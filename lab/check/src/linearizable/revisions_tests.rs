@@ -215,3 +215,20 @@ fn a_guessed_branch_proves_nothing() {
     let read = (READ_A, r#""revision":12,"pairs":[{"key":"a","value":"1"}]"#);
     assert_eq!(holds(&[LATE_START, (&txn, ""), read]), None);
 }
+
+/// A put with a revoked lease is refused with its whole transaction, and so fills no gap. A grant
+/// of unknown outcome may have brought the lease back, though.
+#[test]
+fn a_put_with_a_revoked_lease_creates_no_revision() {
+    let grant = (GRANT, r#""revision":1"#);
+    let revoke = (REVOKE, r#""revision":1"#);
+    let last = (PUT_B, r#""revision":3"#);
+    let txn = format!(r#"{{"txn":{{"then":[{PUT_B},{PUT_LEASED_A}]}}}}"#);
+    for put in [PUT_LEASED_A, &txn] {
+        assert_eq!(holds(&[grant, revoke, (put, ""), last]), Some(false));
+        assert_eq!(holds(&[grant, revoke, (GRANT, ""), (put, ""), last]), Some(true));
+    }
+    let answered = (PUT_LEASED_A, r#""revision":2"#);
+    assert_eq!(holds(&[grant, revoke, answered]), Some(false));
+    assert_eq!(holds(&[grant, revoke, (GRANT, ""), answered]), Some(true));
+}

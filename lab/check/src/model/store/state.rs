@@ -219,26 +219,18 @@ impl Store {
             }
             return Ok(Effect::Unchanged);
         }
-        self.put(names, put, body)?;
+        if self.is_revoked(put.lease) {
+            return refused_for_lease(put.lease, body);
+        }
+        self.put(names, put);
         Ok(Effect::Changed)
     }
 
     /// Writes a key at the next revision. The caller advances the revision, because all changes of
-    /// a transaction share one. `body` is the reply to the whole request.
-    fn put(&mut self, names: &Names, put: &Put, body: Option<&ReplyBody>) -> Checked {
-        // etcd refuses a put with a revoked lease. Without a reply, that may be what happened.
-        if put.lease != 0 && self.is_revoked(put.lease) {
-            if body.is_none() {
-                return Ok(());
-            }
-            let lease = put.lease;
-            return Err(Mismatch(format!(
-                "it was attached to lease {lease}, which had been revoked"
-            )));
-        }
+    /// a transaction share one.
+    fn put(&mut self, names: &Names, put: &Put) {
         let slot = &mut self.slots[names.rank(put.key)];
         *slot = slot.after_put(put, self.revision + 1);
-        Ok(())
     }
 
     fn on_delete(
@@ -324,6 +316,14 @@ impl Store {
         };
 
         let branch = if succeeded { &txn.then } else { &txn.otherwise };
+        // etcd checks the leases of the whole branch before it executes any step.
+        for operation in branch {
+            if let TxnOp::Put(put) = operation
+                && self.is_revoked(put.lease)
+            {
+                return refused_for_lease(put.lease, body);
+            }
+        }
         let mut effect = Effect::Unchanged;
         for (i, operation) in branch.iter().enumerate() {
             match (operation, replies.get(i)) {
@@ -333,7 +333,7 @@ impl Store {
                 }
                 (TxnOp::Range(_), _) => {}
                 (TxnOp::Put(put), _) => {
-                    self.put(names, put, body)?;
+                    self.put(names, put);
                     effect = Effect::Changed;
                 }
                 (TxnOp::Delete(range), Some(TxnReply::Deleted(count))) => {
@@ -429,8 +429,9 @@ impl Store {
         effect
     }
 
-    fn is_revoked(&self, lease: i64) -> bool {
-        self.leases.get(&lease) == Some(&Lease::Revoked)
+    /// Whether a lease was revoked or has expired. The ID 0 stands for no lease, and never is.
+    pub(crate) fn is_revoked(&self, lease: i64) -> bool {
+        lease != 0 && self.leases.get(&lease) == Some(&Lease::Revoked)
     }
 
     fn on_compact(&mut self, revision: i64, body: Option<&ReplyBody>) -> Checked {
@@ -446,6 +447,17 @@ impl Store {
                 self.compacted = self.compacted.max(revision);
                 Ok(())
             }
+        }
+    }
+}
+
+/// The result of a request that attaches a key to a revoked lease. etcd refuses such a request, and
+/// without a reply that may be what happened.
+fn refused_for_lease(lease: i64, body: Option<&ReplyBody>) -> Result<Effect, Mismatch> {
+    match body {
+        None => Ok(Effect::Unchanged),
+        Some(_) => {
+            Err(Mismatch(format!("it was attached to lease {lease}, which had been revoked")))
         }
     }
 }
