@@ -9,6 +9,7 @@
 //! so that operations often overlap and wrong replies are often plausible.
 
 mod containers;
+mod correct_store;
 #[path = "../../../examples/schedule/dice.rs"]
 mod dice;
 mod random;
