@@ -8,8 +8,12 @@
 //! So if a lease with a TTL of 5 s is renewed at second 10, and a watch hears at second 12 that its
 //! key is gone although no request can have deleted it, the lease ended early.
 //!
+//! An ID may be granted again once its lease has ended. So a renewal counts against a deletion only
+//! if it cannot belong to such a later lease.
+//!
 //! The history's times must be nanoseconds. How late a lease may end is not checked, because etcd
-//! does not bound that. The check makes two passes over the operations and one over the events.
+//! does not bound that. The check makes two passes over the operations and one over the events, and
+//! compares each end of a lease with the renewals of its ID.
 
 use std::collections::BTreeMap;
 
@@ -24,8 +28,9 @@ const NANOSECONDS_PER_SECOND: i64 = 1_000_000_000;
 /// The requests about one lease ID.
 #[derive(Default)]
 struct Lease {
-    /// The time to live of the last grant, in seconds; 0 if it was not recorded.
-    ttl: i64,
+    /// The positions of the grants that may have taken effect, each with its time to live in
+    /// seconds. That is 0 if it was not recorded.
+    grants: Vec<(u32, i64)>,
     /// The positions of the grants and keep-alives that succeeded.
     renewals: Vec<u32>,
     /// The positions of the revocations that may have taken effect.
@@ -39,6 +44,8 @@ struct Deletion {
     revision: i64,
     /// The time at which a watch received the event. The lease had ended by then.
     seen_at: Time,
+    /// The time at which the first put of the key was invoked.
+    first_put_at: Time,
 }
 
 /// The verdict on all leases. It names the violation with the lowest lease ID.
@@ -48,10 +55,10 @@ pub(super) fn check(history: &History) -> Verdict {
         if let Some(evidence) = renewed_after_revocation(history, id, &lease) {
             return Verdict::Violated(evidence);
         }
-        if let Some(&deletion) = deletions.get(&id)
-            && let Some(evidence) = ended_early(history, id, &lease, deletion)
-        {
-            return Verdict::Violated(evidence);
+        for (_, &deletion) in deletions.range((id, i64::MIN)..=(id, i64::MAX)) {
+            if let Some(evidence) = ended_early(history, id, &lease, deletion) {
+                return Verdict::Violated(evidence);
+            }
         }
     }
     Verdict::holds()
@@ -79,8 +86,11 @@ fn leases(history: &History) -> BTreeMap<i64, Lease> {
         match **request {
             Request::LeaseGrant { id, ttl } if succeeded(operation) => {
                 let lease = leases.entry(id).or_default();
-                lease.ttl = ttl;
+                lease.grants.push((position, ttl));
                 lease.renewals.push(position);
+            }
+            Request::LeaseGrant { id, ttl } if operation.is_unknown() => {
+                leases.entry(id).or_default().grants.push((position, ttl));
             }
             Request::LeaseKeepAlive { id } if succeeded(operation) => {
                 leases.entry(id).or_default().renewals.push(position);
@@ -104,9 +114,9 @@ fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option
         lease.renewals.iter().copied().find(|&position| at(revocation).precedes(at(position)))?;
     // An ID may be granted again after it was revoked, and may then be renewed.
     let may_be_granted_again = lease
-        .renewals
+        .grants
         .iter()
-        .any(|&position| is_grant(at(position)) && at(position).completed > at(revocation).invoked);
+        .any(|&(grant, _)| at(grant).is_unknown() || at(grant).completed > at(revocation).invoked);
     if may_be_granted_again {
         return None;
     }
@@ -121,37 +131,64 @@ fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option
 /// Evidence that `deletion` was seen before the lease can have expired.
 fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) -> Option<Evidence> {
     // A revocation may end a lease at any time.
-    if lease.ttl <= 0 || !lease.revocations.is_empty() {
+    if !lease.revocations.is_empty() {
         return None;
     }
-    let invoked = |position: u32| history.operations[position as usize].invoked;
-    let last_renewal = lease.renewals.iter().copied().max_by_key(|&position| invoked(position))?;
-    let renewed_at = invoked(last_renewal);
-    let earliest_end = renewed_at.saturating_add(lease.ttl.saturating_mul(NANOSECONDS_PER_SECOND));
-    let Deletion { key, revision, seen_at } = deletion;
+    let at = |position: u32| &history.operations[position as usize];
+    let Deletion { key, revision, seen_at, .. } = deletion;
+    let grants = || lease.grants.iter().map(|&(position, ttl)| (position, at(position), ttl));
+
+    // The lease that has ended is that of this grant, or that of one which took effect after it.
+    let (last_grant, granted, _) = grants().rfind(|(_, grant, _)| is_before(grant, deletion))?;
+    let possible =
+        grants().filter(|(_, grant, _)| !grant.precedes(granted) && grant.invoked <= seen_at);
+    let ttl = possible.map(|(_, _, ttl)| ttl).min().filter(|&ttl| ttl > 0)?;
+
+    // A keep-alive that has not completed before the next grant may have renewed the next lease.
+    let next_grant =
+        grants().find(|(_, grant, _)| !is_before(grant, deletion) && !grant.precedes(granted));
+    let is_own = |renewal: &Operation| next_grant.is_none_or(|(_, next, _)| renewal.precedes(next));
+    let last_own = lease.renewals.iter().copied().rfind(|&position| is_own(at(position)));
+    // Positions are in the order of invocation.
+    let last_renewal = last_own.map_or(last_grant, |renewal| renewal.max(last_grant));
+
+    let renewed_at = at(last_renewal).invoked;
+    let earliest_end = renewed_at.saturating_add(ttl.saturating_mul(NANOSECONDS_PER_SECOND));
     if seen_at >= earliest_end {
         return None;
     }
     let reason = format!(
-        "lease {id} was renewed at {renewed_at} for {} s, but its key {} was gone at {seen_at} (revision {revision}), {} ns too early",
-        lease.ttl,
+        "lease {id} was renewed at {renewed_at} for {ttl} s, but its key {} was gone at {seen_at} (revision {revision}), {} ns too early",
         history.key(key),
         earliest_end - seen_at
     );
     Some(Evidence { operations: vec![last_renewal], reason, ..Evidence::default() })
 }
 
-/// For each lease, the first deletion that a watch saw among the keys that only this lease can
-/// remove. It handles all leases at once, because a long history has many.
-fn deletions_by_lease(history: &History) -> HashMap<i64, Deletion> {
-    let mut deletions: HashMap<i64, Deletion> = HashMap::new();
+/// Whether a grant has certainly taken effect before a deletion.
+fn is_before(grant: &Operation, deletion: Deletion) -> bool {
+    match grant.reply() {
+        Some(Reply::Etcd(reply)) if reply.revision > 0 => reply.revision < deletion.revision,
+        Some(_) => grant.completed <= deletion.first_put_at,
+        None => false,
+    }
+}
+
+/// By lease ID and revision, the first deletion that a watch saw among the keys that only this
+/// lease can remove. It handles all leases at once, because a long history has many.
+fn deletions_by_lease(history: &History) -> BTreeMap<(i64, i64), Deletion> {
+    let mut deletions: BTreeMap<(i64, i64), Deletion> = BTreeMap::new();
     let Some(owners) = Owners::of(history) else { return deletions };
     for response in history.watches.iter().flat_map(|stream| &stream.responses) {
         for event in response.events.iter().filter(|event| event.change == Change::Delete) {
             let Some(lease) = owners.sole_lease(event.key) else { continue };
-            let deletion =
-                Deletion { key: event.key, revision: event.revision, seen_at: response.time };
-            let earliest = deletions.entry(lease).or_insert(deletion);
+            let deletion = Deletion {
+                key: event.key,
+                revision: event.revision,
+                seen_at: response.time,
+                first_put_at: owners.first_put_at[&event.key],
+            };
+            let earliest = deletions.entry((lease, event.revision)).or_insert(deletion);
             if deletion.seen_at < earliest.seen_at {
                 *earliest = deletion;
             }
@@ -174,6 +211,8 @@ enum Owner {
 #[derive(Default)]
 struct Owners {
     by_key: HashMap<Key, Owner>,
+    /// For each key that a request may have written, when the first such request was invoked.
+    first_put_at: HashMap<Key, Time>,
 }
 
 impl Owners {
@@ -187,14 +226,16 @@ impl Owners {
                 continue;
             }
             match &**request {
-                Request::Put(put) => owners.note_put(put.key, put.lease),
+                Request::Put(put) => owners.note_put(put.key, put.lease, operation.invoked),
                 Request::Delete(range) if range.end != RangeEnd::Single => return None,
                 Request::Delete(range) => owners.note_delete(range.key),
                 // Either branch may have run.
                 Request::Txn(txn) => {
                     for step in txn.then.iter().chain(&txn.otherwise) {
                         match step {
-                            TxnOp::Put(put) => owners.note_put(put.key, put.lease),
+                            TxnOp::Put(put) => {
+                                owners.note_put(put.key, put.lease, operation.invoked)
+                            }
                             TxnOp::Delete(range) if range.end != RangeEnd::Single => return None,
                             TxnOp::Delete(range) => owners.note_delete(range.key),
                             TxnOp::Range(_) => {}
@@ -208,7 +249,8 @@ impl Owners {
     }
 
     /// Notes a put that attaches `key` to `lease`, or to no lease if that is 0.
-    fn note_put(&mut self, key: Key, lease: i64) {
+    fn note_put(&mut self, key: Key, lease: i64, invoked: Time) {
+        self.first_put_at.entry(key).or_insert(invoked);
         let owner = if lease == 0 { Owner::Unclear } else { Owner::Lease(lease) };
         let known = self.by_key.entry(key).or_insert(owner);
         if *known != owner {
@@ -231,7 +273,7 @@ impl Owners {
 
 #[cfg(test)]
 mod tests {
-    use super::check;
+    use super::{NANOSECONDS_PER_SECOND as SECOND, check};
     use crate::etcd::*;
     use crate::history::{
         self, Call, Datum, History, Key, ModelKind, Operation, Outcome, Process, Value,
@@ -289,6 +331,59 @@ mod tests {
         let delete = TxnOp::Delete(DeleteRange { key: first, end: RangeEnd::Open });
         let txn = Txn { compares: [].into(), then: [delete].into(), otherwise: [].into() };
         history.operations.push(answered(Request::Txn(txn), 20));
+        assert_eq!(check(&history).decided(), Some(true));
+    }
+
+    fn at_revision(revision: i64, mut operation: Operation) -> Operation {
+        let reply = Reply { revision, body: ReplyBody::Nothing };
+        operation.outcome = Outcome::Ok(history::Reply::Etcd(Box::new(reply)));
+        operation
+    }
+
+    fn timed_out(operation: Operation) -> Operation {
+        Operation { outcome: Outcome::Unknown, completed: history::NEVER, ..operation }
+    }
+
+    /// A deletion is compared with the lease that has ended, not with a later one of the same ID.
+    #[test]
+    fn an_id_may_be_granted_again() {
+        let mut history = History::empty("leases", "test", ModelKind::Etcd);
+        let key = Key(history.keys.intern(Datum::text("a")));
+        let grant = |second| answered(Request::LeaseGrant { id: 7, ttl: 5 }, second * SECOND);
+        let put = |second| {
+            answered(Request::Put(Put { key, value: Value::NIL, lease: 7 }), second * SECOND)
+        };
+        let keep_alive = answered(Request::LeaseKeepAlive { id: 7 }, 11 * SECOND);
+        for again in [grant(10), at_revision(3, grant(10)), timed_out(grant(10))] {
+            history.operations = vec![grant(0), put(1), again, keep_alive.clone()];
+            for (seen_at, holds) in [(6, true), (12, true), (4, false)] {
+                history.watches = vec![watch_of_deletion(key, seen_at * SECOND)];
+                assert_eq!(check(&history).decided(), Some(holds), "seen at {seen_at} s");
+            }
+        }
+
+        // The second lease must last for its time to live too.
+        history.operations = vec![grant(0), put(1), at_revision(3, grant(10)), put(11)];
+        for (seen_at, holds) in [(16, true), (12, false)] {
+            let mut second_end = watch_of_deletion(key, seen_at * SECOND);
+            second_end.responses[0].events[0].revision = 5;
+            history.watches = vec![watch_of_deletion(key, 6 * SECOND), second_end];
+            assert_eq!(check(&history).decided(), Some(holds), "seen at {seen_at} s");
+        }
+    }
+
+    /// After a revocation, a grant that timed out explains a keep-alive.
+    #[test]
+    fn a_grant_of_unknown_outcome_may_be_renewed() {
+        let mut history = History::empty("leases", "test", ModelKind::Etcd);
+        let grant = |time| answered(Request::LeaseGrant { id: 7, ttl: 5 }, time);
+        history.operations = vec![
+            grant(0),
+            answered(Request::LeaseRevoke { id: 7 }, 10),
+            answered(Request::LeaseKeepAlive { id: 7 }, 30),
+        ];
+        assert_eq!(check(&history).decided(), Some(false));
+        history.operations.insert(2, timed_out(grant(20)));
         assert_eq!(check(&history).decided(), Some(true));
     }
 }
