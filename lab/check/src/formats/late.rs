@@ -25,8 +25,10 @@ pub(super) fn infer_values(history: &mut History) {
     // The positions of each key's valueless writes, in the order of their invocation.
     let mut valueless: HashMap<Key, Vec<u32>, FixedState> = HashMap::default();
     for (position, operation) in history.operations.iter().enumerate() {
+        // A compare-and-set names its values in the call, so its nil is really nil.
+        let may_be_late = !matches!(operation.call, Call::Cas { .. });
         match stored_value(&operation.call) {
-            Some(Value::NIL) if operation.is_unknown() => {
+            Some(Value::NIL) if may_be_late && operation.is_unknown() => {
                 valueless.entry(operation.key).or_default().push(position as u32);
             }
             Some(value) if operation.outcome != Outcome::Failed => {
@@ -102,5 +104,28 @@ fn stored_value(call: &Call) -> Option<Value> {
 fn set_stored_value(call: &mut Call, new: Value) {
     if let Call::Write(value) | Call::Add(value) | Call::Enqueue(value) = call {
         *value = new;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::budget::Budget;
+    use crate::formats::{self, Options};
+    use crate::linearizable;
+
+    /// A compare-and-set to nil that timed out does not take the value of a valueless write.
+    #[test]
+    fn a_compare_and_set_is_not_valueless() {
+        let text = "
+            {:process 0 :type :invoke :f :write :value nil}
+            {:process 0 :type :ok :f :write :value 1}
+            {:process 1 :type :invoke :f :cas :value [1 nil]}
+            {:process 1 :type :info :f :cas :value [1 nil]}
+            {:process 2 :type :invoke :f :write :value nil}
+            {:process 2 :type :info :f :write :value nil}
+            {:process 0 :type :invoke :f :read :value nil}
+            {:process 0 :type :ok :f :read :value 7}";
+        let histories = formats::read_all(text.as_bytes(), "late", &Options::default()).unwrap();
+        assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(true));
     }
 }
