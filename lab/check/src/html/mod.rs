@@ -44,7 +44,7 @@ pub fn page(history: &History, report: &Report) -> String {
     let operations = shown.positions().map(|position| &history.operations[position as usize]);
     let page = Page {
         name: &report.name,
-        verdict: report.strongest().map_or("no level holds", |level| level.title()),
+        verdict: report.strongest().map_or("no level holds", |level| level.title_in(history.model)),
         model: report.model,
         total: report.operations,
         processes: names(&history.processes),
@@ -101,7 +101,7 @@ fn staleness_json(staleness: &Staleness) -> Json {
 fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -> Json {
     let mut out = json!({
         "level": finding.level.name(),
-        "title": finding.level.title(),
+        "title": finding.level.title_in(history.model),
         "algorithm": finding.algorithm,
         "text": explain::explain(history, finding),
     });
@@ -196,5 +196,29 @@ fn arrow_label(why: Why) -> &'static str {
         Why::WriteOrder => "write order",
         Why::Revision => "revision",
         Why::Causality => "causality",
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::time::Duration;
+
+    use super::*;
+    use crate::history::ModelKind;
+    use crate::verdict::Level;
+
+    /// The page gives the levels of transactions the names that they have in the terminal.
+    #[test]
+    fn levels_are_named_for_the_model() {
+        let history = History::empty("lists", "test", ModelKind::ListAppend);
+        let finding = Finding {
+            level: Level::Sequential,
+            verdict: Verdict::holds(),
+            algorithm: String::new(),
+            elapsed: Duration::ZERO,
+        };
+        let page = page(&history, &report_of(&history, vec![finding]));
+        assert!(page.contains(r#""title":"strong session serializable""#));
+        assert!(!page.contains(Level::Sequential.title()));
     }
 }
