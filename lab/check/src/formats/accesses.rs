@@ -133,6 +133,35 @@ pub(super) fn resolve_nil_reads(accesses: &mut [Access], model: ModelKind) {
     }
 }
 
+/// Turns the empty lists that were read from registers back into nil, for a history that has both
+/// lists and registers. Only the whole history shows which keys are registers.
+pub(super) fn restore_nil_registers(history: &mut History) {
+    let mut is_written = vec![false; history.keys.len()];
+    let mut is_appended_to = vec![false; history.keys.len()];
+    for operation in &history.operations {
+        let Call::Txn(accesses) = &operation.call else { continue };
+        for access in accesses {
+            match access.kind {
+                AccessKind::Write(_) => is_written[access.key.0 as usize] = true,
+                AccessKind::Append(_) => is_appended_to[access.key.0 as usize] = true,
+                AccessKind::Read(_) | AccessKind::ReadList(_) => {}
+            }
+        }
+    }
+    for operation in &mut history.operations {
+        let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
+        for access in accesses {
+            let key = access.key.0 as usize;
+            let is_register = is_written[key] && !is_appended_to[key];
+            let is_empty_list =
+                matches!(&access.kind, AccessKind::ReadList(Some(list)) if list.is_empty());
+            if is_register && is_empty_list {
+                access.kind = AccessKind::Read(Some(Value::NIL));
+            }
+        }
+    }
+}
+
 /// If every transaction has exactly one access, converts the history to plain reads and writes of
 /// registers, which more checkers understand. Returns whether it did.
 pub(super) fn convert_to_registers(history: &mut History) -> bool {
@@ -169,5 +198,25 @@ fn register_reply(reply: &Reply) -> Reply {
     match accesses.first().map(|access| &access.kind) {
         Some(AccessKind::Read(value)) => Reply::Value(value.unwrap_or(Value::NIL)),
         _ => Reply::Done,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::explain::words;
+    use crate::formats::{self, Options};
+
+    /// In a history with lists and registers, a read of nil is an empty list only for a list.
+    #[test]
+    fn a_register_among_lists_is_read_as_nil() {
+        let text = "
+            {:process 0 :type :invoke :f :txn :value [[:r :x nil] [:r :z nil]]}
+            {:process 0 :type :ok :f :txn :value [[:r :x nil] [:r :z nil]]}
+            {:process 0 :type :invoke :f :txn :value [[:append :x 1] [:w :z 2]]}
+            {:process 0 :type :ok :f :txn :value [[:append :x 1] [:w :z 2]]}";
+        let history =
+            formats::read_all(text.as_bytes(), "mixed", &Options::default()).unwrap().remove(0);
+        let reads = words::did(&history, &history.operations[0]);
+        assert!(reads.contains("x=[]") && !reads.contains("z=[]"), "{reads}");
     }
 }

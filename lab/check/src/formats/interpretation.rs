@@ -350,6 +350,9 @@ impl Interpretation {
         if may_convert && accesses::convert_to_registers(history) {
             self.workload = Workload::SingleAccess;
         }
+        if self.model == ModelKind::ListAppend {
+            accesses::restore_nil_registers(history);
+        }
         if self.model == ModelKind::KeyValue {
             replace_nil_with_empty_text(history);
         }
