@@ -11,8 +11,8 @@
 //! | `set` | adds and removes, and a read of all members every 10,000 operations |
 //! | `growing-set` | adds, and one read at the end |
 //!
-//! With `lost`, the container loses the element of the operation in the middle, if that operation
-//! inserts one. The operations are applied one after another, and `schedule` gives them overlapping
+//! With `lost`, the container loses the first element that is inserted from the middle of the
+//! history on. The operations are applied one after another, and `schedule` gives them overlapping
 //! intervals.
 
 mod schedule;
@@ -130,7 +130,7 @@ fn main() -> io::Result<()> {
     let name = arguments.first().map_or("queue", String::as_str);
     let count: u64 = arguments.get(1).and_then(|word| word.parse().ok()).unwrap_or(1_000_000);
     let loses_element = arguments.get(2).is_some_and(|word| word == "lost");
-    let lost_index = if loses_element { Some(count / 2) } else { None };
+    let lose_from = if loses_element { Some(count / 2) } else { None };
     let Some(kind) = Kind::parse(name) else {
         eprintln!("queue, stack, priority-queue, set or growing-set, not {name}");
         return Ok(());
@@ -140,16 +140,17 @@ fn main() -> io::Result<()> {
     // The header tells the checker which model to use.
     let model = if kind.is_set() { "set" } else { name };
     writeln!(out, r#"{{"synod":"history","name":"{name}","model":"{model}"}}"#)?;
-    write_operations(&mut out, kind, count, lost_index)?;
+    write_operations(&mut out, kind, count, lose_from)?;
     out.flush()
 }
 
-/// Writes `count` operations. An insertion at `lost_index` is reported, but has no effect.
+/// Writes `count` operations. The first insertion from the index `lose_from` on is reported, but
+/// has no effect.
 fn write_operations(
     out: &mut impl Write,
     kind: Kind,
     count: u64,
-    lost_index: Option<u64>,
+    mut lose_from: Option<u64>,
 ) -> io::Result<()> {
     let mut dice = Dice(SEED);
     let mut schedule = Schedule::default();
@@ -169,7 +170,8 @@ fn write_operations(
             let taken = container.take(&mut dice).expect("the container is not empty");
             (take_name, taken.to_string())
         } else {
-            if lost_index != Some(index) {
+            let is_lost = lose_from.take_if(|from| index >= *from).is_some();
+            if !is_lost {
                 container.insert(new_element);
             }
             (insert_name, new_element.to_string())
@@ -180,4 +182,23 @@ fn write_operations(
         )?;
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// An element is lost whatever the operation in the middle does.
+    #[test]
+    fn lost_always_loses_an_element() {
+        let history = |lose_from| {
+            let mut out = Vec::new();
+            write_operations(&mut out, Kind::Queue, 10_000, lose_from).unwrap();
+            out
+        };
+        let complete = history(None);
+        for middle in 5000..5010 {
+            assert!(history(Some(middle)) != complete, "nothing is lost at {middle}");
+        }
+    }
 }
