@@ -148,7 +148,8 @@ impl EtcdStore {
 
     /// Reads a key. The reply claims a revision that is `lag` behind the true one.
     fn range(&self, out: &mut impl Write, key: usize, lag: u64) -> io::Result<()> {
-        let revision = self.revision - lag;
+        // A short history has fewer revisions than the lag, and etcd has none below 1.
+        let revision = self.revision.saturating_sub(lag).max(1);
         write!(out, r#""request":{{"range":{{"key":"k{key}"}}}},"#)?;
         write!(out, r#""reply":{{"revision":{revision},{}}}"#, self.range_result(key))
     }
@@ -219,4 +220,19 @@ fn write_txn_request(
     write!(out, r#""then":[{{"put":{{"key":"k{key}","value":"{value}"}}}}],"#)?;
     write!(out, r#""else":[{{"range":{{"key":"k{key}"}}}}]"#)?;
     write!(out, "}}}},")
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_check::budget::Budget;
+    use synod_check::{formats, linearizable};
+
+    /// Stale reads are a violation in a history with fewer revisions than they lag.
+    #[test]
+    fn a_short_history_can_be_stale() {
+        let mut out = Vec::new();
+        super::write_etcd(&mut out, 200, 100..100 + super::STALE_ETCD_OPERATIONS).unwrap();
+        let histories = formats::read_all(&out[..], "stale", &formats::Options::default()).unwrap();
+        assert_eq!(linearizable::check(&histories[0], &Budget::default()).0.decided(), Some(false));
+    }
 }
