@@ -21,6 +21,9 @@ pub(super) struct Envelope {
     pub(super) id: u64,
     /// Who really sent it. A node that forwards a request may keep the client as `src`.
     pub(super) from: Address,
+    /// The process that has printed it; `None` for a packet, or a message of a client or service.
+    /// With `--server`, a node has several [such processes](super::client_processes).
+    pub(super) endpoint: Option<usize>,
     /// The sender that the message names, and to which a reply goes.
     pub(super) src: Address,
     pub(super) dest: Address,
@@ -109,7 +112,7 @@ impl Network {
         now: Duration,
     ) -> (Envelope, Duration) {
         let id = self.traffic.clients + self.traffic.servers;
-        let envelope = Envelope { id, from, src, dest, sent: now, held_by: None };
+        let envelope = Envelope { id, from, endpoint: None, src, dest, sent: now, held_by: None };
         if matches!(from, Address::Client(_)) || matches!(dest, Address::Client(_)) {
             self.traffic.clients += 1;
             return (envelope, Duration::ZERO);

@@ -177,6 +177,8 @@ impl NodeProcess {
         self.paused = false;
         self.was_killed = true;
         self.unanswered = None;
+        // The next process would count as out of step, and be restarted at each of its timeouts.
+        self.last_stray.clear();
         self.backlog = VecDeque::new();
         self.held_from_peers = None;
     }
@@ -346,4 +348,20 @@ pub(super) fn create_disk(directory: &Path, run: &Path) -> std::io::Result<Disk>
         disk.ignore(run.canonicalize()?.join(name));
     }
     Ok(disk)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A process is not blamed for a stray reply of the process that it replaces.
+    #[test]
+    fn a_kill_forgets_the_stray_reply() {
+        let run = tempfile::tempdir().unwrap();
+        let log = Log::create("n1", run.path()).unwrap();
+        let mut node = NodeProcess::create("n1", log, run.path()).unwrap();
+        node.last_stray = r#"{"type":"read_ok"}"#.to_owned();
+        node.kill();
+        assert_eq!(node.last_stray, "");
+    }
 }

@@ -116,7 +116,8 @@ impl ProgramRun<'_> {
         let sender = if let Address::Node(sender) = envelope.from { sender } else { node };
         self.nodes[node].unanswered = None;
         let completion = self.interpret(position, &reply).map_err(|problem| {
-            self.blame(sender, "protocol", &format!("{problem}: {}", excerpt(body)))
+            let culprit = envelope.endpoint.unwrap_or(endpoint);
+            self.blame(culprit, "protocol", &format!("{problem}: {}", excerpt(body)))
         })?;
         if self.endpoint(endpoint).stage != Stage::Ready {
             return self.on_handshake_reply(endpoint, &completion);
@@ -136,26 +137,27 @@ impl ProgramRun<'_> {
     /// Handles a reply to a request that its client has given up. That is normal, and shows that
     /// the node is alive.
     fn on_late_reply(&mut self, envelope: &Envelope, body: &str) -> Step {
-        let Address::Node(sender) = envelope.from else { return Ok(()) };
-        self.nodes[sender].unanswered = None;
+        let Some(sender) = envelope.endpoint else { return Ok(()) };
+        let node = self.node_of_endpoint(sender);
+        self.nodes[node].unanswered = None;
         self.count_stray(sender, body)
     }
 
     /// Handles a message that matches no request. It is kept, because it may explain a timeout.
     fn on_stray(&mut self, envelope: &Envelope, body: &str) -> Step {
-        let Address::Node(sender) = envelope.from else { return Ok(()) };
-        self.nodes[sender].last_stray = excerpt(body);
+        let Some(sender) = envelope.endpoint else { return Ok(()) };
+        self.endpoint_mut(sender).last_stray = excerpt(body);
         self.count_stray(sender, body)
     }
 
-    /// Counts a message that no client waits for, and ends the run if they have become a flood.
+    /// Counts a message of the endpoint `sender` that no client waits for, and ends the run if they
+    /// have become a flood.
     fn count_stray(&mut self, sender: usize, body: &str) -> Step {
-        let node = &mut self.nodes[sender];
-        node.stray_count += 1;
-        if node.stray_count > STRAY_MESSAGES_MAX + STRAYS_PER_OPERATION * self.history.operations {
+        self.endpoint_mut(sender).stray_count += 1;
+        let count = self.endpoint(sender).stray_count;
+        if count > STRAY_MESSAGES_MAX + STRAYS_PER_OPERATION * self.history.operations {
             let what = format!(
-                "floods the clients with {} messages that answer no request: {}",
-                node.stray_count,
+                "floods the clients with {count} messages that answer no request: {}",
                 excerpt(body)
             );
             return Err(self.blame(sender, "flood", &what));

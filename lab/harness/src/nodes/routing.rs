@@ -1,8 +1,8 @@
 //! Carries each message from the process that has printed it to its node, client or service.
 //!
-//! A message passes `route`, which parses it, `send`, which may delay or lose it, and `deliver`.
-//! Without a delay, all three happen before the sender's next line is read. So a fault can start
-//! between two lines of a node.
+//! A message passes `route`, which parses it, `transmit`, which may delay or lose it, and
+//! `deliver`. Without a delay, all three happen before the sender's next line is read. So a fault
+//! can start between two lines of a node.
 //!
 //! The program under test is not trusted. A line that is no message, or more traffic than fits into
 //! memory, ends the run with a verdict against its sender.
@@ -83,7 +83,7 @@ impl<'a> ProgramRun<'a> {
             sender.activity += 1;
         }
         let Address::Node(peer) = dest else {
-            return self.send(Address::Node(node), src, dest, body);
+            return self.send_printed(endpoint, src, dest, body);
         };
         // A node that writes to a peer may need the answer to finish its start.
         sender.release_peer_messages();
@@ -94,7 +94,7 @@ impl<'a> ProgramRun<'a> {
                 self.trigger_fault(&Aim::NewLeader, node, |_| true)?;
             }
         }
-        self.send(Address::Node(node), src, dest, body)?;
+        self.send_printed(endpoint, src, dest, body)?;
         self.on_send_to_peer(node)
     }
 
@@ -147,8 +147,20 @@ impl<'a> ProgramRun<'a> {
     /// Puts a message into the network. `from` is the real sender, which decides the link and its
     /// faults; `src` is the sender that the message names.
     pub(super) fn send(&mut self, from: Address, src: Address, dest: Address, body: &str) -> Step {
-        let now = self.now();
-        let (mut envelope, mut delay) = self.network.admit(from, src, dest, now);
+        let (envelope, delay) = self.network.admit(from, src, dest, self.now());
+        self.transmit(envelope, delay, body)
+    }
+
+    /// Like [`ProgramRun::send`], for a message that an endpoint has printed.
+    fn send_printed(&mut self, endpoint: usize, src: Address, dest: Address, body: &str) -> Step {
+        let from = Address::Node(self.node_of_endpoint(endpoint));
+        let (envelope, delay) = self.network.admit(from, src, dest, self.now());
+        self.transmit(Envelope { endpoint: Some(endpoint), ..envelope }, delay, body)
+    }
+
+    /// Delivers a message after `delay`, unless a fault delays it further or loses it.
+    fn transmit(&mut self, mut envelope: Envelope, mut delay: Duration, body: &str) -> Step {
+        let Envelope { src, dest, sent: now, .. } = envelope;
         if self.program.args.log_net_send {
             print_log(now, format_args!("send {} → {} {body}", self.name(src), self.name(dest)));
         }
