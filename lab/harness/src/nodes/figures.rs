@@ -9,7 +9,7 @@ use serde_json::{Map, json};
 
 use super::history::Tally;
 use super::node::NodeProcess;
-use super::output::LOG_BYTES_MAX;
+use super::output::{LOG_BYTES_MAX, Log};
 use super::run::ProgramRun;
 use crate::coverage;
 use crate::outcome::{Figure, counted};
@@ -85,9 +85,12 @@ impl ProgramRun<'_> {
         // In a run that ends at once, a few lines would look like a high rate.
         let seconds = end.as_secs_f64().max(1.0);
         let flood_rate = FLOOD_RATE.max(FLOOD_PER_REQUEST * self.program.rate);
-        for node in &self.nodes {
+        for (index, node) in self.nodes.iter().enumerate() {
             self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
-            self.warnings.extend(log_flood_warning(node, seconds, flood_rate));
+            // The messages of a node's processes are counted together, but each has its own log.
+            let processes = self.endpoints_of_node(index).map(|endpoint| self.endpoint(endpoint));
+            let log_warning = log_flood_warning(processes, seconds, flood_rate);
+            self.warnings.extend(log_warning);
         }
         self.warnings.extend(self.workload.warning());
         self.warnings.extend(coverage::few_successes(&self.events));
@@ -119,13 +122,15 @@ fn message_flood_warning(node: &NodeProcess, seconds: f64, flood_rate: f64) -> O
     Some(format!("{name} floods the network with {sent} messages, {rate:.0} a second{last}"))
 }
 
-/// Warns of a node that has logged more than `flood_rate` lines a second, over so many seconds, or
-/// more than its log file keeps.
-fn log_flood_warning(node: &NodeProcess, seconds: f64, flood_rate: f64) -> Option<String> {
-    let is_flood = node.log.bytes > LOG_BYTES_MAX || node.log.lines as f64 / seconds > flood_rate;
-    if !is_flood {
-        return None;
-    }
+/// Warns of the first of a node's processes that has logged more than `flood_rate` lines a second,
+/// over so many seconds, or more than its log file keeps.
+fn log_flood_warning<'a>(
+    mut processes: impl Iterator<Item = &'a NodeProcess>,
+    seconds: f64,
+    flood_rate: f64,
+) -> Option<String> {
+    let is_flood = |log: &Log| log.bytes > LOG_BYTES_MAX || log.lines as f64 / seconds > flood_rate;
+    let node = processes.find(|process| is_flood(&process.log))?;
     let name = &node.name;
     // The very last line may be incomplete.
     let line = node.log.tail.iter().rev().nth(1).map_or("", String::as_str);
@@ -135,4 +140,22 @@ fn log_flood_warning(node: &NodeProcess, seconds: f64, flood_rate: f64) -> Optio
     Some(format!(
         "{name} floods its standard error with {lines}, {size} MiB (the log keeps up to {kept}): {line}"
     ))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    /// A flood gets a warning even if it is not in the log of the node's first process.
+    #[test]
+    fn an_extra_client_may_flood_its_log() {
+        let run = tempfile::tempdir().unwrap();
+        let mut processes = ["n1.client", "n1.client2"].map(|name| {
+            NodeProcess::create("n1", Log::create(name, run.path()).unwrap(), run.path()).unwrap()
+        });
+        assert_eq!(log_flood_warning(processes.iter(), 1.0, FLOOD_RATE), None);
+        processes[1].log.bytes = LOG_BYTES_MAX + 1;
+        let warning = log_flood_warning(processes.iter(), 1.0, FLOOD_RATE).unwrap();
+        assert!(warning.starts_with("n1 floods its standard error"), "{warning}");
+    }
 }
