@@ -163,7 +163,12 @@ impl Writes {
             Data::Registers => format!("wrote {value} to key {key}"),
         };
         let mut write = cite(origin, &action, nodes);
-        write.written.push(vec![key.to_string(), value.to_string()]);
+        // The page looks for messages with all these words, and those about a set have no key.
+        let words = match self.data {
+            Data::Set => vec![value.to_string()],
+            Data::Lists | Data::Registers => vec![key.to_string(), value.to_string()],
+        };
+        write.written.push(words);
         let seconds = origin.time.end.as_secs_f64();
         audit.loss =
             Some(format!("{} at {seconds:.2} s, but every final read lacks it", write.text));
@@ -339,5 +344,16 @@ mod tests {
             ]);
             assert_eq!(audit(Data::Registers, &operations)[1], lost, "{operations}");
         }
+    }
+
+    /// A lost element of a set is cited without a key, so that the page finds its messages.
+    #[test]
+    fn a_lost_element_has_no_key() {
+        let mut ledger = Writes::new(Data::Set, Freshness::Current);
+        let origin = Origin { node: 0, client: 0, time: Duration::ZERO..Duration::ZERO };
+        ledger.record(&Request::update("add", json!({}), json!(7)), Some(&json!(7)), &origin);
+        let read = FinalRead { origin, values: Vec::new() };
+        ledger.keys.get_mut(&0).unwrap().final_reads.insert(0, read);
+        assert_eq!(ledger.audit(&["n1".into()]).cited[0].written, [["7"]]);
     }
 }
