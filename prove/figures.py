@@ -25,7 +25,7 @@ class Metric:
 RATE = Metric("writes a second", "rate")
 P50 = Metric("median latency, ms", "latency_us.p50", 1e3)
 P99 = Metric("p99 latency, ms", "latency_us.p99", 1e3)
-P99_BESIDE_LIST = Metric("p99 beside a list, ms", "latency_during_list_us.p99", 1e3)
+P99_BESIDE_LIST = Metric("p99 of writes during a list after a compaction, ms", "latency_during_list_us.p99", 1e3)
 CPU = Metric("CPU time per write, µs", "server_cpu_us_per_write")
 LIST = Metric("a full list, s", "list_us", 1e6)
 MEMORY = Metric("anonymous memory, MiB", "anonymous_bytes", MIB)
@@ -169,14 +169,14 @@ class Figures:
         return f"{figure(self.failover(fault, store, 'median_ms'))} ms in the median trial, {figure(worst)} ms in the worst"
 
     def comparison(self) -> Table:
-        """The README's table. It has no tail latency, which varies too much between runs on a shared machine."""
-        return [
-            ["median (range) of all runs", *STORES],
-            ["CPU time per write, Kubernetes-like load, µs", *(self.cell("kube", store, CPU) for store in STORES)],
-            ["small puts per second, 1,000 in flight", *(self.cell("h2load", store, RATE) for store in STORES)],
-            ["restart of a member with 2 GB, s", *(self.cell("2gb", store, RESTART) for store in STORES)],
-            ["a client's wait when the leader is killed, ms", *(figure(self.failover("kill", store, "median_ms")) for store in STORES)],
-        ]
+        """The README's table: what an operator feels. Each row repeats a figure of another page, under the same label."""
+        rows = [["median (range) of all runs", *STORES, "runs"]]
+        for situation, load, metric in [("5,000 Kubernetes nodes", "kube", P99_BESIDE_LIST), ("2 GB", "2gb", MEMORY), ("2 GB", "2gb", RESTART)]:
+            cells = [self.cell(load, store, metric) for store in STORES]
+            rows.append([f"{situation}: {metric.title}", *cells, str(len(self.runs(load, "Synod")))])
+        waits = [self.failover("kill", store, "median_ms") for store in STORES]
+        rows.append(["the leader is killed: a client's wait in the median trial, ms", *map(figure, waits), str(len(waits[0]))])
+        return rows
 
     def build_minutes(self, part: str, step: str) -> str:
         runs = self.records.get(part, [])
@@ -185,7 +185,7 @@ class Figures:
     def tables(self) -> dict[str, Table]:
         """The generated tables, by the name in their markers."""
         return {
-            "kube": self.beside_etcd("kube", [P50, P99, CPU, LIST, MEMORY, WRITTEN, UNSENT, FAILED]),
+            "kube": self.beside_etcd("kube", [P50, P99, P99_BESIDE_LIST, CPU, LIST, MEMORY, WRITTEN, UNSENT, FAILED]),
             "nodes": self.side_by_side(NODES, [RATE, P50, P99, UNSENT, FAILED, LOST, MEMORY]),
             "peak": self.peak_table(),
             "operations-100000": self.operations_table("operations-100000"),
