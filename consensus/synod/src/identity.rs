@@ -93,7 +93,7 @@ async fn find(
             })?,
         };
         let (step, page) =
-            decide(protocol, &config, &disk, contents, files, stored.as_ref()).await??;
+            decide(protocol, &config, Some(&disk), contents, files, stored.as_ref()).await??;
         config.launch.state = match (step, page) {
             (Step::Resume, _) if config.is_forced => {
                 tracing::warn!(
@@ -128,7 +128,9 @@ pub(crate) async fn may_await_copy(
     config: &Config,
     file: &NodeFile,
 ) -> Result<bool, Error> {
-    Ok(decide(protocol, config, Contents::LostState, StateFiles::New, Some(file)).await?.is_ok())
+    Ok(decide(protocol, config, None, Contents::LostState, StateFiles::New, Some(file))
+        .await?
+        .is_ok())
 }
 
 /// Refuses protocols under which nodes may apply commands in different orders, or must distrust
@@ -223,11 +225,12 @@ fn request(protocol: &ProtocolType, config: &Config) -> Result<Request, Error> {
 /// The last step of a start, with the description that it names; or the refusal.
 type Verdict = Result<(Step, Option<Page>), Error>;
 
-/// Asks the peers until the start is decided. Fails if they cannot be asked.
+/// Asks the peers until the start is decided. Fails if they cannot be asked. A forced start also
+/// asks the witness that `disk` records.
 async fn decide(
     protocol: &'static ProtocolType,
     config: &Config,
-    disk: &RealDisk,
+    disk: Option<&RealDisk>,
     contents: Contents,
     files: StateFiles,
     stored: Option<&NodeFile>,
@@ -259,7 +262,7 @@ async fn decide(
     };
     let watches_holder = start.forces() && stored.is_some() && !config.witness.ignores_holder;
     let mut inquiry = Inquiry::new(start, process);
-    if watches_holder {
+    if watches_holder && let Some(disk) = disk {
         inquiry.watch_holder(disk, config.witness.open(protocol).map_err(Error::start)?);
     }
     let verdict = loop {
