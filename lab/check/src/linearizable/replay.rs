@@ -2,8 +2,9 @@
 //! [`revisions`](super::revisions).
 //!
 //! A *group* is the answered operations with one revision. A *gap* is a revision that none of them
-//! created. Before each group, the replay fills the gaps with *candidates*: operations of unknown
-//! outcome, or expiries of leases. A wrong candidate may show only many revisions later, when a
+//! is known to have created. Before each group, the replay fills the gaps with *candidates*:
+//! operations of unknown outcome, expiries of leases, or members of the group whose replies do not
+//! say whether they changed the store. A wrong candidate may show only many revisions later, when a
 //! reply differs. So each choice keeps a copy of the store, and the replay backtracks to the latest
 //! choice that has another candidate. The history is violated only if no choice has one.
 //!
@@ -13,9 +14,10 @@ use super::gaps::{Candidate, Clues};
 use super::past_reads::{ChangeLog, PastRead};
 use super::ranking::{Binds, Ranked, Ranking, Role, reads_the_past};
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
+use crate::etcd::Request;
 use crate::history::{Call, History, NEVER, Reply, Time};
 use crate::model::store::{Mismatch, Names, Origin, Slot, Store};
-use crate::verdict::{Evidence, Exhausted, Verdict, Witness};
+use crate::verdict::{Evidence, Exhausted, Limit, Verdict, Witness};
 
 /// The answered operations whose replies contain one revision.
 #[derive(Clone, Copy)]
@@ -32,8 +34,6 @@ struct Group<'a> {
 struct Choice {
     /// The index of the group after the gap.
     group: usize,
-    /// The revision that a candidate must create.
-    revision: i64,
     /// The store before the gap.
     store: Store,
     /// The lengths of the replay's lists before the gap.
@@ -48,6 +48,7 @@ struct Choice {
 pub(super) struct Replay<'a> {
     history: &'a History,
     names: Names,
+    binds: Binds,
     origin: Origin,
     groups: Vec<Group<'a>>,
     unranked_past_reads: &'a [u32],
@@ -57,10 +58,12 @@ pub(super) struct Replay<'a> {
     change_log: ChangeLog,
     /// The operations that have been replayed, in order.
     order: Vec<u32>,
-    /// The operations of unknown outcome that fill a gap.
+    /// The operations of unknown outcome that have been executed.
     used: Vec<u32>,
     /// The choices that led here, the latest last.
     choices: Vec<Choice>,
+    /// Whether the branch of a transaction was ever guessed. The other branch is not tried.
+    has_guessed: bool,
     /// The operations and candidates that were tried. The budget limits this count.
     steps: u64,
 }
@@ -81,6 +84,7 @@ impl<'a> Replay<'a> {
         Replay {
             history,
             names: Names::new(history),
+            binds,
             origin,
             groups: groups(history, &ranking.ranked),
             unranked_past_reads: &ranking.unranked_past_reads,
@@ -90,6 +94,7 @@ impl<'a> Replay<'a> {
             order: Vec::new(),
             used: Vec::new(),
             choices: Vec::new(),
+            has_guessed: false,
             steps: 0,
         }
     }
@@ -97,10 +102,11 @@ impl<'a> Replay<'a> {
     pub(super) fn run(mut self, budget: &Budget<'_>) -> Verdict {
         let mut store = Store::new(&self.names, self.origin);
         let mut group = 0;
-        // The first failure had the most promising candidates, so it is the one to report.
-        let mut first_failure: Option<Evidence> = None;
+        // An earlier failure may have been repaired by backtracking, so the one to report is the
+        // failure that got furthest. It is kept with the index of its group.
+        let mut furthest_failure: Option<(usize, Evidence)> = None;
         let mut next_check = STEPS_BETWEEN_LOOKS;
-        while group < self.groups.len() {
+        loop {
             if self.steps >= next_check {
                 next_check = self.steps + STEPS_BETWEEN_LOOKS;
                 // The copies of the store in the choices take most of the memory.
@@ -111,81 +117,167 @@ impl<'a> Replay<'a> {
                 }
                 budget.watcher.progress("revisions", group as u64, self.groups.len() as u64);
             }
-            let Err(failure) = self.replay_group(&mut store, group) else {
-                group += 1;
-                continue;
+            let failure = if group < self.groups.len() {
+                let Err(failure) = self.replay_group(&mut store, group) else {
+                    group += 1;
+                    continue;
+                };
+                failure
+            } else {
+                let Err(failure) = self.check_unranked_past_reads(store.revision) else {
+                    return Verdict::Holds(Witness { order: self.order });
+                };
+                failure
             };
-            let failure = first_failure.unwrap_or(failure);
+            let (failed_group, failure) = match furthest_failure {
+                Some((furthest, earlier)) if furthest >= group => (furthest, earlier),
+                _ => (group, failure),
+            };
             let Some(resume_at) = self.backtrack(&mut store) else {
-                return Verdict::Violated(failure);
+                return self.verdict_on(failure);
             };
-            first_failure = Some(failure);
+            furthest_failure = Some((failed_group, failure));
             group = resume_at;
         }
-        match self.check_unranked_past_reads() {
-            Ok(()) => Verdict::Holds(Witness { order: self.order }),
-            Err(evidence) => Verdict::Violated(evidence),
+    }
+
+    /// The verdict once all choices are exhausted.
+    fn verdict_on(&self, failure: Evidence) -> Verdict {
+        // A wrong guess may have caused the failure, unless its operations prove it by themselves.
+        if self.has_guessed && !failure.sufficient {
+            let progress = "the history does not show which branch a transaction took".to_string();
+            return Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress });
         }
+        Verdict::Violated(failure)
     }
 
     /// Fills the gaps before the group at `index`, and replays the group.
     fn replay_group(&mut self, store: &mut Store, index: usize) -> Result<(), Evidence> {
         let group = self.groups[index];
-        let creator = self.creator(store, group);
-        // If no member created the group's revision, that revision is a gap too.
-        let last_gap = if creator.is_some() { group.revision - 1 } else { group.revision };
+        let first = group.members[0];
+        // Unless a member certainly created the group's revision, that revision is a gap too.
+        let last_gap =
+            if first.role == Role::Creator { group.revision - 1 } else { group.revision };
         while store.revision < last_gap {
             self.fill_gap(store, index)?;
         }
-        if let Some(creator) = creator {
-            self.replay_answered(store, creator)?;
+        if first.role == Role::Creator {
+            self.grant_again(store, first.operation, group.deadline);
         }
+        // A member that has filled the last gap must not be replayed again.
+        let replayed = self.order.last().copied();
         for member in group.members {
-            if Some(member.operation) == creator {
+            if Some(member.operation) == replayed {
                 continue;
             }
-            if let Some(creator) = creator
-                && member.role == Role::Creator
-            {
-                return Err(two_creators(creator, member.operation, group.revision));
+            if member.role == Role::Creator && member.operation != first.operation {
+                return Err(two_creators(first.operation, member.operation, group.revision));
             }
             self.replay_answered(store, member.operation)?;
         }
         Ok(())
     }
 
-    /// The member that created a group's revision, if one is known to have.
-    fn creator(&self, store: &Store, group: Group<'_>) -> Option<u32> {
-        let first = group.members[0];
-        if first.role == Role::Creator {
-            return Some(first.operation);
+    /// The candidates for the store's next revision, which is a gap before `group`. The most
+    /// promising is first.
+    fn candidates(&mut self, store: &Store, group: Group<'_>) -> Vec<Candidate> {
+        let mut others = self.clues.candidates(&self.names, store, group.deadline, &self.used);
+        let is_groups_revision = store.revision + 1 == group.revision;
+        if !is_groups_revision {
+            return others;
         }
-        // Whether a possible creator changes anything depends on the store just before the
-        // revision.
-        if store.revision != group.revision - 1 {
-            return None;
+        let possible = group.members.iter().filter(|member| member.role == Role::PossibleCreator);
+        let mut members: Vec<u32> = possible.map(|member| member.operation).collect();
+        members.retain(|&member| self.may_be_first(member, group));
+        let mut members = members.into_iter();
+        let Some((creator, created)) =
+            members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i))?)))
+        else {
+            return others;
+        };
+
+        // A revocation that finds keys would also find them after the expiry of another lease.
+        if let Some(Request::LeaseRevoke { id }) = self.request(creator)
+            && others.contains(&Candidate::Expiry(*id))
+        {
+            others.retain(|other| !matches!(other, Candidate::Expiry(_)));
         }
-        let possible =
-            group.members.iter().take_while(|member| member.role == Role::PossibleCreator);
-        for member in possible {
-            // The model also compares the revision in the reply, so success means that it changed.
-            let mut trial = store.clone();
-            if self.apply(&mut trial, member.operation).is_ok() {
-                return Some(member.operation);
+        let mut candidates = vec![Candidate::Answered(creator)];
+        for other in members.map(Candidate::Answered).chain(others) {
+            if self.is_alternative(store, other, creator, &created) {
+                candidates.push(other);
             }
         }
-        None
+        candidates
+    }
+
+    /// Whether no member of its group has to come before the operation `i`.
+    fn may_be_first(&self, i: u32, group: Group<'_>) -> bool {
+        let operation = &self.history.operations[i as usize];
+        !group.members.iter().any(|member| {
+            let other = &self.history.operations[member.operation as usize];
+            match self.binds {
+                Binds::RealTime => other.precedes(operation),
+                Binds::Session => other.process == operation.process && member.operation < i,
+            }
+        })
+    }
+
+    /// Whether `other` can fill a gap with another result than the member `creator`, which turns
+    /// `store` into `created`.
+    ///
+    /// For example, a lease may have expired just before its revocation, but the same keys are gone
+    /// either way. If that were a choice, each revocation would double the time to find a
+    /// violation.
+    fn is_alternative(
+        &mut self,
+        store: &Store,
+        other: Candidate,
+        creator: u32,
+        created: &Store,
+    ) -> bool {
+        let Some(mut other_first) = self.after(store, other) else { return false };
+        if self.apply(&mut other_first, creator).is_err() {
+            return false;
+        }
+        let mut creator_first = created.clone();
+        // An answered operation has taken effect in either order.
+        if let Candidate::Answered(i) = other
+            && self.apply(&mut creator_first, i).is_err()
+        {
+            return true;
+        }
+        !other_first.slots(&self.names).eq(creator_first.slots(&self.names))
+    }
+
+    /// A copy of the store after a candidate; `None` unless the candidate creates a revision.
+    fn after(&mut self, store: &Store, candidate: Candidate) -> Option<Store> {
+        self.steps += 1;
+        let mut after = store.clone();
+        match candidate {
+            Candidate::Operation(i) | Candidate::Answered(i) => self.apply(&mut after, i).ok()?,
+            Candidate::Expiry(lease) => after.revoke(lease),
+        }
+        (after.revision > store.revision).then_some(after)
+    }
+
+    fn request(&self, i: u32) -> Option<&'a Request> {
+        match &self.history.operations[i as usize].call {
+            Call::Etcd(request) => Some(request),
+            _ => None,
+        }
     }
 
     /// Executes an operation, and compares its reply if it has one. After a mismatch the store is
     /// of no further use.
-    fn apply(&self, store: &mut Store, operation: u32) -> Result<(), Mismatch> {
+    fn apply(&mut self, store: &mut Store, operation: u32) -> Result<(), Mismatch> {
         let operation = &self.history.operations[operation as usize];
         let Call::Etcd(request) = &operation.call else { return Ok(()) };
         let reply = match operation.reply() {
             Some(Reply::Etcd(reply)) => Some(&**reply),
             _ => None,
         };
+        self.has_guessed |= store.must_guess(&self.names, request, reply);
         store.apply(&self.names, request, reply)
     }
 
@@ -213,19 +305,17 @@ impl<'a> Replay<'a> {
     /// Creates the store's next revision, which is a gap before the group at index `group`.
     fn fill_gap(&mut self, store: &mut Store, group: usize) -> Result<(), Evidence> {
         let revision = store.revision + 1;
-        let Group { members, deadline, .. } = self.groups[group];
-        let mut untried = self.clues.candidates(&self.names, store, deadline, &self.used);
+        let mut untried = self.candidates(store, self.groups[group]);
         untried.reverse();
         // A single candidate is no choice, so the store need not be copied.
-        if let [Candidate::Operation(only)] = untried[..] {
-            if self.try_unknown(store, only, revision) {
+        if let [only] = untried[..] {
+            if self.try_candidate(store, only, group) {
                 return Ok(());
             }
             untried.clear();
         }
         self.choices.push(Choice {
             group,
-            revision,
             store: store.clone(),
             change_log_len: self.change_log.len(),
             order_len: self.order.len(),
@@ -239,13 +329,46 @@ impl<'a> Replay<'a> {
             "revision {revision} must have been made by someone, but no operation of unknown \
              outcome can have made it"
         );
-        Err(Evidence { operations: vec![members[0].operation], reason, ..Evidence::default() })
+        let operations = vec![self.groups[group].members[0].operation];
+        Err(Evidence { operations, reason, ..Evidence::default() })
     }
 
-    /// Executes an operation of unknown outcome. If that creates `revision`, it appends the
-    /// operation to the order and returns true. Otherwise the store is of no further use.
-    fn try_unknown(&mut self, store: &mut Store, i: u32, revision: i64) -> bool {
-        let has_created_revision = self.apply(store, i).is_ok() && store.revision == revision;
+    /// Executes the grants of unknown outcome without which the operation `i` would be refused.
+    /// They create no revision, so they are never candidates themselves.
+    fn grant_again(&mut self, store: &mut Store, i: u32, deadline: Time) {
+        for grant in self.clues.needed_grants(store, i, deadline, &self.used) {
+            self.apply(store, grant).expect("a grant without a reply contradicts nothing");
+            self.used.push(grant);
+            self.order.push(grant);
+        }
+    }
+
+    /// Executes a candidate for a gap before the group at index `group`, and returns whether that
+    /// has created a revision. If not, the store is of no further use.
+    fn try_candidate(&mut self, store: &mut Store, candidate: Candidate, group: usize) -> bool {
+        match candidate {
+            Candidate::Operation(i) => {
+                self.grant_again(store, i, self.groups[group].deadline);
+                self.try_unknown(store, i)
+            }
+            // The model compares the revision in the reply, so success means that it was created.
+            Candidate::Answered(i) => self.replay_answered(store, i).is_ok(),
+            // Only leases that have keys are candidates.
+            Candidate::Expiry(lease) => {
+                store.revoke(lease);
+                if self.has_past_reads {
+                    self.change_log.record_all(&self.names, store);
+                }
+                true
+            }
+        }
+    }
+
+    /// Executes an operation of unknown outcome. If that creates a revision, it appends the
+    /// operation to the order and returns true.
+    fn try_unknown(&mut self, store: &mut Store, i: u32) -> bool {
+        let revision_before = store.revision;
+        let has_created_revision = self.apply(store, i).is_ok() && store.revision > revision_before;
         if !has_created_revision {
             return false;
         }
@@ -265,15 +388,11 @@ impl<'a> Replay<'a> {
         {
             self.steps += 1;
             store.clone_from(&choice.store);
-            let revision = choice.revision;
-            let has_filled_gap = match candidate {
-                Candidate::Operation(operation) => self.try_unknown(store, operation, revision),
-                Candidate::Expiry(lease) => {
-                    store.revoke(lease);
-                    store.revision == revision
-                }
-            };
-            if has_filled_gap {
+            self.order.truncate(choice.order_len);
+            self.change_log.truncate(choice.change_log_len);
+            self.used.truncate(choice.used_len);
+            let group = choice.group;
+            if self.try_candidate(store, candidate, group) {
                 return true;
             }
         }
@@ -284,9 +403,6 @@ impl<'a> Replay<'a> {
     /// Returns the index of the group to continue with, or `None` if all choices are exhausted.
     fn backtrack(&mut self, store: &mut Store) -> Option<usize> {
         while let Some(choice) = self.choices.last() {
-            self.order.truncate(choice.order_len);
-            self.change_log.truncate(choice.change_log_len);
-            self.used.truncate(choice.used_len);
             let group = choice.group;
             if self.try_next_candidate(store) {
                 return Some(group);
@@ -297,13 +413,12 @@ impl<'a> Replay<'a> {
     }
 
     /// Checks the reads of the past that have no place in the order, now that the log is complete.
-    fn check_unranked_past_reads(&self) -> Result<(), Evidence> {
-        // The log cannot tell a key of unknown contents from a deleted one.
-        if self.origin != Origin::Fresh {
-            return Ok(());
-        }
+    fn check_unranked_past_reads(&self, last_revision: i64) -> Result<(), Evidence> {
         for &i in self.unranked_past_reads {
-            if let Some(read) = PastRead::of(&self.history.operations[i as usize]) {
+            // After the last revision that a reply shows, the store may have changed unnoticed.
+            if let Some(read) = PastRead::of(&self.history.operations[i as usize])
+                && read.range.revision <= last_revision
+            {
                 self.change_log.check(&read).map_err(|mismatch| self.wrong_reply(i, mismatch))?;
             }
         }
