@@ -55,6 +55,7 @@ mod primary_backup;
 mod proxy;
 mod quota_alarms;
 mod release_0_3;
+mod release_0_4;
 mod restore;
 #[cfg(feature = "lab")]
 mod run_page;

@@ -15,7 +15,7 @@ fn fixture(name: &str) -> PathBuf {
 }
 
 /// Copies a fixture's directory with everything in it.
-fn copy_directory(from: &Path, to: &Path) {
+pub(crate) fn copy_directory(from: &Path, to: &Path) {
     fs::create_dir_all(to).expect("a directory");
     for entry in fs::read_dir(from).expect("a fixture") {
         let entry = entry.expect("an entry");
@@ -34,9 +34,21 @@ fn copy_directory(from: &Path, to: &Path) {
     }
 }
 
+/// Starts a member whose stored peer URLs are Unix sockets in the current directory.
+pub(crate) fn start_on_unix_socket(cluster: &Cluster, member: &Member) -> Process {
+    let url = format!("unix://{}:1", member.name);
+    member.add_flags([
+        format!("--listen-peer-urls={url}"),
+        format!("--initial-advertise-peer-urls={url}"),
+    ]);
+    let mut command = member.command();
+    command.current_dir(cluster.directory()).arg("--log-level=error");
+    Process::start(&mut command)
+}
+
 /// Runs a client command against a member, and returns its JSON output.
 #[track_caller]
-fn run_for_json(member: &Member, words: &[&str]) -> Value {
+pub(crate) fn run_for_json(member: &Member, words: &[&str]) -> Value {
     let endpoint = member.endpoint();
     let (is_success, output) = synod(&[words, &["-w", "json", "--endpoints", &endpoint]].concat());
     assert!(is_success, "{words:?}: {output}");
@@ -44,7 +56,7 @@ fn run_for_json(member: &Member, words: &[&str]) -> Value {
 }
 
 /// A key as `synod get -w json` prints it.
-fn key_value(
+pub(crate) fn key_value(
     key: &str,
     value: &str,
     create_revision: i64,
@@ -60,7 +72,7 @@ fn key_value(
     })
 }
 
-fn all_keys(member: &Member) -> Value {
+pub(crate) fn all_keys(member: &Member) -> Value {
     run_for_json(member, &["get", "--prefix", ""])["kvs"].take()
 }
 
@@ -147,15 +159,7 @@ fn the_feature_level_of_a_stopped_member_is_kept() {
     let mut processes = Vec::new();
     for member in &cluster.members {
         copy_directory(&fixture("feature-levels").join(&member.name), &member.data);
-        // The stored peer URLs are Unix sockets in the current directory.
-        let url = format!("unix://{}:1", member.name);
-        member.add_flags([
-            format!("--listen-peer-urls={url}"),
-            format!("--initial-advertise-peer-urls={url}"),
-        ]);
-        let mut command = member.command();
-        command.current_dir(cluster.directory()).arg("--log-level=error");
-        processes.push(Process::start(&mut command));
+        processes.push(start_on_unix_socket(&cluster, member));
     }
     for member in &cluster.members {
         until("the member serves", || member.client().read("key").is_ok());
