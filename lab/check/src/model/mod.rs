@@ -54,6 +54,9 @@ mod register;
 mod set;
 mod stack;
 pub mod store;
+mod store_names;
+mod store_slot;
+mod store_state;
 mod versioned;
 
 use std::hash::Hash;

@@ -7,8 +7,8 @@
 
 use std::collections::BTreeMap;
 
-use super::names::Names;
-use super::slot::{Mismatch, Slot, agrees};
+use super::store_names::Names;
+use super::store_slot::{Mismatch, Slot, agrees};
 use crate::etcd::{
     Compare, DeleteRange, Put, Range, RangeEnd, RangeReply, Reply, ReplyBody, Request, Txn, TxnOp,
     TxnReply, UNRECORDED,

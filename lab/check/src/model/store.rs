@@ -14,13 +14,9 @@
 //! [`Store`] executes requests. If replies have revisions, the checker replays them in that order.
 //! Otherwise it searches for an order, with [`StoreModel`].
 
-mod names;
-mod slot;
-mod state;
-
-pub use names::Names;
-pub use slot::{Entry, Mismatch, Slot, agrees};
-pub use state::{Origin, Store};
+pub use super::store_names::Names;
+pub use super::store_slot::{Entry, Mismatch, Slot, agrees};
+pub use super::store_state::{Origin, Store};
 
 use super::Model;
 use crate::etcd::{Request, TxnOp};
