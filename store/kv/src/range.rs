@@ -427,7 +427,8 @@ impl RangeCursor {
     ) -> Result<usize, OpError> {
         let start = out.len();
         let mut pairs = 0;
-        let mut written = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::default()));
+        // A cursor serves long lists, whose values would only evict what other clients need.
+        let mut written = Pairs::copied(std::mem::take(out), Copier::waiting(Reader::passing()));
         while pairs < pairs_max && written.len() - start < bytes_max {
             let Some(at) = self.next() else { break };
             written.put(&self.view.arena, at, self.content);

@@ -105,8 +105,8 @@ impl Default for Reader {
 }
 
 impl Reader {
-    /// A reader for a pass over all values in the order of their revisions. It adds nothing to the
-    /// cache, so the pass does not evict the blocks that clients read.
+    /// A reader for a pass over many values. It adds nothing to the cache, so the pass does not
+    /// evict the blocks that other clients read.
     #[must_use]
     pub fn passing() -> Reader {
         Reader { fills_cache: false, ..Reader::default() }

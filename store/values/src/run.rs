@@ -116,7 +116,7 @@ impl BlockRun {
         // Another thread may have sealed the run since the check above. It sets `sealed` before it
         // empties `plain`, so this second look cannot miss the value.
         let sealed = self.sealed()?;
-        let number = sealed.blocks.partition_point(|block| block.last < rev);
+        let number = block_of(&sealed.blocks, rev);
         (number < sealed.blocks.len()).then(|| Place::Disk(sealed.stored(number, rev)))
     }
 }
@@ -151,8 +151,69 @@ impl RunLocation {
     }
 }
 
+/// The position of the first block that ends at or after `rev`; `blocks.len()` if there is none.
+///
+/// A run has over a thousand blocks, and a binary search misses the CPU's cache at almost every
+/// step. Revisions are spread evenly enough to guess the position, and to search only around it.
+fn block_of(blocks: &[Block], rev: Rev) -> usize {
+    let [first, .., last] = blocks else {
+        return blocks.partition_point(|block| block.last < rev);
+    };
+    let writes = (last.last.main - first.last.main + 1) as f64;
+    let share = (rev.main - first.last.main) as f64 / writes;
+    let guess = (share * blocks.len() as f64 + f64::from(rev.sub)) as usize;
+
+    // The window around the guess doubles until it holds the position.
+    let mut start = guess.min(blocks.len());
+    let mut end = start;
+    let mut step = 2;
+    while start > 0 && blocks[start - 1].last >= rev {
+        end = start - 1;
+        start = start.saturating_sub(step);
+        step *= 2;
+    }
+    while end < blocks.len() && blocks[end].last < rev {
+        start = end + 1;
+        end = (end + step).min(blocks.len());
+        step *= 2;
+    }
+    start + blocks[start..end].partition_point(|block| block.last < rev)
+}
+
 /// The value of a revision among plain blocks.
 pub(crate) fn find_in(blocks: &[PlainBlock], rev: Rev) -> Option<Bytes> {
     let block = blocks.get(blocks.partition_point(|block| block.last < rev))?;
     block::find(&block.bytes, rev).map(|value| block.bytes.slice_ref(value))
+}
+
+#[cfg(test)]
+mod tests {
+    use synod_core::Rng;
+
+    use super::*;
+
+    /// The search from a guess agrees with a binary search, however uneven the revisions are.
+    #[test]
+    fn a_guess_changes_no_position() {
+        let mut rng = Rng::new(1);
+        for count in 0..200 {
+            let mut last = Rev { main: 5, sub: 0 };
+            let mut blocks = Vec::new();
+            for _ in 0..count {
+                last = match rng.below(10) {
+                    0 => Rev { main: last.main + 1 + rng.below(100) as i64, sub: 0 },
+                    1..5 => Rev { main: last.main + 1, sub: 0 },
+                    _ => Rev { sub: last.sub + 1, ..last },
+                };
+                blocks.push(Block { last, end: 0, plain_bytes: 0 });
+            }
+            for main in 0..last.main + 3 {
+                for sub in [0, 1, 3, u32::MAX] {
+                    let rev = Rev { main, sub };
+                    let expected = blocks.partition_point(|block| block.last < rev);
+                    assert_eq!(block_of(&blocks, rev), expected, "{rev:?} in {count} blocks");
+                }
+            }
+        }
+    }
 }

@@ -20,11 +20,12 @@ type Answer<T> = tokio::sync::oneshot::Sender<Result<T, Failure>>;
 
 /// The highest niceness: a snapshot is never urgent, and keeps a core busy until it is complete.
 const IDLE: i32 = 19;
-/// The approximate size of a piece.
-const PIECE_BYTES: usize = 64 << 10;
+/// The approximate size of a piece. Each piece wakes two threads, which for small pieces costs more
+/// than making them.
+const PIECE_BYTES: usize = 256 << 10;
 /// The least pause between pieces: it limits the rate to 128 MiB a second, as much as a fast
 /// network takes, with little effect on concurrent puts.
-const PIECE_PAUSE: Duration = Duration::from_micros(500);
+const PIECE_PAUSE: Duration = Duration::from_millis(2);
 /// Versions counted in one step.
 const VERSIONS_AT_ONCE: usize = 10_000;
 /// Pieces of a saved snapshot that are prepared ahead of the client that reads it.
