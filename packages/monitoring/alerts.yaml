@@ -203,7 +203,7 @@ groups:
           runbook: docs/runbooks.md#synodfilesdamaged
       - alert: SynodWitnessUnreachable
         expr: synod_witness_unreachable{job=~".*(synod|etcd).*"} == 1
-        for: 1m
+        for: 30s
         labels: {severity: warning}
         annotations:
           summary: "{{ $labels.instance }} cannot reach its witness, so it cannot continue without its peer"

@@ -1,5 +1,7 @@
 //! Numbers the requests for the carrier, and times them out.
 
+use std::time::Duration;
+
 use synod_core::Time;
 
 use super::carrier::{WitnessAnswer, WitnessOperation, WitnessPurpose, WitnessRequest};
@@ -21,9 +23,12 @@ pub(super) struct Channel {
     answers: Vec<(u64, WitnessAnswer)>,
     /// When the last request has failed; `None` if it has succeeded.
     failed_at: Option<Time>,
+    /// How long the last answer took. Zero after a failure.
+    round_trip: Duration,
 }
 
 struct SentRequest {
+    sent_at: Time,
     overdue_at: Time,
     fails_at: Time,
 }
@@ -37,6 +42,7 @@ impl Channel {
             in_flight: None,
             answers: Vec::new(),
             failed_at: None,
+            round_trip: Duration::ZERO,
         }
     }
 
@@ -58,13 +64,14 @@ impl Channel {
         operation: WitnessOperation,
         out: &mut Effects,
     ) {
-        let mut overdue_at = view.now + view.settings.election_timeout;
+        // A carrier that is always slow must not count as unreachable during each request.
+        let mut overdue_at = view.now + view.settings.election_timeout.max(self.round_trip * 2);
         let mut fails_at = view.now + view.settings.request_timeout / 2;
         if matches!(operation, WitnessOperation::Verify { .. }) {
             fails_at = view.now + view.settings.election_timeout * TEST_ELECTIONS;
             overdue_at = fails_at;
         }
-        self.in_flight = Some(SentRequest { overdue_at, fails_at });
+        self.in_flight = Some(SentRequest { sent_at: view.now, overdue_at, fails_at });
         self.last_number = self.next_number();
         let location = location.to_owned();
         let request = WitnessRequest {
@@ -82,10 +89,15 @@ impl Channel {
     }
 
     pub(super) fn on_answer(&mut self, now: Time, number: u64, answer: WitnessAnswer) {
-        if number == self.last_number && self.in_flight.is_some() {
-            self.in_flight = None;
-            self.failed_at = (answer == WitnessAnswer::Failed).then_some(now);
-            if !self.has_failed() {
+        if number == self.last_number
+            && let Some(request) = self.in_flight.take()
+        {
+            if answer == WitnessAnswer::Failed {
+                self.failed_at = Some(now);
+                self.round_trip = Duration::ZERO;
+            } else {
+                self.failed_at = None;
+                self.round_trip = now.since(request.sent_at);
                 self.last_answered = number;
             }
         }
@@ -104,6 +116,7 @@ impl Channel {
     pub(super) fn reset(&mut self) {
         self.in_flight = None;
         self.failed_at = None;
+        self.round_trip = Duration::ZERO;
     }
 
     /// Whether a request that is not urgent may be sent now.
@@ -118,5 +131,25 @@ impl Channel {
 
     pub(super) fn is_reachable(&self, now: Time) -> bool {
         !self.has_failed() && self.in_flight.as_ref().is_none_or(|request| now < request.overdue_at)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::fixture::{A, ELECTION, Fixture};
+
+    /// A carrier that takes two election timeouts is overdue only during the first request.
+    #[test]
+    fn a_slow_carrier_is_reachable() {
+        let mut node = Fixture::member(A);
+        let mut channel = Channel::new(WitnessPurpose::Use);
+        for is_expected in [false, true, true] {
+            let number = channel.next_number();
+            node.drive(|view, out| channel.send(view, "east", 7, WitnessOperation::Read, out));
+            node.wait(ELECTION * 2);
+            assert_eq!(channel.is_reachable(node.now), is_expected);
+            channel.on_answer(node.now, number, WitnessAnswer::Missing);
+        }
     }
 }

@@ -95,7 +95,9 @@ pub enum WitnessFault {
     )]
     Missing,
     /// The object says that nobody may claim.
-    #[error("a member that was forced to continue alone has closed the witness's object")]
+    #[error(
+        "a member that was forced to continue alone has closed the witness's object, so two clusters may be serving"
+    )]
     Closed,
     /// Reads succeed, and writes do not.
     #[error("this member can read the witness, but cannot write to it")]
