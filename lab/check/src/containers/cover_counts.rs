@@ -1,8 +1,9 @@
 //! Counts the stays that cover each moment, while elements are removed one by one.
 //!
-//! An element's *stay* is the open interval in which it was certainly in the container.
-//! `stack_order` asks for a *free* moment, one with a count of 0, after each removal. If there is a
-//! free moment between two stays, the end of a stay is free too, so only the ends are tracked.
+//! An element's *stay* is the open interval in which it was certainly in the container: from the
+//! end of its put to the start of its take. `stack_order` asks for a *free* moment, one with a
+//! count of 0, after each removal. If there is a free moment between two stays, the end of a stay
+//! is free too. So only the moments at which stays start or end are tracked.
 //!
 //! The counts are in a segment tree with range addition and range minimum. A removal and a query
 //! each take O(log n).
@@ -72,6 +73,7 @@ impl CoverCounts {
         let mut low = self.leaves + inside.start;
         let mut high = self.leaves + inside.end;
         let first_leaf = low;
+        // The stay may contain no tracked moment, and `high` then equals `low`.
         let last_leaf = (high - 1).max(low);
         // Climb from both ends. A node at an end gets the amount if its sibling is out of range.
         while low < high {

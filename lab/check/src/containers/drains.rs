@@ -1,9 +1,12 @@
 //! Drains: calls that took one element after another from a queue, until it was empty.
 //!
-//! The history has one take for each element of a drain, and a last take that found nothing. All of
-//! them have the times of the whole call ([`are_one_call`]), so real time does not order them.
-//! Without the links that this file adds, a drain that returned `[2, 1]` would pass although 1 was
-//! enqueued before 2. `queue` has the rest of the algorithm.
+//! A *take* is a dequeue. The history has one take for each element of a drain, and a last take
+//! that found nothing. All of them have the times of the whole call ([`are_one_call`]), so real
+//! time does not order them. Without the links that this file adds, a drain that returned `[2, 1]`
+//! would pass although 1 was enqueued before 2.
+//!
+//! `queue` has the rest of the algorithm. It orders *items*: the elements, and the takes that found
+//! nothing.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -111,7 +114,7 @@ impl Drains {
     }
 }
 
-/// The item's value in words.
+/// The item's value in words, or "nothing" for a take that found the queue empty.
 fn name(history: &History, item: &Item) -> String {
     if let Some(put) = item.put
         && let Call::Enqueue(value) = history.operations[put as usize].call

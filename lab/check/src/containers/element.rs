@@ -1,6 +1,8 @@
 //! The elements of a container, each with the operation that put it in and the one that took it.
 //!
-//! Operations are named by their positions in the history. `gather` builds these types.
+//! A *put* is an enqueue or a push, and a *take* is a dequeue or a pop. A *leftover* is an element
+//! that no take returned. Operations are named by their positions in the history. `gather` builds
+//! these types.
 
 use super::interval::Interval;
 use crate::history::{Time, Value};
@@ -47,6 +49,7 @@ impl Element {
     /// Assumes that this leftover was removed by `take`, whose outcome is unknown.
     pub(super) fn assign_unknown_take(&mut self, take: u32, invoked: Time) {
         self.take = Some(take);
+        // The take cannot take effect before the put does.
         let start = invoked.max(self.put_time.start);
         self.take_time = Interval { start, end: UNKNOWN_TAKE_END };
     }

@@ -1,9 +1,10 @@
 //! Pairs the puts and takes of a container into elements: the first step of
 //! [`containers`](super).
 //!
-//! A take is matched with its put by the value, so every value must be put only once. This step
-//! also finds the violations that involve a single element: it was taken twice, taken without a
-//! put, or taken before its put.
+//! A *put* is an enqueue or a push, and a *take* is a dequeue or a pop. A take is matched with its
+//! put by the value, so every value must be put only once. Otherwise this step *declines*, and the
+//! search over all orders decides. It also finds the violations that involve a single element: it
+//! was taken twice, taken without a put, or taken before its put.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -42,6 +43,7 @@ pub(super) fn container(history: &History, part: &[u32]) -> Result<Container, Ch
             }
             (Call::Dequeue, Outcome::Unknown) => container.unknown_takes.push(i),
             (Call::Dequeue, Outcome::Ok(Reply::Value(Value::NIL))) => container.empty_takes.push(i),
+            // `match_takes` handles these below.
             (Call::Dequeue, Outcome::Ok(Reply::Value(_))) => {}
             (Call::Dequeue, _) => {
                 return Err(Checked::Declined("several elements were taken at once"));
@@ -49,8 +51,8 @@ pub(super) fn container(history: &History, part: &[u32]) -> Result<Container, Ch
             _ => return Err(Checked::Declined("not only elements that are put in and taken")),
         }
     }
-    // Two takes of one value are a violation only if there is no second put, so all puts come
-    // first.
+    // Two takes of one value are a violation only if the value was not put twice. So takes are
+    // matched only now that all puts are known.
     match_takes(history, part, &mut pairs)?;
     container.elements = elements(history, part, &pairs);
     Ok(container)

@@ -48,12 +48,14 @@ pub(crate) fn judge(history: &History, part: &[u32]) -> Checked {
         Ok(container) => container,
         Err(checked) => return checked,
     };
+    // A bag is a queue without order. The check of both handles unknown takes by itself.
     if matches!(history.model, ModelKind::Queue | ModelKind::Bag) {
         return queue::judge(history, container);
     }
     let checked = judge_stack_or_priority_queue(history, &container);
-    // These two decline if the verdict depends on what the unknown takes removed. A guess that
-    // works proves the history linearizable. A guess that fails proves nothing.
+    // The checks of stacks and priority queues decline if the verdict depends on what the unknown
+    // takes removed, so guess that. A guess that works proves the history linearizable. A guess
+    // that fails proves nothing.
     if matches!(checked, Checked::Declined(_))
         && let Some(guess) = unknown_takes::assign(history, &container)
         && let Checked::Order(order) = judge_stack_or_priority_queue(history, &guess)

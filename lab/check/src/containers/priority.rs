@@ -1,8 +1,9 @@
 //! Linearizability of a priority queue with unique elements, from which the least is taken first.
 //!
-//! An element's *stay* is the time in which it was certainly inside. An element can be taken only
-//! at a moment that no stay of a lesser element covers. For example, if 1 stays from time 1 to 8, a
-//! take from 4 to 5 cannot return 2.
+//! A *put* adds an element, and a *take* removes the least. An element's *stay* is the time in
+//! which it was certainly inside: from the completion of its put to the invocation of its take. An
+//! element can be taken only at a moment that is *free*, which means that no stay of a lesser
+//! element covers it. For example, if 1 stays from time 1 to 8, a take from 4 to 5 cannot return 2.
 //!
 //! That condition is also sufficient, by the "decrease and conquer" of [`containers`](super). The
 //! greatest element blocks no other. If its take has a moment that no other stay covers, the queue
@@ -57,8 +58,8 @@ pub(super) fn judge(history: &History, queue: &Container) -> Checked {
     Checked::Order(Vec::new())
 }
 
-/// The ends of all stays, and the starts of all takes. The first free moment of a take is among
-/// them.
+/// Both ends of all stays, and the starts of all takes. The first free moment of a take is its own
+/// start or the end of a stay, so no other moment needs to be tracked.
 fn moments_to_track(history: &History, queue: &Container) -> Vec<Time> {
     let mut moments = Vec::with_capacity(2 * queue.elements.len() + queue.empty_takes.len());
     for element in &queue.elements {
@@ -79,6 +80,7 @@ fn blockers<'a>(
     candidates: &[&'a Element],
     window: Interval,
 ) -> Option<Vec<&'a Element>> {
+    // Elements that a take returned prove the violation whatever the takes of unknown outcome did.
     let taken: Vec<&Element> =
         candidates.iter().copied().filter(|element| element.is_taken()).collect();
     if let Some(chain) = covering_chain(&taken, window) {

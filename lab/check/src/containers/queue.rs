@@ -1,8 +1,9 @@
 //! Linearizability of a first-in-first-out queue with unique elements, in O(n log n).
 //!
-//! Elements are put and taken in the same order. So if the put of 1 completed before the put of 2
-//! was invoked, the take of 2 cannot complete before the take of 1 is invoked. The check has three
-//! steps; [`containers`](super) names its sources.
+//! A *put* is an enqueue, and a *take* is a dequeue. Elements are put and taken in the same order.
+//! So if the put of 1 completed before the put of 2 was invoked, the take of 2 cannot complete
+//! before the take of 1 is invoked. The check has three steps; [`containers`](super) names its
+//! sources.
 //!
 //! 1. A *leftover*, an element that no take returned, must be behind all taken elements. If it is
 //!    not, an *unknown take*, one of unknown outcome, must have removed it before the first element
@@ -13,7 +14,8 @@
 //!    fewest leftovers to be removed.
 //! 3. `queue_order` looks for an order of all elements and empty takes.
 //!
-//! An unordered queue needs only step 2.
+//! An unordered queue needs only step 2, and gets no linearization. A *drain* is one call that took
+//! elements until the queue was empty; the history has a take for each of them, and an empty take.
 
 use super::checked::Checked;
 use super::cover::{Cover, covering_chain};
@@ -34,6 +36,7 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
 
     // How many leftovers, from the front, unknown takes must have removed.
     let mut removed = 0;
+    // Without unknown takes, step 3 finds an overtaken leftover like any other overtaking.
     if is_ordered && !queue.container.unknown_takes.is_empty() {
         match queue.count_overtaken_leftovers() {
             Ok(count) => removed = count,
@@ -131,7 +134,8 @@ impl Queue<'_> {
         Ok(self.leftovers.len())
     }
 
-    /// The stays that hold whatever the unknown takes did. Any of those may end a leftover's stay.
+    /// The stays that hold whatever the unknown takes did. An unknown take may end the stay of any
+    /// leftover, so leftovers count only if there is no unknown take.
     fn certain_stays(&self) -> Cover {
         let leftovers_stay = self.container.unknown_takes.is_empty();
         let elements = self.container.elements.iter();
@@ -227,7 +231,7 @@ impl Queue<'_> {
     }
 
     /// The violation of step 3: two elements that were taken in the opposite order of their puts.
-    /// Returns `None` if there are no such two.
+    /// Returns `None` if there are no such two. The order within a drain is then to blame.
     fn find_overtaking(&self) -> Option<Checked> {
         let mut by_put_start: Vec<&Element> = self.container.elements.iter().collect();
         sort::by_key(&mut by_put_start, |element| element.put_time.start);

@@ -1,4 +1,5 @@
-//! Finds the order in which elements passed through a queue: the last step of `queue`.
+//! Finds the order in which elements passed through a queue: the last step of `queue`. A *put* is
+//! an enqueue, and a *take* is a dequeue.
 //!
 //! An *item* is an element, or a take that found nothing. Such a take counts as an element that is
 //! put and taken at one moment. Item A must be ahead of item B in three cases:
@@ -7,9 +8,10 @@
 //! - one call, a *drain*, returned A and then B.
 //!
 //! This is a topological sort: it repeatedly places an item that no remaining item must be ahead
-//! of. The first two cases can give n² edges, so they are not built. No remaining put precedes a
-//! put exactly if that put starts by the earliest end of a remaining put, and likewise for takes. A
-//! sweep over the sorted starts and ends finds these items in O(n log n).
+//! of. The first two cases can give n² edges, so the edges are not built. Instead, take the
+//! remaining put that ends first. Every put that starts by that end has no remaining put before it,
+//! and every other put has one. The same holds for takes. A sweep over the sorted starts and ends
+//! finds these items in O(n log n).
 
 use std::collections::VecDeque;
 

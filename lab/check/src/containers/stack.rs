@@ -12,7 +12,8 @@
 //! For example, four calls follow one another: push 1, push 2, a pop of 1, and a pop of 2. The
 //! stays overlap, but 2 is pushed too late to be the bottom, and 1 is popped too early.
 //!
-//! This file checks the first condition, builds the linearization, and explains violations.
+//! This file checks the first condition, builds the linearization, and explains violations. In the
+//! types that all containers share, a push is a *put*, and a pop is a *take*.
 
 use super::checked::Checked;
 use super::cover::{Cover, covering_chain};
@@ -44,6 +45,8 @@ pub(super) fn judge(history: &History, stack: &Container) -> Checked {
             empty_pops.push((moment, pop));
             continue;
         }
+        // The evidence is a chain of elements whose stays cover the whole pop. Prefer elements that
+        // were popped, because no pop of unknown outcome can have shortened their stays.
         let popped: Vec<&Element> =
             staying.iter().copied().filter(|element| element.is_taken()).collect();
         let chain = match covering_chain(&popped, window) {
@@ -185,6 +188,8 @@ fn find_pop_from_below<'a>(period: &[&'a Element]) -> Option<(&'a Element, &'a E
         }
         let popped_before =
             by_pop_end.partition_point(|&index| period[index].take_time.precedes(above.take_time));
+        // Of the elements whose pop precedes the pop of `above`, find one whose pop starts strictly
+        // after the push of `above` has ended.
         let after_push = above.put_time.end + 1;
         if let Some(rank) = pop_starts.first_at_least(0..popped_before, after_push) {
             return Some((period[by_pop_end[rank]], above));

@@ -10,7 +10,9 @@
 //! is removed, and if the remaining stays leave a moment free, the period splits there. For
 //! example, the stays (1, 9), (2, 4) and (6, 8) are one period. Without the first they are two.
 //!
-//! Trees over the elements and over time find each bottom and each free moment in O(log n).
+//! Trees over the elements and over time find each bottom and each free moment in O(log n). An
+//! element's `put_time` is that of its push, and its `take_time` that of its pop. Its stay runs
+//! from the end of the former to the start of the latter.
 
 use std::ops::Range;
 
@@ -56,7 +58,8 @@ pub(super) fn nest<'a>(elements: &[&'a Element]) -> Result<Vec<Step>, Vec<&'a El
             end: remaining.stay_ends.greatest(range.clone()),
         };
         if let Some(free) = remaining.cover.first_free_inside(span) {
-            // These are several periods. The earlier half is pushed last, so it is ordered first.
+            // These are several periods, so split them at the free moment. Tasks are taken from the
+            // end of the list, so the earlier half is added last, and ordered first.
             let middle = elements.partition_point(|element| element.put_time.end < free).max(first);
             tasks.push(Task::Nest(middle..range.end));
             tasks.push(Task::Nest(first..middle));

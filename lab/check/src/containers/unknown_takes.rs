@@ -1,10 +1,11 @@
 //! Guesses which elements of a stack or a priority queue were removed by takes of unknown outcome.
 //!
-//! A *leftover* is an element that no take returned. While it is inside, it *blocks* some takes: in
-//! a stack those of the elements below it, in a priority queue those of greater elements, and in
-//! both every take that found nothing. So an unknown take must have removed the leftover before the
-//! first blocked take completed. That is the leftover's *deadline*. The earliest unknown take gets
-//! the earliest deadline, and so on.
+//! A *put* adds an element, and a *take* removes one. A *leftover* is an element that no take
+//! returned. While it is inside, it *blocks* some takes: in a stack those of the elements below it,
+//! in a priority queue those of greater elements, and in both every take that found nothing. So a
+//! take of unknown outcome, an *unknown take*, must have removed the leftover before the first
+//! blocked take completed. That is the leftover's *deadline*. The earliest unknown take gets the
+//! earliest deadline, and so on.
 //!
 //! For example, 1 and then 2 are pushed, and a pop from time 5 to 6 returns 1. The leftover 2
 //! blocks that pop, so a pop of unknown outcome must have been invoked by time 6.
@@ -99,7 +100,9 @@ fn deadlines(history: &History, container: &Container) -> Vec<(Time, usize)> {
     let mut leftovers = container.leftovers();
     sort::by_key(&mut leftovers, |&index| heights.at_least(container, index));
 
-    // The sweep goes up the pile. This tree has the start of each take below the current leftover.
+    // The loop visits the leftovers from the lowest to the highest. This tree has the start time of
+    // each take whose element is below the current leftover. Its indexes are in order of
+    // completion, so the first match is the blocked take that completes first.
     let mut starts_below = MaxTree::absent(takes.len());
     let mut deadlines = Vec::new();
     for index in leftovers {
@@ -107,7 +110,8 @@ fn deadlines(history: &History, container: &Container) -> Vec<(Time, usize)> {
         while let Some(take) = takes_by_height.next_if(|&take| takes[take].height < height) {
             starts_below.set(take, takes[take].time.start);
         }
-        // A take that started before the leftover was certainly inside can have come first.
+        // A take that started by the end of the leftover's put can have come before that put. Only
+        // a take that starts strictly later is blocked.
         let after_put = container.elements[index].put_time.end + 1;
         if let Some(first_blocked) = starts_below.first_at_least(0..takes.len(), after_put) {
             deadlines.push((takes[first_blocked].time.end, index));

@@ -1,7 +1,9 @@
 //! Runs the [`search`](super::search) on a history, with the model that the history names.
 //!
-//! The search is generic over the model, and knows only its own list of entries. This file builds
-//! that list, and translates the result into a verdict that names positions in the history.
+//! The search tries the orders of the operations until one explains all replies. It is generic over
+//! the *model*, the sequential specification of the object, and knows only its own list of
+//! *entries*: the operations that took effect, or may have. This file builds that list, and
+//! translates the result into a verdict that names positions in the history.
 
 use super::search::{Entry, Search, search};
 use crate::budget::Budget;
@@ -22,6 +24,7 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
         ModelKind::KeyValue => run(history, part, &KeyValue { history }, budget),
         ModelKind::Set => run(history, part, &Set, budget),
         ModelKind::Counter => {
+            // The initial value is nil unless one was given, and a counter then starts at 0.
             let initial = match history.value(history.initial) {
                 Datum::Int(number) => *number,
                 _ => 0,
@@ -37,11 +40,14 @@ pub fn search_part(history: &History, part: &[u32], budget: &Budget<'_>) -> Verd
         ModelKind::ListAppend | ModelKind::TxnRegister => {
             run(history, part, &Transactions { initial: history.initial }, budget)
         }
+        // Reads that disagree on the total are a violation in any order, so no search is needed.
         ModelKind::Bank => match bank_of(history) {
             Ok(bank) => run::<Bank>(history, part, &bank, budget),
             Err(evidence) => Verdict::Violated(evidence),
         },
         ModelKind::Etcd => {
+            // The search gets etcd's histories if their replies lack revisions. Only revisions show
+            // that a store had earlier contents, so the search assumes a new, empty store.
             let names = Names::new(history);
             run(history, part, &StoreModel { names: &names, origin: Origin::Fresh }, budget)
         }
@@ -98,8 +104,9 @@ fn verdict_of(result: Search, history: &History, part: &[u32], positions: &[u32]
 
 /// The sentence for a search in which no order got past the completion of the operation `stuck`.
 fn why_stuck(history: &History, stuck: u32) -> String {
-    // With look-ahead, the search can stop at a correct operation because of a later read. The
-    // sentence must then not blame that operation.
+    // For these two models the search looks ahead: it abandons an order as soon as a later read has
+    // become impossible. It can therefore stop at a correct operation, and the sentence must not
+    // blame that operation.
     let looks_ahead = matches!(history.model, ModelKind::Register | ModelKind::KeyValue);
     if !looks_ahead {
         return sentence::first_impossible(history, stuck);

@@ -9,7 +9,7 @@
 //! Each piece in a block's text is an *occurrence*. If several appends have the same text, real
 //! time must say which of them wrote an occurrence. The writer was invoked before any get that
 //! shows the occurrence completed, and it completed after the writers of the earlier occurrences
-//! were invoked. If that leaves a choice, the search decides.
+//! were invoked. If that leaves a choice, this algorithm declines, and the general search decides.
 //!
 //! This grouping is our own. Cutting the replies takes a binary search for each occurrence, and
 //! finding an occurrence's writer takes a scan of its block up to there. `append_texts` collects
@@ -33,7 +33,8 @@ struct Block<'a> {
 }
 
 impl<'a> Block<'a> {
-    /// A block of which no text is known yet. The first get to show it replaces `longest`.
+    /// A block of which no text is known yet. `longest` is a placeholder: every text extends its
+    /// empty text, so its operation is never cited. The first get of the block replaces it.
     fn new(put: Option<u32>) -> Block<'a> {
         Block { put, longest: Get { text: "", operation: 0 }, occurrences: Vec::new() }
     }
@@ -65,8 +66,8 @@ struct Grouping<'a> {
     /// Block 0 is that of the initial text.
     blocks: Vec<Block<'a>>,
     block_of_put: HashMap<u32, u32, FixedState>,
-    /// In a block, the write of the k-th occurrence has position 2k, counting from k = 1. The gets
-    /// that show k occurrences have position 2k + 1.
+    /// The operations that have a position in a block so far. The write of the k-th occurrence has
+    /// position 2k, counting from k = 1. The gets that show k occurrences have position 2k + 1.
     members: Vec<Member>,
 }
 
@@ -274,7 +275,8 @@ impl<'a> Grouping<'a> {
                 }
                 // No get shows this write, and it may never have taken effect.
                 None if operation.is_unknown() => {}
-                // It took effect, but no get saw it: that is a block of its own.
+                // It took effect, but no get saw it. It is a block of its own, so it must fall
+                // between other blocks, where no get would show it.
                 None => {
                     self.members.push(Member { operation: i, block: blocks, position: 0 });
                     blocks += 1;

@@ -1,9 +1,12 @@
 //! Collects the texts that were written to a key and read from it: the first step of `append`.
 //!
+//! A put replaces the key's text, an append extends it, and a get returns it. `append` derives the
+//! order of the writes from the replies of the gets.
+//!
 //! A *piece* is a text that a put or an append wrote. The reply of a get is a sequence of pieces,
-//! without separators. It can be cut into pieces in only one way if no piece is a prefix of
-//! another. With the pieces "a", "b" and "ab", the reply "ab" would be ambiguous, so the search
-//! must decide.
+//! without separators. If no piece is a prefix of another, a reply can be cut into pieces in only
+//! one way. With the pieces "a", "b" and "ab", the reply "ab" would be ambiguous. `append` then
+//! *declines*, and the slower search over all orders decides.
 
 use super::blocks::Unplaced;
 use crate::history::{Call, Datum, History, Outcome, Reply, Value};
@@ -33,6 +36,7 @@ pub(super) struct Texts<'a> {
 
 /// Collects the texts of the operations `part`, or returns the reason why `append` does not apply.
 pub(super) fn collect<'a>(history: &'a History, part: &[u32]) -> Result<Texts<'a>, Unplaced> {
+    // No operation wrote the initial text, so it is no piece, and could not be cut from a reply.
     if text_of(history, history.initial) != Some("") {
         return Err(Unplaced::Declined("the initial text is not empty"));
     }

@@ -10,9 +10,11 @@
 //! write of 1, a write of 2 and a read of 1 follow one another. The block of 1 must come before the
 //! block of 2 because of its write, and after it because of its read. So there is no linearization.
 //!
-//! If these constraints have a cycle, they have one of only two blocks. Take the block A of the
-//! cycle with the earliest completion, and its predecessors in the cycle, Q → P → A. A completes no
-//! later than Q, so A → P holds as well. A sweep over the sorted zones finds such a pair.
+//! If these constraints have a cycle, they have one of only two blocks. Write P → A if P must come
+//! before A. Let A be the block of the cycle with the earliest completion, and Q → P → A the two
+//! steps that lead to it. Q → P means that Q's earliest completion precedes P's latest invocation.
+//! A's earliest completion is no later than Q's, so A → P holds as well as P → A. A sweep over the
+//! sorted zones finds such a pair.
 //!
 //! For registers with unique values this is the result of Gibbons and Korach (SIAM J. Comput.
 //! 1997). The log-linear form for registers is in arXiv 2410.04581.
@@ -54,7 +56,8 @@ impl Unplaced {
         Unplaced::Impossible(Impossible::new(operations, reason.into()))
     }
 
-    /// These operations contradict one another. The sentence is written with the evidence.
+    /// These operations contradict one another. The reason is left empty, and the code that builds
+    /// the evidence words it.
     pub(super) fn among(operations: Vec<u32>) -> Unplaced {
         Unplaced::Impossible(Impossible::among(operations))
     }

@@ -1,9 +1,14 @@
 //! A configuration: a point that the [`search`](super::search) has reached.
 //!
-//! The search *places* operations one after another. Many orders of them lead to the same
-//! configuration, and all of those can be continued in the same ways. So the search remembers each
-//! configuration, and explores it only once. That takes most of its memory, so the type is small.
-//! `plan.rs` defines entries, stages and slots.
+//! The search *places* operations one after another, which means that it appends them to an order.
+//! Many orders lead to the same configuration, and all of those can be continued in the same ways.
+//! So the search remembers each configuration, and explores it only once. That takes most of its
+//! memory, so the type is small.
+//!
+//! An *entry* is an operation of the search's input. The search goes through the entries'
+//! completions in order of time, and *passes* a completion once its entry is placed. The *stage* is
+//! the number of passed completions. An entry is *open* if it is in progress at the next
+//! completion. While it is open it has a *slot*: the bit that says whether it is placed.
 
 use super::plan::Plan;
 use super::states::NO_STATE;
@@ -16,8 +21,8 @@ pub(super) struct Configuration<const W: usize> {
     /// The number of the model's state.
     pub(super) state: u32,
     /// If the last placed entry has an unknown outcome, the state before that entry, and otherwise
-    /// [`NO_STATE`]. It shows whether the next entry makes that one needless (rule 3 of the
-    /// search).
+    /// [`NO_STATE`]. If the next entry leads to the same result from this earlier state, the entry
+    /// of unknown outcome was needless, and the search drops the branch (its rule 3).
     pub(super) state_before_unknown: u32,
     /// One bit for each slot: whether the open entry that has the slot is placed.
     placed: [u64; W],

@@ -1,9 +1,10 @@
 //! Linearizability of transactions over many keys, which is also called strict serializability.
 //!
-//! The values that transactions read give dependencies between them, and mostly determine their
-//! order. [`transactions`](crate::transactions) has that algorithm. This file runs it as a
-//! shortcut, with a budget of its own, so that the [`search`](super::search) still gets a turn if
-//! it fails.
+//! The values that transactions read give dependencies between them: for example, a transaction
+//! must follow the one whose write it read. These mostly determine the order of the transactions.
+//! [`transactions`](crate::transactions) has that algorithm. This file runs it before the general
+//! [`search`](super::search), with a budget of its own, so that the search still gets a turn if the
+//! dependencies do not decide. The caller's deadline and memory limit do not apply here.
 
 use crate::budget::Budget;
 use crate::history::History;

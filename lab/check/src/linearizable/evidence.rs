@@ -3,6 +3,10 @@
 //! The algorithms name only the operations at which they failed. This file adds the operations that
 //! the reader needs to follow the contradiction, a sentence, and if possible a cycle of orders. It
 //! never changes a verdict. In all functions, `part` has the positions of the key's operations.
+//!
+//! For common violations, such as a stale read, `sentence::describe` has a *known pattern* with
+//! complete evidence, which is preferred. A *block* is a group of operations that nothing can come
+//! between, such as a write and its reads.
 
 use super::any_model::{key_of, search_part};
 use super::blocks::Conflict;
@@ -38,6 +42,8 @@ pub(super) fn of_contradiction(history: &History, part: &[u32], found: Impossibl
             }
         }
     }
+    // For registers and sets only the known patterns name a culprit. None of them fits here, so the
+    // sentence merely lists the operations.
     if reason.is_empty() || matches!(history.model, ModelKind::Register | ModelKind::Set) {
         reason = sentence::no_order(history, &operations);
     }
@@ -92,6 +98,8 @@ pub(super) fn of_conflict(history: &History, part: &[u32], conflict: &Conflict) 
             against_real_time(history, stale, first, Why::Overwrites)
         }
         Conflict::Between { one: (Some(first), last), other: (other_first, other_last) } => {
+            // Real time puts each block before the other. `first` is the first operation of a block
+            // to complete, and `last` the last to be invoked.
             let mut cycle = vec![
                 Edge { before: first, after: other_last, why: Why::RealTime },
                 Edge { before: other_last, after: other_first, why: Why::WriteOrder },

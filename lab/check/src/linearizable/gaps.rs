@@ -1,8 +1,9 @@
 //! Narrows down what can have created a revision of etcd's store that no reply claims.
 //!
-//! Such a revision is a *gap*. Its *candidates* are the operations of unknown outcome, and the
-//! leases that may have expired. The replay of [`revisions`](super::revisions) backtracks over
-//! them, so each candidate that is ruled out here saves a whole branch.
+//! The store's *revision* grows by one with each change of its keys, and one that no reply claims
+//! is a *gap*. Its *candidates* are the operations of unknown outcome, and the leases that may have
+//! expired. [`revisions`](super::revisions) *replays* the store in order of revision, and
+//! backtracks over the candidates. So each candidate that is ruled out here saves a whole branch.
 //!
 //! Later replies and watch events may show what changed in a gap. For example, a read returns key
 //! "a" with value 1, last modified at revision 5. Only a put of 1 to "a" can then fill gap 5.
@@ -42,6 +43,7 @@ type SeenChanges = HashMap<i64, Vec<SeenChange>, FixedState>;
 /// What a history reveals about its gaps.
 pub(super) struct Clues<'a> {
     history: &'a History,
+    /// Whether real time limits when an operation took effect, or only the order in its process.
     binds: Binds,
     /// The operations of unknown outcome, in order of invocation.
     unknown: &'a [u32],
@@ -52,7 +54,9 @@ pub(super) struct Clues<'a> {
 
 impl<'a> Clues<'a> {
     pub(super) fn new(history: &'a History, ranking: &'a Ranking, binds: Binds) -> Clues<'a> {
-        // Without unknown operations only expiries are candidates, and only watches show deletions.
+        // Collecting the changes takes a pass over all replies, so skip it if it is of little use.
+        // Without operations of unknown outcome, the only candidates are expiries. To choose among
+        // those takes a seen deletion, and only a watch shows deletions.
         let needs_changes = !ranking.unknown.is_empty() || !history.watches.is_empty();
         Clues {
             history,
@@ -129,7 +133,8 @@ impl<'a> Clues<'a> {
     }
 
     /// Whether the operation `i` of unknown outcome can have taken effect before `revision`
-    /// existed.
+    /// existed. `session_revision` is the highest revision that its process had seen before, and
+    /// `deadline` is the earliest completion of an operation that comes later.
     fn is_early_enough(
         &self,
         i: u32,
@@ -164,9 +169,9 @@ impl<'a> Clues<'a> {
     }
 }
 
-/// For each operation of unknown outcome, the highest revision in an earlier reply to its process,
-/// or
-/// 0. In the order of the session, the operation can only create a later revision.
+/// For each operation of unknown outcome, the highest revision in an earlier reply to its process.
+/// It is 0 if there was no such reply. If the order within each process must hold, the operation
+/// can only create a later revision.
 fn session_revisions(history: &History, ranking: &Ranking) -> Vec<i64> {
     if ranking.unknown.is_empty() {
         return Vec::new();
@@ -233,6 +238,8 @@ fn can_cause_all(operation: &Operation, changes: &[SeenChange]) -> bool {
     changes.iter().all(|change| can_cause(request, change))
 }
 
+/// Whether a request can have caused a change. Any deletion matches any deleted key, because ranges
+/// and leases are not examined here.
 fn can_cause(request: &Request, change: &SeenChange) -> bool {
     let is_deletion = change.value.is_none();
     let is_written_by = |put: &Put| put.key == change.key && Some(put.value) == change.value;

@@ -6,8 +6,10 @@
 //! and d it gives away a and c as a new job. This is the plain form of parallel depth-first search
 //! (Rao and Kumar, 1987). Lowe (2017) and Horn and Kroening (FORTE 2015) search on one thread.
 //!
-//! The threads share the set of visited configurations and the numbering of the model's states. The
-//! budget limits the steps and the memory of all threads together.
+//! Each *frame* of a stack has a *configuration*: a point that the search has reached, with the
+//! operations ordered so far and the model's state. The threads share the set of visited
+//! configurations and the numbering of the model's states. The budget limits the steps and the
+//! memory of all threads together.
 //!
 //! The verdict equals that of a single thread. The thread that first visits a configuration puts it
 //! on its stack, so each is expanded exactly once. If all threads are idle and no job is left,
@@ -139,7 +141,9 @@ impl<const W: usize> Pool<'_, W> {
     /// Takes jobs and searches them until the search ends. Returns how far this thread came.
     fn work(&self, mut searcher: Searcher<'_, W>, budget: &Budget<'_>) -> Progress {
         let _guard = PanicGuard(self);
-        // All threads grow at once, so each may use only its share of the margin.
+        // A few large states could fill the memory between two regular reports. So a thread also
+        // reports when its states have grown by a fraction of the limit. All threads grow at once,
+        // so that fraction is divided among them.
         let growth_between_reports = budget.memory_max / MEMORY_CHECKS / self.threads;
         let mut reported = Usage::default();
         while let Some(Job { mut stack, order }) = self.take_job() {
@@ -258,6 +262,7 @@ impl<const W: usize> Drop for PanicGuard<'_, W> {
 /// root lead to the most work, so alternating divides it more evenly than a cut in the middle.
 fn split<const W: usize>(stack: &mut Vec<Frame<W>>, order: &[u32], plan: &Plan) -> Option<Job<W>> {
     stack.retain(|frame| frame.has_branches_left(plan));
+    // This thread must keep a frame for itself.
     if stack.len() < 2 {
         return None;
     }

@@ -1,4 +1,7 @@
 //! A parallel search gives the same verdicts as a single thread, and respects the limits.
+//!
+//! The search looks for a linearization: an order of the operations that respects real time and
+//! explains every reply. It starts on one thread, and the others join after `steps_alone` steps.
 
 use super::super::search::{Entry, STEPS_ALONE_MAX, search_alone_for};
 use super::*;
@@ -38,7 +41,8 @@ fn below(rng: &mut u64, bound: u64) -> u64 {
 }
 
 /// A short history of overlapping calls, sorted by invocation. It starts out linearizable. Then
-/// some replies are replaced by random ones, which may break it, and some are lost.
+/// some replies are replaced by random ones, which may break it, and some are lost. `replies` must
+/// contain a correct reply for every call in every state.
 fn random_history<M: Model<Call = Call, Reply = Reply>>(
     rng: &mut u64,
     model: &M,
@@ -194,9 +198,10 @@ fn many_threads_say_what_one_says() {
     }
 }
 
-/// A register's history with very many orders: concurrent writes of a few values, some of unknown
-/// outcome. The final read of 9 needs a compare-and-set from 7, and only `last` can be that 7. So
-/// the history is linearizable exactly if `last` is 7.
+/// A register's history with very many orders: concurrent writes of the values 1 to 4, some of
+/// unknown outcome. The final read of 9 needs the compare-and-set from 7 to 9. The only operation
+/// that can write 7 is the compare-and-set from 3 to `last`. So the history is linearizable exactly
+/// if `last` is 7.
 fn hard_history(last: u32) -> Vec<Recorded> {
     let write = |value| Call::Write(Value(value));
     let cas = |expected, new| Call::Cas { expected: Value(expected), new: Value(new) };
@@ -225,6 +230,7 @@ fn a_hard_history_is_decided_both_ways() {
     }
     let operations = hard_history(6);
     let budget = Budget { steps_max: STEPS_ALONE_MAX, ..Budget::default() };
+    // If one thread finished within `STEPS_ALONE_MAX`, the others would never have joined above.
     let limited = search_alone_for(u64::MAX, &register, &entries(&operations), &budget);
     assert!(
         matches!(limited, Search::Exhausted { .. }),
@@ -278,6 +284,7 @@ fn hard_key_and_easy_key(last: u32) -> History {
         }
         push(hard_key, operation);
     }
+    // The keys are divided among threads only if there are 4,096 operations for each thread.
     for i in 0..8_200 {
         let invoked = 100 + 2 * i;
         push(
@@ -288,8 +295,8 @@ fn hard_key_and_easy_key(last: u32) -> History {
     builder.finish()
 }
 
-/// A hard key that exhausts its share while the threads divide the keys is still decided
-/// afterwards.
+/// With two threads, each key first gets one thread and few steps. A hard key that needs more is
+/// still decided afterwards, by all threads.
 #[test]
 fn a_hard_key_waits_for_the_easy_ones() {
     for (last, holds) in [(6, false), (7, true)] {

@@ -84,8 +84,8 @@ fn try_shortcut(history: &History, part: &[u32], budget: &Budget<'_>) -> Shortcu
     }
 }
 
-/// Sets have three shortcuts: for sets without removals, for sets whose members are never read, and
-/// for sets with unique elements.
+/// Tries the three shortcuts of sets: for sets without removals, for sets whose members are never
+/// read, and for sets with unique elements. If all decline, the report shows the last one's reason.
 fn try_set_shortcuts(history: &History, part: &[u32], budget: &Budget<'_>) -> Shortcut {
     let growing = by_blocks(history, part, growing::place, "growing-set");
     if matches!(growing, Shortcut::Decided(..)) {
@@ -97,7 +97,9 @@ fn try_set_shortcuts(history: &History, part: &[u32], budget: &Budget<'_>) -> Sh
     by_distinct_elements(history, part, sets::judge)
 }
 
-/// Groups the operations into [`blocks`] with `place`, and then orders the blocks.
+/// Groups the operations into [`blocks`] with `place`, and then orders the blocks. A block is a
+/// group of operations that no other operation can come between, such as a write and its reads.
+/// `name` is the name of the algorithm in the report.
 fn by_blocks(
     history: &History,
     part: &[u32],

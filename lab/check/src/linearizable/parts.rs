@@ -102,7 +102,8 @@ fn check_each(
     verdicts
 }
 
-/// A linearization of the whole history, given that all its parts hold.
+/// A linearization of the whole history, given that all its parts hold. Its order is empty if some
+/// part has no order.
 pub(super) fn witness(history: &History, parts: &[PartVerdict]) -> Witness {
     let mut orders: Vec<&[u32]> = Vec::new();
     for part in parts {

@@ -1,11 +1,13 @@
 //! Checks reads of a past revision of etcd's store, for [`revisions`](super::revisions).
 //!
-//! The store of the replay has only its current contents. So a log records what each operation or
-//! expiry left in the keys. A read at revision 7 must then agree with the key's last record up to
-//! revision 7.
+//! The store's *revision* grows by one with each change. The *replay* executes the operations in
+//! order of revision, on a store that has only its current contents. So a log records what each
+//! operation, or expiry of a lease, left in the keys. A read at revision 7 must then agree with the
+//! key's last record up to revision 7.
 //!
-//! Only reads of a single key are checked, and only if the log has a record of that key. Each check
-//! scans the log from its end.
+//! Only reads of a single key are checked, and only if the log has a record of that key. All other
+//! reads pass, so a violation may be missed, but none is invented. Each check scans the log from
+//! its end.
 
 use crate::etcd::{Range, RangeEnd, RangeReply, ReplyBody, Request};
 use crate::history::{Call, Key, Operation, Reply};
@@ -90,6 +92,7 @@ impl ChangeLog {
             (Slot::Absent, Some(_)) => Err(Mismatch(format!(
                 "a key deleted at revision {changed} is answered at {revision}"
             ))),
+            // An unknown key may be from before the history, so any reply can be right.
             (Slot::Absent, None) | (Slot::Unknown, _) => Ok(()),
         }
     }

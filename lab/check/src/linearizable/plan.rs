@@ -23,8 +23,9 @@ use crate::verdict::Limit;
 /// stays open for ever. With more, the search gives up at once, and reports the memory limit.
 pub const OPEN_MAX: usize = 1024;
 
-/// With more entries than this the search does not look ahead. The look-ahead may examine every
-/// change for every read, and would cost more than it saves.
+/// With more entries than this the search does not look ahead. The *look-ahead* abandons an order
+/// as soon as the next read has become impossible. To know that, it may examine every change for
+/// every read, which in a long history would cost more than it saves.
 const LOOK_AHEAD_ENTRIES_MAX: usize = 20_000;
 
 /// Stands for no stage. It is greater than every stage.
@@ -154,6 +155,7 @@ impl Plan {
                 if let Some(slot) = free_slots.pop() {
                     entries.slot[entry] = slot;
                 } else {
+                    // A slot that does not fit is never used: above `OPEN_MAX` the search gives up.
                     entries.slot[entry] = u16::try_from(self.slots).unwrap_or(u16::MAX);
                     self.slots += 1;
                 }

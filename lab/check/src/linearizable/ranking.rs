@@ -1,8 +1,12 @@
 //! Orders the operations on etcd's store by the revisions in their replies, and checks that order
 //! against real time or the sessions: the first step of [`revisions`](super::revisions).
 //!
-//! Many replies can contain the same revision, but at most one of those operations created it. That
-//! one comes first. Operations are named by their positions in the history.
+//! The store's *revision* grows by one with each change of its keys. Many replies can contain the
+//! same revision, but at most one of those operations created it. That one comes first. The next
+//! step, the *replay*, executes the operations in this order and compares their replies.
+//!
+//! A *session* is the operations of one process. Operations are named by their positions in the
+//! history.
 
 use crate::etcd::{Reply, ReplyBody, Request, TxnOp, TxnReply};
 use crate::history::{Call, History, Operation, Outcome, Reply as AnyReply, Time};
@@ -63,8 +67,11 @@ impl Ranking {
                 Outcome::Failed => {}
                 Outcome::Unknown if changes(request) == Changes::Never => {}
                 Outcome::Unknown => unknown.push(i),
-                // A refusal carries no revision and changes nothing. It is left out, unchecked.
+                // An error about a lease, or about a compacted or future revision, carries no
+                // revision and so has no place in the order. It changed nothing, so the other
+                // replies can be checked without it. A wrong refusal goes unnoticed here.
                 Outcome::Ok(AnyReply::Etcd(reply)) if is_refusal(reply) => {}
+                // Revisions start at 1, so a lower number means that none was recorded.
                 Outcome::Ok(AnyReply::Etcd(reply)) if reply.revision > 0 => {
                     let role = role_of(request, reply);
                     ranked.push(Ranked { revision: reply.revision, role, operation: i });
@@ -91,7 +98,8 @@ impl Ranking {
     }
 
     fn against_real_time(&self, history: &History) -> Option<Evidence> {
-        // If an operation precedes any that is ranked before it, it precedes the one invoked last.
+        // If an operation completed before any earlier-ranked operation was invoked, it also
+        // completed before the latest of their invocations. So one comparison is enough.
         let mut last_invoked = self.ranked.first()?.operation;
         for current in &self.ranked[1..] {
             let operation = &history.operations[current.operation as usize];
@@ -117,7 +125,8 @@ impl Ranking {
             let process = history.operations[current.operation as usize].process;
             let last = &mut last_by_process[process.0 as usize];
             // The history is sorted by invocation, so positions give the order of each session.
-            // Revisions do not order two operations that found the store at the same one.
+            // `previous` is ranked first, and that is an inversion if the process issued it later.
+            // But revisions order two operations with the same revision only if one created it.
             if let Some(previous) = *last
                 && previous.operation > current.operation
                 && (previous.revision < current.revision || previous.role == Role::Creator)
@@ -140,9 +149,9 @@ impl Ranking {
 
 /// The time at which an operation that created no revision is assumed to have taken effect.
 ///
-/// Any time between its invocation and its completion agrees with real time. A grant takes the
-/// latest, so that it follows a concurrent revocation of the same ID. In the other order, a later
-/// put with that lease would look wrong.
+/// Any time between its invocation and its completion agrees with real time. The grant of a lease
+/// takes the latest, so that it follows a concurrent revocation of the same lease ID. In the other
+/// order the lease would be gone, and a later put with that lease would look wrong.
 fn moment(operation: &Operation) -> Time {
     match &operation.call {
         Call::Etcd(request) if matches!(**request, Request::LeaseGrant { .. }) => {

@@ -1,12 +1,14 @@
 //! Replays etcd's store in the order of the revisions, and compares every reply: the main step of
 //! [`revisions`](super::revisions).
 //!
-//! A *group* is the answered operations with one revision. A *gap* is a revision that none of them
+//! The store's *revision* grows by one with each change of its keys. A *group* is the answered
+//! operations with one revision in their replies. A *gap* is a revision that no answered operation
 //! is known to have created. Before each group, the replay fills the gaps with *candidates*:
 //! operations of unknown outcome, expiries of leases, or members of the group whose replies do not
 //! say whether they changed the store. A wrong candidate may show only many revisions later, when a
-//! reply differs. So each choice keeps a copy of the store, and the replay backtracks to the latest
-//! choice that has another candidate. The history is violated only if no choice has one.
+//! reply differs. So each *choice* of a candidate keeps a copy of the store, and the replay
+//! backtracks to the latest choice that has another candidate. The history is violated only if no
+//! choice has one.
 //!
 //! Operations are named by their positions in the history.
 
@@ -51,10 +53,14 @@ pub(super) struct Replay<'a> {
     binds: Binds,
     origin: Origin,
     groups: Vec<Group<'a>>,
+    /// The reads of a past revision whose replies lack the current revision. They belong to no
+    /// group, and are checked at the end.
     unranked_past_reads: &'a [u32],
+    /// Finds the candidates for a gap.
     clues: Clues<'a>,
     /// Whether any read names a revision. If none does, the change log stays empty.
     has_past_reads: bool,
+    /// What the keys held at earlier revisions.
     change_log: ChangeLog,
     /// The operations that have been replayed, in order.
     order: Vec<u32>,
@@ -62,7 +68,8 @@ pub(super) struct Replay<'a> {
     used: Vec<u32>,
     /// The choices that led here, the latest last.
     choices: Vec<Choice>,
-    /// Whether the branch of a transaction was ever guessed. The other branch is not tried.
+    /// Whether the branch of a transaction was ever guessed. That happens if no reply shows the
+    /// branch, and the comparison depends on unknown contents. The other branch is not tried.
     has_guessed: bool,
     /// The operations and candidates that were tried. The budget limits this count.
     steps: u64,
@@ -186,6 +193,9 @@ impl<'a> Replay<'a> {
         if !is_groups_revision {
             return others;
         }
+        // This gap is the group's own revision, so a member may have filled it. The first member
+        // that can is the most promising candidate. Other candidates count only if their result
+        // differs from that member's.
         let possible = group.members.iter().filter(|member| member.role == Role::PossibleCreator);
         let mut members: Vec<u32> = possible.map(|member| member.operation).collect();
         members.retain(|&member| self.may_be_first(member, group));
@@ -196,7 +206,9 @@ impl<'a> Replay<'a> {
             return others;
         };
 
-        // A revocation that finds keys would also find them after the expiry of another lease.
+        // If the creator revokes a lease that has keys, no expiry needs to be tried. The expiry of
+        // that lease would remove the same keys. After the expiry of another lease, the revocation
+        // would still find its keys, and create one revision more than its reply says.
         if let Some(Request::LeaseRevoke { id }) = self.request(creator)
             && others.contains(&Candidate::Expiry(*id))
         {
@@ -223,8 +235,9 @@ impl<'a> Replay<'a> {
         })
     }
 
-    /// Whether `other` can fill a gap with another result than the member `creator`, which turns
-    /// `store` into `created`.
+    /// Whether `other` is worth trying for a gap that the member `creator` can fill. It is if
+    /// `creator` can follow it with the same reply, and the keys then differ from those after
+    /// `creator` went first. `created` is the store after `creator` alone.
     ///
     /// For example, a lease may have expired just before its revocation, but the same keys are gone
     /// either way. If that were a choice, each revocation would double the time to find a
@@ -241,7 +254,8 @@ impl<'a> Replay<'a> {
             return false;
         }
         let mut creator_first = created.clone();
-        // An answered operation has taken effect in either order.
+        // An answered `other` must be replayed even if `creator` goes first. If its reply is then
+        // wrong, only the order with `other` first can work.
         if let Candidate::Answered(i) = other
             && self.apply(&mut creator_first, i).is_err()
         {
@@ -333,8 +347,9 @@ impl<'a> Replay<'a> {
         Err(Evidence { operations, reason, ..Evidence::default() })
     }
 
-    /// Executes the grants of unknown outcome without which the operation `i` would be refused.
-    /// They create no revision, so they are never candidates themselves.
+    /// Executes the lease grants of unknown outcome without which the operation `i` would be
+    /// refused, because it puts a key with a lease that has ended. Grants create no revision, so
+    /// they never fill a gap themselves.
     fn grant_again(&mut self, store: &mut Store, i: u32, deadline: Time) {
         for grant in self.clues.needed_grants(store, i, deadline, &self.used) {
             self.apply(store, grant).expect("a grant without a reply contradicts nothing");

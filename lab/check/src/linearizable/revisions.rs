@@ -9,8 +9,9 @@
 //! A *gap* is a revision that no answered operation created. It belongs to an operation of unknown
 //! outcome, or to a lease that expired. The replay tries the candidates, and backtracks.
 //!
-//! A serializable read is checked like any other, so a stale result is a violation. A read of a
-//! past revision is compared with the store's contents at that revision.
+//! etcd allows a *serializable* read to return stale data. It is checked like any other read here,
+//! so a stale result is a violation. A read of a past revision is compared with the store's
+//! contents at that revision.
 //!
 //! The algorithm is our own. Without gaps it takes near n log n; the backtracking is exponential at
 //! worst, and stops at the budget. `ranking.rs` orders the operations, `replay.rs` replays them,
@@ -54,6 +55,8 @@ pub fn origin(history: &History) -> Origin {
         let Call::Etcd(request) = &operation.call else { continue };
         match &operation.outcome {
             Outcome::Ok(Reply::Etcd(reply)) if reply.revision > 0 => {
+                // An operation that certainly changed the store found it one revision earlier. If
+                // the reply leaves that open, the operation is assumed to have changed nothing.
                 let found = match role_of(request, reply) {
                     Role::Creator => reply.revision - 1,
                     Role::PossibleCreator | Role::Observer => reply.revision,

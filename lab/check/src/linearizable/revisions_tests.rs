@@ -1,5 +1,11 @@
 //! Tests of [`revisions`](super::revisions) on short histories in which a reply leaves something
 //! open. Most have a correct history, and a similar one that must remain a violation.
+//!
+//! The store's *revision* grows by one with each change of its keys, and a new store is at revision
+//! 1. The checker replays the operations in the order of the revisions in their replies. A *gap* is
+//! a revision that no reply claims, such as 3 if two puts were answered with 2 and 4. An operation
+//! of unknown outcome, or the expiry of a lease, must *fill* it. A *read of the past* names the
+//! revision that it wants to see. *Old* keys and leases are those from before the history.
 
 use super::revisions::{self, Binds};
 use crate::budget::Budget;
@@ -16,13 +22,14 @@ const PUT_A: &str = r#"{"put":{"key":"a","value":"1"}}"#;
 const PUT_B: &str = r#"{"put":{"key":"b","value":"2"}}"#;
 const PUT_LEASED_A: &str = r#"{"put":{"key":"a","value":"1","lease":7}}"#;
 
-/// Whether operations that run one after another hold; `None` if that is unknown. Real time and the
-/// order of the session must give the same answer.
+/// Whether operations that run one after another are consistent; `None` if the checker cannot
+/// decide. It must give the same answer by real time and by the order within each process.
 fn holds(exchanges: &[Exchange<'_>]) -> Option<bool> {
     let mut text = String::new();
     for (i, (request, reply)) in exchanges.iter().enumerate() {
         let (start, end) = (2 * i, 2 * i + 1);
-        // A process ends with its first operation of unknown outcome.
+        // A process cannot continue after an operation of unknown outcome, so each such operation
+        // gets a process of its own. `end` merely serves as an unused number.
         let outcome = match *reply {
             "" => format!(r#""process":{end}"#),
             _ => format!(r#""process":0,"end":{end},"reply":{{{reply}}}"#),
@@ -100,7 +107,8 @@ fn a_transaction_may_read_the_past() {
     assert_eq!(holds(&history), Some(true));
 }
 
-/// A deletion without a count may create its revision after a gap.
+/// A deletion whose reply lacks the count of deleted keys may create its revision after a gap. The
+/// one put of unknown outcome can fill gap 3, but not gap 4 as well.
 #[test]
 fn a_deletion_may_follow_a_gap() {
     let put = (PUT_A, r#""revision":2"#);
@@ -108,7 +116,8 @@ fn a_deletion_may_follow_a_gap() {
     assert_eq!(holds(&[put, (PUT_B, ""), (DELETE_A, r#""revision":5"#)]), Some(false));
 }
 
-/// A deletion without a count may have found nothing, because another had created its revision.
+/// A deletion whose reply lacks the count may have found nothing. Here "b" is gone at revision 4,
+/// so the unanswered deletion of both keys must have created that revision.
 #[test]
 fn a_deletion_may_come_second() {
     let history = [
@@ -177,8 +186,8 @@ fn a_deletion_may_find_old_keys() {
     assert_eq!(holds(&twice), Some(false));
 }
 
-/// A request of unknown outcome may have created a revision because of keys from before the
-/// history.
+/// A request of unknown outcome may fill a gap because of old keys: it may have deleted one,
+/// revoked the lease of one, or compared one successfully.
 #[test]
 fn old_keys_may_explain_a_gap() {
     let swap = r#"{"txn":{"compare":[{"key":"a","target":"mod","to":5}],"then":[{"put":{"key":"a","value":"1"}}]}}"#;
@@ -206,7 +215,11 @@ fn a_count_may_include_old_keys() {
     assert_eq!(holds(&[LATE_START, (read, reply)]), Some(true));
 }
 
-/// A failure after a guess at the branch of a transaction is no violation.
+/// If the checker had to guess the branch of a transaction, a later mismatch is no violation.
+///
+/// The transaction has no reply, and compares the old key "a", so either branch may have run. The
+/// checker tries only one, and the read of "1" does not fit its guess. The other branch might
+/// explain the read, so the verdict is unknown.
 #[test]
 fn a_guessed_branch_proves_nothing() {
     let txn = format!(

@@ -23,9 +23,10 @@
 //!    without it.
 //! 4. An operation of unknown outcome that only reads is never placed.
 //!
-//! The search also *looks ahead* to the next read to complete. A state is a dead end if it cannot
-//! lead to that read's reply ([`Model::can_lead_to`]), and every operation that could reset it is
-//! placed already ([`Model::resets_to`]).
+//! The search also *looks ahead* to the next read to complete. A *reset* is an operation that can
+//! make that read's reply possible again, such as a write of the value that it returned
+//! ([`Model::resets_to`]). A state is a dead end if it cannot lead to the reply without a reset
+//! ([`Model::can_lead_to`]), and every reset is placed already.
 //!
 //! The time is exponential in the number of operations that are open at once. If that number is
 //! fixed, the time is linear in the length of the history.
@@ -73,6 +74,7 @@ fn search_plan<'a>(
     steps_alone: u64,
     budget: &Budget<'_>,
 ) -> Search {
+    // `slots` is the greatest number of operations that are open at once.
     match plan.slots {
         0..=64 => run(Searcher::<1>::new(plan, states), steps_alone, budget),
         65..=128 => run(Searcher::<2>::new(plan, states), steps_alone, budget),

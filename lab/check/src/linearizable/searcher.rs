@@ -5,7 +5,13 @@
 //! the result: it makes all moves that need no choice. The stack is explicit, so that threads can
 //! split it, and so that a long history cannot overflow the thread's own stack.
 //!
-//! `search.rs` has the idea and the numbered rules. `plan.rs` defines entries, stages and slots.
+//! An *entry* is an operation of the search's input. The search goes through the entries'
+//! completions in order of time, and *passes* a completion once its entry is placed. The *stage* is
+//! the number of passed completions. An entry is *open* if it is in progress at the next
+//! completion, and its *slot* is the bit that says whether it is placed. A *configuration* is a
+//! stage, these bits, and the model's state. Entries with the same call and reply form a *class*.
+//!
+//! `search.rs` has the idea and the numbered rules.
 
 use std::mem::take;
 
@@ -62,7 +68,8 @@ pub(super) struct Searcher<'a, const W: usize> {
     pub(super) visited: Visited<Configuration<W>>,
     /// The configurations that any thread has visited, if the search is parallel.
     shared_visited: Option<&'a SharedVisited<Configuration<W>>>,
-    /// A cache of [`StateSpace::resets`], by read.
+    /// A cache of [`StateSpace::resets`], by read. A read's *resets* are the entries that can make
+    /// its reply possible again, such as the writes of the value that it returned.
     resets: HashMap<u32, Vec<u32>, FixedState>,
     /// The entries placed on the way to the current configuration.
     pub(super) order: Vec<u32>,
@@ -270,7 +277,8 @@ impl<'a, const W: usize> Searcher<'a, W> {
             self.steps += 1;
             if self.state_after(at.state, entry) == at.state {
                 at.place(slot);
-                // The read may depend on the previous entry, so rule 3 must not call that needless.
+                // The read may have seen the effect of the previous entry. Rule 3 must then not
+                // drop that entry as needless, even if the next entry overwrites it.
                 at.state_before_unknown = NO_STATE;
                 self.order.push(entry);
                 placed_any = true;

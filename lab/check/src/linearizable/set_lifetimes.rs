@@ -1,7 +1,8 @@
 //! Pairs the add and the remove of each element of a set: the first step of `sets`.
 //!
-//! An element's *lifetime* runs from its add to its remove. The later steps need one lifetime for
-//! each element, so they do not apply if an element is added or removed twice. Operations are named
+//! `sets` checks the linearizability of a set without a search. An element's *lifetime* runs from
+//! its add to its remove. The later steps need one lifetime for each element, so they *decline* if
+//! an element is added or removed twice, and leave the verdict to the search. Operations are named
 //! by their positions in the history.
 
 use foldhash::fast::FixedState;
@@ -57,6 +58,8 @@ impl Elements {
                 // The result of this read was not recorded.
                 (Call::Read, Outcome::Ok(Reply::Done)) => elements.no_ops.push(i),
                 (_, Outcome::Failed) | (Call::Read | Call::Remove(_), _) => {}
+                // Such an add changed nothing, and is a read of one element. The later steps handle
+                // only reads of all members.
                 (Call::Add(_), Outcome::Ok(Reply::Flag(false))) => {
                     return Err(Checked::Declined("an add reported that the element was there"));
                 }
@@ -104,6 +107,8 @@ impl Elements {
             // The element was never added, or only later. So the remove cannot have found it.
             _ if is_confirmed => return Err(Checked::Impossible(Impossible::among(vec![i]))),
             _ => {
+                // The remove had no effect. The final order must have every answered operation, but
+                // can leave out one of unknown outcome.
                 if remove.is_ok() {
                     self.no_ops.push(i);
                 }

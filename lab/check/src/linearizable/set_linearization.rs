@@ -1,5 +1,8 @@
 //! Builds the linearization of a set from the moments of its reads: the last step of `sets`.
 //!
+//! The earlier steps have ordered the reads, and given each a *moment* at which it takes effect.
+//! Each element has one add and at most one remove, which together are its *lifetime*.
+//!
 //! The reads divide time into *gaps*: gap k lies just before read k, and the last gap after all
 //! reads. Each add and remove goes into a gap. Within a gap no read can tell the operations apart,
 //! so they are ordered by the earliest time at which they can take effect.
@@ -70,6 +73,7 @@ impl Places<'_> {
     fn place_element(&mut self, lifetime: &Lifetime) {
         let operations = &self.history.operations;
         let add = &operations[lifetime.add as usize];
+        // An add took effect if it was answered, or if a read or the remove found its element.
         let is_certainly_added =
             add.is_ok() || lifetime.shown.is_some() || lifetime.is_remove_confirmed;
         if !is_certainly_added {

@@ -1,4 +1,5 @@
-//! Orders the reads of a set with unique elements: the second step of `sets`.
+//! Orders the reads of a set with unique elements: the second step of `sets`. Each element is added
+//! at most once, and removed at most once.
 //!
 //! Real time orders reads that do not overlap. Two reads that overlap are ordered by an element
 //! that only one of them shows. For example, if 3 is never removed, the read without 3 comes first.
@@ -18,7 +19,8 @@ use crate::sort;
 pub(super) struct ReadOrder {
     /// Positions in the history.
     pub(super) reads: Vec<u32>,
-    /// Whether some reads could also have another order. A contradiction then proves nothing.
+    /// Whether the members left the order of some reads open. If a later step finds a
+    /// contradiction, it then proves nothing, because another order might have none.
     pub(super) is_guess: bool,
 }
 
@@ -63,6 +65,8 @@ fn may_come_first(
     }
     let in_one: HashSet<Value, FixedState> = members(one).iter().copied().collect();
     let in_other: HashSet<Value, FixedState> = members(other).iter().copied().collect();
+    // A read that lacks an element comes after a read that shows it if the element was already
+    // removed, and before that read if it was not yet added.
     for &value in members(one).iter().filter(|value| !in_other.contains(*value)) {
         if let Some(absence) = why_absent(history, elements, value, other) {
             return Some(absence == Absence::AlreadyRemoved);

@@ -38,8 +38,10 @@ pub(super) fn judge(history: &History, part: &[u32]) -> Checked {
     if let Err(conflict) = mark_shown(history, &reads, &mut elements) {
         return Checked::Impossible(Impossible::among(conflict));
     }
-    // If the last read shows such an element, its remove came after that read, or before its add.
-    // Assuming the former could report a violation that is none.
+    // A remove may have come before the add that it overlaps, and so have had no effect. If a later
+    // read lacks the element, the remove did have an effect. But if the last read shows the
+    // element, the remove came either after that read or before the add. The schedule assumes the
+    // former, and could report a violation that is none.
     let has_ambiguous_remove = elements.lifetimes.values().any(|lifetime| {
         lifetime.may_outlive_remove
             && lifetime.shown.is_some_and(|shown| shown.last as usize + 1 == reads.len())
@@ -140,7 +142,8 @@ impl<'a> Schedule<'a> {
     fn add_hidden(&mut self, lifetime: &'a Lifetime) {
         let operations = &self.history.operations;
         let add = &operations[lifetime.add as usize];
-        // An add of unknown outcome may never have taken effect, so it keeps no read away.
+        // An add of unknown outcome has no completion. There is no time at which its element was
+        // certainly in the set, so it keeps no read away.
         if !add.is_ok() {
             return;
         }
@@ -212,6 +215,7 @@ impl<'a> Schedule<'a> {
                 self.complete_lifetimes(&mut conflict);
                 return Err(conflict);
             }
+            // Hidden elements have delayed this read, and with it all later reads.
             if moment > earliest.time {
                 earliest = Bound { time: moment, operation: read };
                 bounded_read = read;
@@ -251,6 +255,7 @@ impl<'a> Schedule<'a> {
         for operation in conflict.clone() {
             let value = match self.history.operations[operation as usize].call {
                 Call::Add(value) | Call::Remove(value) => value,
+                // A read has no element. Nil finds no lifetime, unless nil was added to the set.
                 _ => Value::NIL,
             };
             if let Some(lifetime) = self.elements.lifetimes.get(&value) {

@@ -1,9 +1,15 @@
 //! Numbers the states of a model, which hides the model's types from the [`search`](super::search).
 //!
-//! A state can be large, such as the contents of a queue, and the search remembers it with each of
-//! millions of configurations. So each distinct state is stored once, and the search sees only its
-//! number. Operations are numbers too: indexes into the search's *entries*. Behind the traits of
-//! this file, the search is therefore compiled once for all models.
+//! The search tries orders of the operations, and remembers each of the millions of points that it
+//! reaches, together with the model's state there. A state can be large, such as the contents of a
+//! queue. So each distinct state is stored once, and the search sees only its number. Operations
+//! are numbers too: indexes into the search's input, whose items are called *entries*. Behind the
+//! traits of this file, the search is therefore compiled once for all models.
+//!
+//! Two methods let the search *look ahead*, and abandon an order as soon as the next read has
+//! become impossible. For example, a register holds 1, and the next read returned 2. The state
+//! cannot lead to that reply (`can_lead_to`), except through a *reset*: here, a write of 2
+//! (`resets`). If the order has used up all resets, no continuation of it can explain the read.
 //!
 //! The threads of a parallel search must agree on the numbers. A common table under a lock assigns
 //! them, and each thread keeps a copy that it can read without the lock.
@@ -27,10 +33,12 @@ pub(super) trait StateSpace<'a> {
     fn initial(&mut self) -> u32;
     /// The state after `entry`; [`NO_STATE`] if its reply is impossible in the state `from`.
     fn step(&mut self, from: u32, entry: u32) -> u32;
-    /// Whether `state` can lead to the reply of the entry `read` ([`Model::can_lead_to`]).
+    /// Whether `state` can lead to the reply of the entry `read` without a reset
+    /// ([`Model::can_lead_to`]). It is always true for a read without a reply.
     fn can_lead_to(&self, state: u32, read: u32) -> bool;
-    /// The entries among `changes` that can precede `read` and make it possible
-    /// ([`Model::resets_to`]).
+    /// The resets of `read`: the entries among `changes` that can precede it and make its reply
+    /// possible ([`Model::resets_to`]). `read` must have a reply. The search asks only after
+    /// `can_lead_to` was false, which ensures that.
     fn resets(&self, changes: &[u32], read: u32) -> Vec<u32>;
     /// Learns the states that other threads have numbered.
     fn catch_up(&mut self);

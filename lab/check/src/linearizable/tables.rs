@@ -89,8 +89,8 @@ impl<T: Hash + Eq> SharedVisited<T> {
     }
 }
 
-/// Chooses a shard by middle bits of the hash. A table uses the lowest and the highest bits, and
-/// its items would collide if they all agreed in those.
+/// Chooses a shard by middle bits of the hash. A table uses the lowest bits and the highest seven,
+/// and its items would collide if they all agreed in those. The shift by 40 avoids both.
 #[inline]
 fn shard_index(hash: u64, shards: usize) -> usize {
     (hash >> 40) as usize % shards

@@ -68,6 +68,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
         if operation.is_unknown() && register.values[&value].seen_by.is_none() {
             continue;
         }
+        // A value without a place comes from a cycle of compare-and-sets, so none can have written
+        // it.
         let Some(link) = register.link_of(value) else { return Err(Unplaced::among(vec![i])) };
         // Each value of a chain has two positions: one for its write, and the next for its reads.
         let is_read = matches!(operation.call, Call::Read);
@@ -80,6 +82,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
 impl<'a> Register<'a> {
     /// Finds the writer of each value, or the reason why this algorithm does not apply.
     fn with_writers(history: &'a History, part: &[u32]) -> Result<Self, Unplaced> {
+        // The capacity is only a guess: that half of the operations write.
         let mut values = HashMap::with_capacity_and_hasher(part.len() / 2, FixedState::default());
         let link = Some(Link { block: 0, depth: 0 });
         values.insert(history.initial, ValueUse { link, ..ValueUse::default() });
@@ -148,6 +151,8 @@ impl<'a> Register<'a> {
             return Ok(());
         }
         seen.seen_by = Some(observer);
+        // If the writer is a compare-and-set of unknown outcome, it is now known to have succeeded,
+        // so it saw its expected value too. Answered ones are queued in any case.
         let is_written_by_cas = seen.previous.is_some();
         if let Some(writer) = seen.writer
             && is_written_by_cas

@@ -1,8 +1,8 @@
 //! Orders the operations of a register whose replies contain a version, which counts the writes.
 //!
 //! A write belongs at the version that it created, and a read after the write of the version that
-//! it returned. So all operations form one block, which [`blocks`](super::blocks) checks against
-//! real time.
+//! it returned. So all operations form one *block*: a group in which the replies give each
+//! operation its position. [`blocks`](super::blocks) checks these positions against real time.
 //!
 //! A *gap* is a version that no answered write created. It must belong to a write of unknown
 //! outcome that was invoked before that version, or a later one, was seen. For example, the
@@ -94,6 +94,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
     for &i in part {
         let operation = &history.operations[i as usize];
         match (&operation.call, &operation.outcome) {
+            // These change nothing and show nothing. `Done` is a read without a recorded result.
             (_, Outcome::Failed) | (Call::Read, Outcome::Unknown | Outcome::Ok(Reply::Done)) => {}
             (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
                 register.unknown_writes.push(i)
@@ -113,7 +114,8 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
 
 /// Each version has two positions: one for its write, and the next for its reads.
 fn member_of(placed: Placed) -> Member {
-    // The bound keeps the position from overflowing.
+    // The bound keeps the position from overflowing. It merges no versions in practice, because no
+    // version exceeds the number of writes.
     let version = placed.version.min(i64::from(u32::MAX / 4)) as u32;
     let position = 2 * version + u32::from(placed.is_read);
     Member { operation: placed.operation, block: 0, position }

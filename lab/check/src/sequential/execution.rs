@@ -8,7 +8,8 @@
 //! - if it writes, no other read of the key's current value is still to come. Values are unique, so
 //!   such a read could never be executed afterwards.
 //!
-//! An execution that reaches the end of all sessions is therefore a sequential order.
+//! An execution that reaches the end of all sessions is therefore a sequential order. *Saturation*
+//! is an earlier step, which derives the orders between operations that follow from the reads.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -193,8 +194,9 @@ impl<'a> Execution<'a> {
                 self.wake_if_next(reader);
             }
         }
-        // Any session may be waiting to overwrite the value. One pending read is not too many,
-        // because it may belong to a compare-and-set.
+        // Once a value has no pending reads, any session may be able to overwrite it. The same
+        // holds with one pending read, because that read may be a compare-and-set, which overwrites
+        // it.
         if self.pending_reads_of_current(key) <= 1 {
             self.wake_all();
         }

@@ -5,6 +5,10 @@
 //! this sequence in the order specified by its program" (Lamport, 1979). Unlike linearizability,
 //! this allows a stale read, as long as one order explains all reads. [`check`] has an example.
 //!
+//! If no value is written twice, each read names the write that it saw; `ReadsFrom` holds that
+//! relation. A *bad pattern* is a small set of operations that rules out a level of consistency,
+//! such as a read of a value that the reader knew to be overwritten.
+//!
 //! Checking one history is NP-complete even if each read names its write (Gibbons and Korach,
 //! 1997). So cheap steps come first, and mostly decide, as in "Gradual consistency checking"
 //! (Zennou, Bouajjani, Enea, Erradi, CAV'19):
@@ -68,7 +72,8 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
     let (verdict, step) = match judge(&reads_from, clock_ranks.as_deref(), budget) {
         Ok(Judgement::Order(order, step)) => (verdict_of_order(&reads_from, &order), step),
         Ok(Judgement::Violation(pattern, step)) => {
-            // The evidence is shrunk by judging smaller and smaller parts of the history.
+            // *Shrinking* makes the evidence short, by judging smaller and smaller parts of the
+            // history. It passes no clock ranks, because those are for the operations of the whole.
             let mut find_pattern = |part: &ReadsFrom| match judge(part, None, budget) {
                 Ok(Judgement::Violation(pattern, _)) => Some(pattern),
                 _ => None,
@@ -89,7 +94,9 @@ pub fn violates(reads_from: &ReadsFrom, budget: &Budget) -> Result<bool, Exhaust
 
 /// The verdict if `order` explains all reads of `reads_from`.
 fn verdict_of_order(reads_from: &ReadsFrom, order: &[Op]) -> Verdict {
-    // `reads_from` leaves out failed comparisons. If there are any, the order proves nothing.
+    // `reads_from` leaves out compare-and-sets whose comparison failed, because they do not say
+    // which value they read. If there are any, the order may not explain them, and `holds` returns
+    // an unknown verdict.
     match holds(reads_from) {
         Verdict::Holds(_) => {
             let order = order.iter().map(|&op| reads_from.origin(op)).collect();
@@ -167,6 +174,8 @@ fn judge(
         return Ok(Judgement::Violation(pattern, "bad patterns of causal convergence"));
     }
 
+    // Step 3, over all operations. The two rules order the other writes of a read's key: before the
+    // write that it saw, or after the read. `unfold` turns a contradiction into a pattern.
     let readers = &analysis.readers;
     let mut saturation = analysis.saturation(budget)?;
     let ending = saturation.run(View::Everything, Rules::Both, budget)?;
@@ -181,7 +190,7 @@ fn judge(
     }
     assert_eq!(ending, Ending::Consistent, "every other ending unfolds to a pattern");
 
-    // The ranks of a topological order of the saturated graph.
+    // Step 4. An operation's rank is its place in a topological order of the saturated graph.
     let mut ranks = vec![0u64; reads_from.len()];
     for (rank, &op) in saturation.order.iter().enumerate() {
         ranks[op as usize] = rank as u64;
@@ -210,8 +219,8 @@ mod tests {
     use crate::causal::order::Extra;
     use crate::generate::{Random, tiny};
 
-    /// The search agrees with brute force even without saturation before it. So the no-goods that
-    /// it learns exclude no valid order.
+    /// The search agrees with brute force even without saturation before it. So its *no-goods*, the
+    /// combinations of write orders that it learns to avoid, exclude no valid order.
     #[test]
     fn the_search_alone_is_right() {
         let histories = if cfg!(debug_assertions) { 3_000 } else { 100_000 };

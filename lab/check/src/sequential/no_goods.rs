@@ -1,7 +1,10 @@
 //! What the `search` for a sequential order has learned from its deadlocks.
 //!
-//! A *choice* puts one write of a key before another. A *no-good* is a set of choices that no
-//! sequential order contains all of. For example, with the no-good {a before b, c before d}, once a
+//! The search executes the operations one by one. In a *deadlock* none can go next, because each
+//! process waits for another operation.
+//!
+//! A *choice* puts one write of a key before another. A *no-good* is a set of choices that cannot
+//! all hold in one sequential order. For example, with the no-good {a before b, c before d}, once a
 //! has gone before b, the write c must wait for d. Without no-goods the search would run into the
 //! same deadlock again after each unrelated choice.
 
@@ -19,7 +22,8 @@ pub(super) struct Choice {
 }
 
 impl Choice {
-    /// Whether `first` is executed, and `second` was executed later or not at all.
+    /// Whether `first` is executed, and `second` was executed later or not at all. An operation
+    /// that is not executed has the greatest place.
     fn is_made(self, execution: &Execution<'_>) -> bool {
         execution.place(self.first) < execution.place(self.second)
     }

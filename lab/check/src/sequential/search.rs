@@ -2,9 +2,12 @@
 //!
 //! A *session* is the operations of one process. The search executes all sessions against one
 //! memory (`execution`). A read must wait for its value, and a write must wait until the key's
-//! value has no readers left. Most steps restrict nobody, and are executed at once. Only a write
-//! whose value will be read is a *choice*, because it blocks its key until then. Choices follow the
-//! order of the saturated graph, so a history that agrees with that order needs no backtracking.
+//! value has no readers left. Most steps restrict nobody: they are *forced*, and executed at once.
+//! Only a write whose value will be read is a *choice*, because it blocks its key until then.
+//!
+//! Before the search, *saturation* has derived the orders between operations that follow from the
+//! reads. Choices follow a topological order of that graph, so a history that agrees with that
+//! order needs no backtracking.
 //!
 //! In a deadlock, some sessions wait for one another in a cycle (`waits`). Each wait is
 //! unavoidable, or caused by a choice "write v went before write w". For example, p writes x = 1
@@ -15,8 +18,8 @@
 //! records it, and backtracks to before the latest of these choices. From then on it chooses no
 //! write that would complete a no-good. A cycle without any choice proves that there is no order.
 //!
-//! This is conflict-driven clause learning, as in the solvers to which "Gradual consistency
-//! checking" (CAV'19) hands the rest, with the waits as the explanation of a conflict. It
+//! This is conflict-driven clause learning, with the waits as the explanation of a conflict.
+//! "Gradual consistency checking" (CAV'19) leaves this step to a solver of that kind. The search
 //! terminates, because every no-good is new and there are finitely many. It takes exponential time
 //! at worst.
 

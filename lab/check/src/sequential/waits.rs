@@ -1,13 +1,14 @@
 //! Explains a deadlock of the `search` for a sequential order by the choices that caused it.
 //!
+//! The search executes the operations of all *sessions*, one for each process, against one memory.
 //! In a deadlock, the next operation of each unfinished session *waits* for an operation of some
 //! session, possibly its own. So the waits contain a cycle. Some waits hold in every order, as when
 //! a read waits for its write. Others hold only because of *choices*: one write of a key was
 //! executed before another.
 //!
-//! The choices along a cycle cannot all be right, so they form a *no-good*. A no-good with fewer
-//! choices rules out more executions. So a shortest-path search from each session looks for the
-//! cycle with the fewest choices.
+//! The choices along a cycle cannot all be right. They form a *no-good*, a combination that the
+//! search avoids from then on. A no-good with fewer choices rules out more executions. So a
+//! shortest-path search from each session looks for the cycle with the fewest choices.
 
 use std::collections::VecDeque;
 
@@ -53,13 +54,15 @@ fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Ve
             waits.push(Wait { session: reads_from.session_of(other), because });
         }
     };
+    // These orders were derived from the reads before the search began, so they need no choice.
     for edge in execution.derived.before(op) {
         wait_for(edge.before, Vec::new());
     }
     if let Some(source) = reads_from.source_write(op) {
         wait_for(source, Vec::new());
     }
-    // A write waits for the readers of the value that it would overwrite.
+    // A write waits for the readers of the value that it would overwrite. A compare-and-set does so
+    // only if the key holds the value that it read: it can overwrite no other.
     if reads_from.writes(op) && execution.holds_source(op) {
         let choice = blocking_choice(execution, op);
         for &reader in execution.readers_of_current(reads_from.key(op)) {

@@ -21,7 +21,8 @@ pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -
     let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
     writes.sort_by_key(|&op| (reads_from.key(op), rank[op as usize], op));
 
-    // `topological` knows the first two kinds of edges. These are the other two.
+    // `topological` knows the first two kinds of edges. These are the other two. An edge's
+    // `because` only serves to explain violations, and is not used here.
     let mut edges = Extra::new(reads_from.len());
     let mut first_write_of_key: Vec<Option<Op>> = vec![None; reads_from.keys()];
     let mut next_write: Vec<Option<Op>> = vec![None; reads_from.len()];
@@ -35,6 +36,7 @@ pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -
     for read in reads_from.ops() {
         let overwriter = match reads_from.source(read) {
             Source::Nothing => continue,
+            // Nobody wrote the value that was read, so no order explains it.
             Source::ThinAir => return None,
             Source::Initial => first_write_of_key[reads_from.key(read) as usize],
             Source::Write(source) => next_write[source as usize],
