@@ -23,7 +23,8 @@ use crate::schedule::{Aim, Fault, FaultKind};
 /// move it with every message.
 const SHORTEST_ISOLATION: Duration = Duration::from_millis(50);
 
-/// The moments at which a `leader` fault moves to the next leader. Each entry is equally likely.
+/// The moments at which a `leader` fault moves to the next leader. Each entry is equally likely. A
+/// repeated entry has twice the weight; the weights are a rule of thumb.
 const SUCCESSOR_AIMS: [Aim; 5] =
     [Aim::NewLeader, Aim::NewLeader, Aim::Ack, Aim::Ack, Aim::MidWrite];
 
@@ -49,6 +50,8 @@ impl ProgramRun<'_> {
         });
         let Some(position) = position else { return Ok(()) };
         let ArmedFault { mut fault, deadline, predecessor } = self.nemesis.armed.remove(position);
+        // Only the copy of a `leader` fault has a `predecessor`: the started fault that it
+        // replaces.
         let Some(predecessor) = predecessor else { return self.start_fault(&fault, Some(node)) };
 
         // A `leader` fault releases the old leader, and spends its remaining time on the new one.
@@ -59,8 +62,8 @@ impl ProgramRun<'_> {
         self.start_fault(&fault, leader)
     }
 
-    /// Whether this is the armed copy of a `leader` fault that must not move yet, because no other
-    /// node has taken over, or the isolation has only just begun.
+    /// Whether this is the armed copy of a `leader` fault that must not move yet. It must not while
+    /// no other node has taken over, or while the isolation has only just begun.
     fn awaits_successor(&self, armed: &ArmedFault, now: Duration) -> bool {
         let Some(predecessor) = armed.predecessor else { return false };
         let isolation = &self.nemesis.started[predecessor];
@@ -88,12 +91,15 @@ impl ProgramRun<'_> {
         if !self.nemesis.armed.iter().any(|armed| armed.fault.aim == Aim::MidWrite) {
             return Ok(());
         }
+        // Without a write in flight, the message is only background traffic, such as a heartbeat.
         if !self.clients.all.iter().any(|client| client.has_pending_update()) {
             return Ok(());
         }
         let busiest = self.busiest();
         let leader = self.leaders.current;
         self.trigger_fault(&Aim::MidWrite, node, |armed| {
+            // The copy of a `leader` fault waits for the recognized successor, because the isolated
+            // former leader may still be the busiest node.
             let target = if armed.predecessor.is_some() { leader } else { busiest };
             // For a power loss the middle of a write is a sync, which `disks` watches for.
             armed.fault.kind != FaultKind::Power && target == Some(node)

@@ -2,8 +2,10 @@
 //!
 //! A client program that is written as a loop has one request in flight, so concurrency needs
 //! several processes for each node. The first process is the node's entry in `nodes`. Its answer to
-//! `init` makes the node ready, and it makes the final reads. The *extra clients* start after that,
-//! and serve the load and the readers. They keep serving while the first process is replaced.
+//! `init` makes the node ready, and it makes the final reads, which ask for the data after all
+//! faults. The *extra clients* start once the node is ready. They serve the load, and the
+//! *readers*, the clients that only read during faults. They keep serving while the first process
+//! is replaced.
 //!
 //! An *endpoint* is any process that gets requests. The nodes have the first numbers, and the extra
 //! clients follow, so that an endpoint's number modulo the number of nodes is its node. With three
@@ -65,7 +67,8 @@ impl ProgramRun<'_> {
         self.endpoint(self.endpoint_of_client(client)).stage == Stage::Ready
     }
 
-    /// Whether an extra client of a ready node is still making its first attempt to start.
+    /// Whether an extra client of a ready node is still making its first attempt to start. A client
+    /// that has failed has a `retry_at`. The run does not wait for it, because it may never work.
     pub(super) fn awaits_extra_clients(&self) -> bool {
         self.extra_clients.iter().enumerate().any(|(extra, client)| {
             let node = extra % self.nodes.len();
@@ -84,14 +87,16 @@ impl ProgramRun<'_> {
                 Some(extra) => &mut self.extra_clients[extra].process,
                 None => &mut self.nodes[endpoint],
             };
+            // A client gets no simulated disk, because disk faults are meant for the server only.
             process.start(command, None, self.poll.registry(), endpoint)?;
         }
         self.endpoint_mut(endpoint).stage = Stage::Starting;
         self.send_init(endpoint)
     }
 
-    /// Gives the clients that have hung in `init` during a fault only one more `--timeout`. The
-    /// server may have dropped their requests, and they would then miss the next fault too.
+    /// Shortens the wait for the clients that hang in `init` to one more `--timeout`. It is called
+    /// when a fault ends. The server may have dropped their requests during the fault. If they
+    /// waited for the much longer timeout of `init`, they would miss the next fault too.
     pub(super) fn hurry_stalled_inits(&mut self) {
         let now = self.now();
         let timeout = self.program.timeout;
@@ -125,7 +130,8 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Takes the last replies of a client process that has exited, and then restarts it.
+    /// Takes the last replies of a client process that has exited, and then restarts it. `how` is a
+    /// text such as "exited with status 1".
     pub(super) fn on_client_process_exit(&mut self, endpoint: usize, how: &str) -> Step {
         self.endpoint_mut(endpoint).mark_ready(Channel::Stdout);
         self.read_messages(endpoint)?;
@@ -141,6 +147,7 @@ impl ProgramRun<'_> {
     /// client of its node has shown that the server works.
     fn is_extra_client_due(&self, extra: usize) -> bool {
         let client = &self.extra_clients[extra];
+        // `Booting` means that the client has failed, and needs `init` again.
         let needs_start = matches!(client.process.stage, Stage::Down | Stage::Booting);
         let has_waited = client.retry_at.is_none_or(|time| self.now() >= time);
         let has_node_served = self.servers[extra % self.nodes.len()].has_served;

@@ -11,8 +11,10 @@
 //! 2. The clients of the load, as many as `--concurrency` says.
 //! 3. One [reader](super::readers) for each node, if the run has readers.
 //!
-//! A client's *endpoint* is the process that gets its requests: its node, or with `--server` one of
-//! that node's [client processes](super::client_processes).
+//! The *final reads* ask the nodes for their data after all faults have ended. A *reader* is a
+//! client that only reads, and only during faults. A client's *endpoint* is the process that gets
+//! its requests: its node, or with `--server` one of that node's
+//! [client processes](super::client_processes).
 
 use std::collections::HashMap;
 use std::ops::Range;
@@ -98,9 +100,13 @@ impl Clients {
         // A reader gets a process of its own if possible, because a write may block a process.
         let readers_have_own_process = has_readers && processes_per_node > 1;
         let load_processes_per_node = processes_per_node - usize::from(readers_have_own_process);
+        // Each client of the load gets its own process up to the limit; beyond it they share. Each
+        // node has its first process in any case.
         let load_endpoints = program.clients.clamp(nodes, load_processes_per_node * nodes);
 
-        // The endpoint of each client, for the three groups in turn.
+        // The endpoint of each client, for the three groups in turn. An endpoint's number modulo
+        // the number of nodes is its node, so any `nodes` consecutive endpoints cover every node
+        // once.
         let mut endpoints: Vec<usize> = (0..nodes).collect();
         endpoints.extend((0..program.clients).map(|client| client % load_endpoints));
         let first_reader = endpoints.len();

@@ -2,7 +2,8 @@
 //! has had an effect. [`super::clocks`] shifts the clocks.
 //!
 //! A shifted clock that the server never sees tests nothing. So a fault counts only if the node has
-//! read the shifted clock, and none of the server's processes bypasses it.
+//! read the shifted clock, and none of the server's processes bypasses it. A Go program, for
+//! example, *bypasses* the shift, because it does not ask the C library for the time.
 
 use std::time::Duration;
 
@@ -44,6 +45,8 @@ impl ProgramRun<'_> {
             if let Some(fault_index) = self.nemesis.active_fault(FaultKind::Clock, node) {
                 let fault = &mut self.nemesis.started[fault_index];
                 offset = offset_seconds(fault, now);
+                // The reads happened since the last call, and so under the offset that was set
+                // then.
                 let has_read_skew = clocks.offsets[node] != 0 && nodes_that_read.contains(&node);
                 // The search for a bypass reads `/proc`, so it comes last.
                 if has_read_skew
@@ -65,6 +68,7 @@ impl ProgramRun<'_> {
     }
 
     /// Records why a `clock` fault that ends now has had no effect, if it has had none.
+    /// `fault_index` is the fault's position among the started ones.
     pub(super) fn explain_clock_fault(&mut self, fault_index: usize) {
         let fault = &self.nemesis.started[fault_index];
         if fault.report.effect.is_some() {

@@ -20,7 +20,8 @@ const LIBRARY: &str = "libfaketimeMT.so.1";
 /// The type and the owner of the ELF note that marks a program written in Go.
 const GO_NOTE: &[u8] = b"\x04\0\0\0Go\0\0";
 
-/// How much of the start of an executable is searched for [`GO_NOTE`].
+/// How much of the start of an executable is searched for [`GO_NOTE`]. Linkers put notes near the
+/// start, so the rest of a large file need not be read.
 const HEADER_BYTES: u64 = 64 << 10;
 
 /// Finds libfaketime. The error says how to get it.
@@ -90,7 +91,8 @@ impl Clocks {
         command.env("FAKETIME_NO_CACHE", "1");
         // The times of files and the monotonic clock stay right.
         command.env("NO_FAKE_STAT", "1").env("FAKETIME_DONT_FAKE_MONOTONIC", "1");
-        // The library's "fix" makes timed waits on the monotonic clock return at once.
+        // This turns off the library's "monotonic fix", which would make timed waits on the
+        // monotonic clock return at once.
         command.env("FAKETIME_FORCE_MONOTONIC_FIX", "0");
     }
 
@@ -112,12 +114,13 @@ impl Clocks {
 /// Renames the symbol `clock_nanosleep` in a copy of the library, so that programs get the C
 /// library's function.
 ///
-/// Version 0.9.10 shifts deadlines on the monotonic clock even though it leaves that clock alone.
-/// The call then fails with `EINVAL`, which would crash a correct server: `time.sleep` of Python
-/// 3.11 raises an exception.
+/// In its own `clock_nanosleep`, libfaketime 0.9.10 shifts deadlines on the monotonic clock even
+/// though it leaves that clock alone. The call then fails with `EINVAL`, which would crash a
+/// correct server: `time.sleep` of Python 3.11 raises an exception.
 fn hide_clock_nanosleep(library: &mut [u8]) {
     const NAME: &[u8] = b"\0clock_nanosleep\0";
-    // The names of the dynamic symbols come before all other strings of the file.
+    // The names of the dynamic symbols come before all other strings of the file. So the first
+    // match is the symbol, and it becomes `_lock_nanosleep`.
     if let Some(start) = library.windows(NAME.len()).position(|bytes| bytes == NAME) {
         library[start + 1] = b'_';
     }

@@ -8,6 +8,9 @@
 //! pass. A failed `undo` is repeated, because the cluster may need time before it accepts the
 //! command. If `undo` never succeeds, the cluster is still under the fault, and the verdict is
 //! unknown.
+//!
+//! A command's deadline is on the *timeout clock*, which leaves out waits for a CPU. The other
+//! times are measured from the start of the run.
 
 use std::fs::File;
 use std::io::{Read, Seek, SeekFrom};
@@ -32,17 +35,19 @@ const UNDO_INTERVAL: Duration = Duration::from_millis(500);
 /// command has stopped is noticed a little later.
 const EXIT_GRACE: Duration = Duration::from_millis(500);
 
-/// The exit status of a shell that got SIGKILL, as every process of a node does when its server
-/// exits.
+/// The exit status that a shell reports for SIGKILL: 128 + 9. Every process of a node gets that
+/// signal when its server exits.
 const KILLED_STATUS: i32 = 137;
 
-/// The exit status of a step that got SIGPIPE, as is normal in `list | head -n 1`.
+/// The exit status of a step that got SIGPIPE: 128 + 13. That signal is normal in `list | head -n
+/// 1`.
 const BROKEN_PIPE_STATUS: i32 = 141;
 
 /// How much of a command's output is searched for the shell's report of an unknown command.
 const SEARCHED_BYTES: u64 = 1 << 20;
 
-/// How a command has ended. Both texts continue a sentence that starts with the command.
+/// How a command has ended. The text of `Ok` and of `Err` continues a sentence that starts with the
+/// command.
 type CommandResult = Result<&'static str, String>;
 
 /// Makes a script fail at its first step that fails. Otherwise a script whose real step has failed
@@ -54,8 +59,9 @@ fn strict_script(script: &str) -> String {
         return plain;
     }
     // `set -e` sees only the last stage of a pipeline, and Debian's `sh` has no `pipefail`. So the
-    // script runs in bash, if that is installed. The trap acts like `set -e`, but forgives SIGPIPE.
-    // With `xpg_echo`, bash expands backslashes as that `sh` does.
+    // script runs in bash, if that is installed. The trap acts like `set -e`, but forgives SIGPIPE,
+    // and `-E` makes functions and subshells inherit it. With `xpg_echo`, bash expands backslashes
+    // as that `sh` does.
     let trap = format!(
         "trap 'synod_status=$?; [ $synod_status = {BROKEN_PIPE_STATUS} ] || exit $synod_status' ERR"
     );
@@ -90,6 +96,7 @@ impl<'a> ProgramRun<'a> {
     pub(super) fn start_command(&mut self, name: &str, fault_index: usize, node: usize) -> Step {
         let file = self.program.server.as_ref().expect("only a server file defines commands");
         let commands = &file.faults[name];
+        // With `stop: true` in the server file, the server is down for the whole fault.
         if commands.stop {
             self.kill_node(node)?;
         }
@@ -272,8 +279,9 @@ impl<'a> ProgramRun<'a> {
         }
     }
 
-    /// Keeps a server that has exited down until the faults with commands on its node have ended.
-    /// Returns whether there is such a fault, whose command may have stopped the server on purpose.
+    /// Handles the exit of a server, and returns whether a fault with commands is active on its
+    /// node. Such a command may have stopped the server on purpose, so the server then stays down
+    /// until that fault has ended.
     pub(super) fn excuse_exit_by_command(&mut self, node: usize) -> bool {
         let mut is_excused = false;
         for execution in self.executions.iter_mut().filter(|execution| execution.node == node) {

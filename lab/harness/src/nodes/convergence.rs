@@ -1,5 +1,5 @@
 //! Tells a late replica from one that has lost data: before the final reads, servers are read until
-//! they agree.
+//! they agree. The *final reads* ask the nodes for their data after all faults have ended.
 //!
 //! This applies to sets and counters, whose replicas must all return the same value in the end. An
 //! asynchronous standby, for example, may need many seconds to catch up after a partition. A final
@@ -66,6 +66,7 @@ impl ProgramRun<'_> {
             let reads = self.read_replicas()?;
             let waited = (self.now() - start).as_secs_f64();
             if all_agree(&reads) {
+                // Replicas that agree at the first comparison were not late.
                 if round > 0 {
                     self.warnings.push(format!(
                         "a replica was late: the replicas agreed only {waited:.1} s after --recovery-time"
@@ -98,8 +99,8 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Reads each node that is still part of the run. A node's own client has the same position as
-    /// the node.
+    /// Reads each node that is still part of the run, that is, whose server has not been abandoned.
+    /// Each node has a client of its own for this, whose position in `clients.all` is the node's.
     fn read_replicas(&mut self) -> Step<Vec<ReplicaRead>> {
         self.settle()?;
         for node in 0..self.nodes.len() {

@@ -74,7 +74,8 @@ impl ProgramRun<'_> {
         let mut warnings = Vec::new();
         // The message about misplaced data names the outside files too.
         warnings.extend(misplaced_data(&activities).or_else(|| outside_files(&activities)));
-        // Several nodes may give the same reason.
+        // A disk lists the reasons why it could not track some changes, which a power loss then
+        // cannot roll back. Several nodes may give the same reason.
         let reasons: BTreeSet<&String> =
             activities.iter().flat_map(|activity| &activity.untracked).collect();
         for reason in reasons {
@@ -88,7 +89,9 @@ impl ProgramRun<'_> {
         let exercise = self.disk_exercise()?;
         let activities = self.disk_activities();
         if let Some(reason) = misplaced_data(&activities) {
-            // Only a Maelstrom node can do without files, by using services.
+            // A Maelstrom node that writes no file at all may keep its data in a service such as
+            // `lin-kv`, which is no mistake. A server has no services, and a node that writes
+            // outside its directory evidently uses files.
             let needs_files = !self.servers.is_empty() || outside_files(&activities).is_some();
             if !needs_files {
                 return None;
@@ -125,7 +128,8 @@ fn misplaced_data(activities: &[Activity]) -> Option<String> {
     let has_written = activities.iter().any(|disk| disk.under_load.writes > 0);
     let has_synced = activities.iter().any(|disk| disk.under_load.syncs > 0);
     let has_written_outside = activities.iter().any(|disk| disk.under_load.outside_writes > 0);
-    // A file that is never synced may be only a log. It counts as data if there is no other file.
+    // A file that is never synced may be only a log. It counts as data only if no node writes
+    // outside its directory, where the real data might be.
     let has_data_inside = has_synced || (has_written && !has_written_outside);
     if activities.is_empty() || has_data_inside {
         return None;

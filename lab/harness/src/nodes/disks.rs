@@ -10,6 +10,9 @@
 //! held back, and the power fails when B has had the time to be acknowledged too.
 //!
 //! A `fault_index` is a fault's position among the started ones.
+//!
+//! The durations in this file are rules of thumb. Longer delays widen the window that a fault aims
+//! at, but let fewer requests through.
 
 use std::time::Duration;
 
@@ -42,6 +45,8 @@ const ACK_WINDOW: Duration = Duration::from_millis(80);
 const WAIT_AFTER_CLIENTS_START: Duration = Duration::from_secs(1);
 
 /// What the syncs and writes of a `disk-error` fault do. Each entry is equally likely.
+/// `EveryOtherSync` has twice the weight. It lets the retry of a failed sync succeed, which exposes
+/// a program that trusts such a retry.
 const FAILURES: [Failing; 4] =
     [Failing::EveryOtherSync, Failing::EveryOtherSync, Failing::Syncs, Failing::SyncsAndWrites];
 
@@ -67,8 +72,9 @@ impl ProgramRun<'_> {
     /// A group commit acknowledges several writes at once, and the first one is the most likely to
     /// be durable. So a power loss waits for the others, if there are any.
     pub(super) fn on_acknowledgement(&mut self, node: usize) -> Step {
-        // Power losses skip this acknowledgement if one is due already, or if clients are still
-        // starting: without those clients there would be no group.
+        // Power losses skip this acknowledgement if the node's power is about to fail already. They
+        // also skip it while extra client processes are still starting, because without those
+        // clients no writes would arrive together. Other faults may use it.
         if self.nodes[node].power_due.is_some() || self.awaits_extra_clients() {
             return self.trigger_fault(&Aim::Ack, node, |armed| !awaits_ack(armed));
         }
@@ -84,6 +90,9 @@ impl ProgramRun<'_> {
         self.trigger_fault(&Aim::Ack, node, |_| true)
     }
 
+    /// Whether a power loss waits for an acknowledgement in a run with `--server`. Only such a run
+    /// gets the search for mistakes in group commits. With `--bin`, the power fails at the first
+    /// acknowledgement.
     fn is_server_power_loss_awaiting_ack(&self) -> bool {
         !self.servers.is_empty() && self.nemesis.armed.iter().any(awaits_ack)
     }
@@ -153,6 +162,8 @@ impl ProgramRun<'_> {
 
     /// How a node's disk must behave now. `sync_target` is the node whose sync a power loss awaits.
     fn disk_condition(&self, node: usize, sync_target: Option<usize>) -> Condition {
+        // The disk counts calls under load separately, because what a node writes while it starts
+        // may be only settings, and does not show that it keeps its data here.
         let is_serving = match self.servers.get(node) {
             Some(server) => server.has_served,
             None => self.nodes[node].stage == Stage::Ready,
@@ -167,7 +178,8 @@ impl ProgramRun<'_> {
         } else if self.is_server_power_loss_awaiting_ack() {
             condition.sync_delay = SYNC_BEFORE_ACK;
         }
-        // A sync that completes before the power fails would hide an early acknowledgement.
+        // A sync that completes before the power fails would hide an early acknowledgement. The
+        // added delay only has to be much longer than `ACK_WINDOW`.
         if self.nodes[node].power_due.is_some() {
             condition.sync_delay += LONGEST_SLOW_SYNC;
         }
@@ -210,7 +222,9 @@ impl ProgramRun<'_> {
         fault.loss.writes += loss.writes;
         fault.loss.names += loss.names;
         fault.loss.unsynced_bytes += loss.unsynced_bytes;
-        // During the first start, the files that the server sets up are what the fault tests.
+        // `had_data` says that the fault has tested something, and normally needs a write under
+        // load. During the first start, the files that the server sets up are what the fault tests.
+        // `loss.names` counts the creations, removals and renames that were rolled back.
         let has_files = activity.writes > 0 || loss.names > 0;
         fault.loss.had_data |= loss.had_data || (self.phase == Phase::Startup && has_files);
         for line in &loss.details {
@@ -224,7 +238,8 @@ impl ProgramRun<'_> {
     pub(super) fn erase_files(&mut self, node: usize) -> anyhow::Result<u64> {
         self.switch.machines.reboot(node)?;
         let node = &self.nodes[node];
-        // No later power loss must bring a file back.
+        // Unsynced changes are settled first, or a later power loss could bring a file back when it
+        // rolls them back.
         if let Some(disk) = &node.disk {
             disk.sync();
         }

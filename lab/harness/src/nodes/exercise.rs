@@ -11,17 +11,21 @@ use super::run::ProgramRun;
 use crate::outcome::{Figure, InjectedFault, TrialVerdict, Validity, counted};
 use crate::workloads::Name;
 
-/// With fewer overlapping operations than this, a run gets a warning.
+/// With fewer overlapping operations than this, a run gets a warning. The number is a rule of
+/// thumb.
 const FEW_OVERLAPS: u64 = 10;
 
 impl ProgramRun<'_> {
-    /// Whether the run must have overlapping operations to be valid. Maelstrom's nodes keep
-    /// Maelstrom's verdicts, and an echo shares no data with another.
+    /// Whether the run must have overlapping operations to be valid. Only servers must: a program
+    /// of `--bin` gets the verdict that Maelstrom would give, which has no such rule. The workload
+    /// `echo` is exempt, because its requests share no data.
     pub(super) fn needs_overlap(&self) -> bool {
         !self.servers.is_empty() && self.program.workload.name != Name::Echo
     }
 
-    /// What to change so that more operations overlap.
+    /// What to change so that more operations overlap. The cases are, in order: at most one client
+    /// for each node; only one client process for each node; further processes that have all
+    /// failed; and no evident cause.
     fn overlap_advice(&self) -> &'static str {
         if self.program.clients <= self.nodes.len() {
             "raise --concurrency, for example to 4n"

@@ -1,6 +1,7 @@
 //! With `--server`, a node has several client processes, so that its requests can overlap. An
 //! *extra client* is any of them but the first. [`super::client_processes`] starts and supervises
-//! them, and explains their numbers, the *endpoints*.
+//! them, and explains their numbers, the *endpoints*. The first processes of the nodes have the
+//! lowest numbers, and an endpoint's number modulo the number of nodes is its node.
 
 use std::path::Path;
 use std::time::Duration;

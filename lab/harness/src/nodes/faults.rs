@@ -6,6 +6,9 @@
 //! position among the started faults.
 //!
 //! Faults overlap, so the end of one does not restart or resume a node that another still holds.
+//!
+//! A fault's *aim* says how it chooses its target or its moment. The *page* is the run's
+//! `run.html`.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -43,7 +46,9 @@ impl ProgramRun<'_> {
             }
         }
         self.cut_power_after_acks(now)?;
-        // A fault whose moment has not come starts anyway. A `leader` fault has started already.
+        // A fault whose moment has not come starts anyway. The exception is an entry with a
+        // `predecessor`: it only waits to move a started `leader` fault to the next leader, and is
+        // dropped.
         let overdue: Vec<_> =
             self.nemesis.armed.extract_if(.., |armed| armed.deadline <= now).collect();
         for armed in overdue.iter().filter(|armed| armed.predecessor.is_none()) {
@@ -64,7 +69,8 @@ impl ProgramRun<'_> {
 
     /// Whether a fault on all nodes waits a little for the next acknowledgement. A power loss of
     /// servers does, unless the load would end first: a server that syncs on a timer often has
-    /// nothing unsynced at a random moment.
+    /// nothing unsynced at a random moment. The wait is counted twice, as a margin, so that the
+    /// fault still starts within the load.
     fn waits_briefly_for_ack(&self, fault: &Fault) -> bool {
         fault.kind == FaultKind::Power
             && !self.servers.is_empty()
@@ -102,6 +108,7 @@ impl ProgramRun<'_> {
 
     /// Starts a fault. `awaited` is the node whose moment the fault has waited for.
     pub(super) fn start_fault(&mut self, fault: &Fault, awaited: Option<usize>) -> Step {
+        // The scripts of a fault of the server file do not expect to run twice at once.
         if self.is_command_active(fault.kind) {
             let description = "no node (the previous one has not ended)".to_owned();
             self.record_fault(fault, Vec::new(), description);
@@ -166,7 +173,8 @@ impl ProgramRun<'_> {
         let is_up = |node: usize| self.nodes[node].stage != Stage::Down;
         // A kill or a pause would be wasted on a node that is down.
         let needs_process = matches!(fault.kind, FaultKind::Kill | FaultKind::Pause);
-        // A rotation, so that ties and the random choice depend on the seed only.
+        // The candidates are listed from a random node on, wrapping around. So the first one is a
+        // random choice, and the seed also decides a tie for the busiest node.
         let first = rng.below(count as u64) as usize;
         let candidates =
             (first..count).chain(0..first).filter(|&node| !needs_process || is_up(node));
@@ -201,6 +209,7 @@ impl ProgramRun<'_> {
             flaps: fault.shape == Some(Shape::Flapping),
             targets,
             cuts: HashSet::new(),
+            // The fork keeps the fault's later draws from repeating those that chose its targets.
             rng: fault.rng(self.trial.seed).fork(),
             messages: 0,
             requests: 0,
@@ -251,8 +260,9 @@ impl ProgramRun<'_> {
             self.explain_clock_fault(fault_index);
         }
         for &node in &targets {
-            // A failed disk is repaired with the machine off. That also exposes a program that
-            // ignored the error.
+            // A failed disk is repaired with the machine off, so the fault ends with a power loss.
+            // That also exposes a program that ignored the error, because it loses the data that it
+            // could not sync.
             if kind == FaultKind::DiskError && self.had_disk_error(node) {
                 self.cut_power(node, fault_index)?;
             } else if kind == FaultKind::Pause && self.nemesis.active_fault(kind, node).is_none() {
@@ -262,7 +272,8 @@ impl ProgramRun<'_> {
         for node in targets {
             self.restart_node(node)?;
         }
-        // TCP's backoff or a lost `init` would make the outage outlast the fault.
+        // The outage must not outlast the fault. It would if a TCP sender waited out its grown
+        // retransmission timeout, or if a client kept waiting for the answer to a lost `init`.
         self.resend_dropped_segments();
         self.hurry_stalled_inits();
         Ok(())
@@ -306,7 +317,8 @@ impl ProgramRun<'_> {
         let now = self.now();
         self.nodes[node].down_since.get_or_insert(now);
         self.stop_node(node)?;
-        // A node that is down retransmits nothing.
+        // Dropped TCP segments are kept to be sent again when a fault ends. Those of this node are
+        // discarded, because a node that is down retransmits nothing.
         self.switch.dropped_segments.retain(|flow, _| flow.link.0 != node);
         let mut interrupted = 0;
         for endpoint in self.endpoints_of_node(node) {

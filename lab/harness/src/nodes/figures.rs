@@ -17,7 +17,8 @@ use crate::outcome::{Figure, counted};
 /// From this many messages or log lines a second, on average, a node gets a warning for flooding.
 const FLOOD_RATE: f64 = 10_000.0;
 
-/// With a high `--rate`, a node may instead have this many for each request.
+/// A high `--rate` raises the threshold for that warning to this many messages or log lines for
+/// each request, because a busy node is not flooding. Both numbers are rules of thumb.
 const FLOOD_PER_REQUEST: f64 = 10.0;
 
 impl ProgramRun<'_> {
@@ -35,6 +36,8 @@ impl ProgramRun<'_> {
         let mut by_type = Map::new();
         for (kind, tally) in &self.history.tallies {
             let Tally { ok, unknown, latencies, .. } = tally;
+            // A mismatch is a compare-and-set that found another value. The history has it as
+            // failed too.
             let failed = tally.failed + tally.mismatched;
             let latency = if latencies.is_empty() {
                 String::new()
@@ -53,7 +56,8 @@ impl ProgramRun<'_> {
         Figure { name: "requests", lines, json: by_type.into() }
     }
 
-    /// The traffic. Its `per_operation` is Maelstrom's `msgs-per-op` among the servers.
+    /// The traffic. Its `per_operation` is Maelstrom's `msgs-per-op` among the servers. As in
+    /// Maelstrom, "servers" here means all nodes and services, also without `--server`.
     fn messages_figure(&self, seconds: f64) -> Figure {
         let traffic = &self.network.traffic;
         let servers = traffic.servers;
@@ -87,7 +91,8 @@ impl ProgramRun<'_> {
         let flood_rate = FLOOD_RATE.max(FLOOD_PER_REQUEST * self.program.rate);
         for (index, node) in self.nodes.iter().enumerate() {
             self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
-            // The messages of a node's processes are counted together, but each has its own log.
+            // The messages of a node's processes are counted together, but each process has its own
+            // log. With `--server`, these *endpoints* are its client processes.
             let processes = self.endpoints_of_node(index).map(|endpoint| self.endpoint(endpoint));
             let log_warning = log_flood_warning(processes, seconds, flood_rate);
             self.warnings.extend(log_warning);
@@ -132,7 +137,7 @@ fn log_flood_warning<'a>(
     let is_flood = |log: &Log| log.bytes > LOG_BYTES_MAX || log.lines as f64 / seconds > flood_rate;
     let node = processes.find(|process| is_flood(&process.log))?;
     let name = &node.name;
-    // The very last line may be incomplete.
+    // The line before the last is quoted, because the very last line may be incomplete.
     let line = node.log.tail.iter().rev().nth(1).map_or("", String::as_str);
     let lines = counted(node.log.lines, "line");
     let size = node.log.bytes >> 20;

@@ -4,6 +4,9 @@
 //! The workload supplies each node's reads. A node's own client, which has the same position as the
 //! node, sends them one after another. All nodes are read at the same time. A read that fails is
 //! repeated, so that one late election does not leave the run without a verdict.
+//!
+//! `FinalReaders` says who must answer: `All` nodes, or `Any` one, for workloads in which followers
+//! may refuse. A node is *abandoned* if the run has given up restarting its server.
 
 use std::time::Duration;
 
@@ -11,7 +14,8 @@ use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::workloads::FinalReaders;
 
-/// How often a final read is tried.
+/// How often a final read is tried. More attempts would outlast a longer election, but delay the
+/// verdict on a node that hangs.
 const FINAL_ATTEMPTS: u32 = 3;
 
 /// The wait before a failed final read is repeated.

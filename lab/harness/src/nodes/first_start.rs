@@ -12,11 +12,12 @@ use super::node::Stage;
 use super::run::{ProgramRun, Step};
 use crate::schedule::{Aim, Fault, FaultKind};
 
-/// The power fails after at most 2 to this power of writes and syncs.
+/// The base-2 logarithm of the largest number of writes and syncs before the power fails: 2048.
 const CALLS_EXPONENT: f64 = 11.0;
 
-/// Draws the number of writes and syncs after which the power fails. Few are more likely than many,
-/// because some servers make ten calls during their first start and others thousands.
+/// Draws the number of writes and syncs after which the power fails. Some servers make ten calls
+/// during their first start and others thousands, so the exponent is drawn instead of the number.
+/// Squaring favors small counts further, because those interrupt every server.
 fn draw_call_count(rng: &mut Rng) -> u64 {
     let exponent = rng.unit().powi(2) * CALLS_EXPONENT;
     exponent.exp2() as u64
@@ -50,7 +51,7 @@ impl ProgramRun<'_> {
     }
 
     /// Cuts the power of the nodes that have reached their moment, or that have become ready before
-    /// it.
+    /// it. A node that needs fewer calls than were drawn would otherwise never get its fault.
     pub(super) fn cut_power_at_startup(&mut self) -> Step {
         for loss in std::mem::take(&mut self.startup_losses) {
             let is_ready = matches!(self.nodes[loss.node].stage, Stage::Initialized | Stage::Ready);

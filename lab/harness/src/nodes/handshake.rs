@@ -30,7 +30,7 @@ impl ProgramRun<'_> {
             return false;
         }
         // At the start of the run, the setup waits until all nodes are initialized, because a node
-        // may react to it by calling its peers.
+        // may react to it by calling its peers. A restarted node gets it at once.
         self.nodes[node].was_killed || self.nodes.iter().all(|other| other.stage != Stage::Starting)
     }
 
@@ -45,6 +45,8 @@ impl ProgramRun<'_> {
         }
     }
 
+    /// Lets a node get the workload's requests, and the messages of its peers, which are held back
+    /// while it starts.
     fn set_ready(&mut self, node: usize) {
         self.nodes[node].stage = Stage::Ready;
         self.nodes[node].release_peer_messages();
@@ -77,6 +79,7 @@ impl ProgramRun<'_> {
             return Ok(());
         }
 
+        // A starting node has answered `init`. Any other has answered the setup.
         match self.nodes[node].stage {
             Stage::Starting => self.nodes[node].stage = Stage::Initialized,
             _ => self.set_ready(node),
@@ -84,8 +87,9 @@ impl ProgramRun<'_> {
         let is_first_start = !self.nodes[node].was_killed;
         if is_first_start {
             self.extend_init_deadlines();
-            // A peer may need this node's answer for its own `init`, and the first setup waits for
-            // that peer.
+            // This node gets the held messages of its peers before its setup, to avoid a deadlock:
+            // a peer may need this node's answer to finish `init`, and the first setup waits for
+            // all peers to finish `init`.
             self.nodes[node].release_peer_messages();
         }
         Ok(())

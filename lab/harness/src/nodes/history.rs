@@ -4,9 +4,10 @@
 //! An operation has two events, as in Jepsen: `invoke`, and then `ok`, `fail` or `info`. The last
 //! stands for an unknown outcome. A `process` is the client's name in the history, such as `c7@n2`.
 //!
-//! The file and the counts do not cover the same requests. A request without a `function` is of no
-//! use to the checker, and is only counted. A request without a body never reaches a node, and is
-//! only written.
+//! The file and the counts do not cover the same requests. A request without a `function`, the
+//! operation's name in the history, is of no use to the checker, and is only counted. A request
+//! without a body, such as kafka's `assign`, changes only the client and never reaches a node. It
+//! is only written.
 
 use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
@@ -180,6 +181,8 @@ impl History {
         let index = self.lines;
         let time = now.as_nanos();
         let key = request.key.map(|key| format!(r#","key":{key}"#)).unwrap_or_default();
+        // A final read asks for the data after all faults have ended. The checker looks for this
+        // mark only on `read`, so a final transaction or poll does not get it.
         let is_final_read = request.is_final && request.kind == "read";
         let final_mark = if is_final_read { r#","final?":true"# } else { "" };
         let line = format!(

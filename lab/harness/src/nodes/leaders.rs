@@ -17,14 +17,17 @@ use std::time::Duration;
 
 use crate::message;
 
-/// Two messages of one type to different nodes are a broadcast if they are this close.
+/// Two messages of one type to different nodes are a broadcast if they are this close. The value is
+/// a rule of thumb: it must exceed the time of one loop over the peers, and stay below the interval
+/// of heartbeats.
 const BROADCAST_GAP: Duration = Duration::from_millis(10);
 
 /// How many types of broadcasts `synod test` counts to find the leader.
 const TYPES_MAX: usize = 64;
 
-/// How many packets a server must be ahead to count as the new leader, besides a quarter of the old
-/// leader's. Without these margins, noise would move the leadership between equally busy servers.
+/// To count as the new leader, a server must have sent a quarter more packets than the old leader,
+/// and this many on top. Without these margins, noise would move the leadership between equally
+/// busy servers.
 const LEAD_PACKETS: u64 = 5;
 
 #[derive(Default)]
@@ -94,8 +97,8 @@ impl Leaders {
             self.broadcasts.count(label, last.label);
         }
 
-        // Only the first heartbeat counts, or an isolated former leader would seem to take over
-        // again with each of its own.
+        // Only a node's first heartbeat counts. Otherwise an isolated former leader would seem to
+        // take over again with each heartbeat that it sends.
         let is_first_heartbeat = label == self.broadcasts.heartbeat && !sender.acts_as_leader;
         if !is_first_heartbeat {
             return false;
@@ -154,6 +157,7 @@ mod tests {
             (0, "vote", false),
             (0, "beat", true),
         ] {
+            // A broadcast is two messages, and only the first of them can reveal a new leader.
             assert_eq!(broadcast(from, label), [is_new, false], "{from} {label}");
         }
     }

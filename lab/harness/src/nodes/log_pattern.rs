@@ -72,6 +72,8 @@ pub(super) fn is_folded(file: &str) -> bool {
     if value.len() <= 1 {
         return false;
     }
+    // A `|` block and a list keep their lines apart. A pattern with the flag `x` is meant to span
+    // several lines.
     let is_block_or_list = value[0].starts_with(['|', '-', '[']);
     !is_block_or_list && !is_verbose(value[0])
 }
@@ -88,7 +90,8 @@ pub(super) fn without_colors(line: &str) -> Cow<'_, str> {
 
 /// The rest of a text that starts with an escape sequence without its ESC: `ok` for `[1;31mok`.
 fn after_escape_sequence(text: &str) -> &str {
-    // A sequence ends with its first character that is not a parameter or an intermediate byte.
+    // A sequence ends with its first character that is not a parameter byte (`0` to `?`) or an
+    // intermediate byte (space to `/`). Only a sequence that starts with `[` has parameters.
     let from_final_byte = match text.strip_prefix('[') {
         Some(control) => control.trim_start_matches(|letter| matches!(letter, ' '..='?')),
         None => text.trim_start_matches(|letter| matches!(letter, ' '..='/')),
@@ -122,8 +125,8 @@ impl TryFrom<Setting> for LogPattern {
             Ok(automaton) => LogPattern(automaton),
             Err(error) => {
                 let error = anyhow::Error::from(error);
-                // The lines before the last one draw the pattern, and would be escaped in the
-                // message of the YAML reader.
+                // Only the last line of the library's error is kept. The lines before it draw the
+                // pattern, and would be escaped in the message of the YAML reader.
                 let cause = error.root_cause().to_string();
                 let reason = cause.lines().last().unwrap_or_default().trim_start_matches("error: ");
                 return Err(format!(
@@ -131,7 +134,7 @@ impl TryFrom<Setting> for LogPattern {
                 ));
             }
         };
-        // Such a pattern would most likely match every line.
+        // A pattern that matches the empty line would most likely match every line.
         if pattern.matches("") {
             return Err("the field fatal-log matches even an empty line; look for a stray | or *"
                 .to_owned());

@@ -60,11 +60,13 @@ impl Machines {
             .with_context(|| format!("cannot create the temporary directories of {name}"))
     }
 
-    /// A shell on the machine of the node `number`. `host` is `None` where namespaces are
-    /// forbidden.
+    /// A shell on the machine of the node `number`. `host` is the set of Linux namespaces in which
+    /// it runs, and is `None` where namespaces are forbidden. The shell sees `hosts_file` as
+    /// `/etc/hosts`.
     ///
     /// The number after the last node's stands for a client. Each client process gets a new
-    /// machine, because JVMs with the same process ID must not share `/tmp`.
+    /// machine, because processes in different PID namespaces can have the same ID, and a JVM names
+    /// a file in `/tmp` after its ID.
     pub(super) fn shell(
         &self,
         number: usize,
@@ -114,14 +116,15 @@ impl Drop for Machines {
     }
 }
 
-/// A text that mentions every path that the commands of the server file may need. A path too many
-/// only leaves one more entry visible.
+/// A text that mentions every path that the commands of the server file may need. It errs on the
+/// side of too many paths, because a needless path only leaves one more entry visible.
 fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
     let file = program.server.as_ref().context("the test has no server")?;
     let mut paths =
         vec![std::path::absolute(run)?, std::env::current_exe()?, file.directory.clone()];
     paths.extend(program.arguments.iter().map(PathBuf::from));
-    // The file's neighbors may be links to a build, or the file may lie in /tmp itself.
+    // The other files in the server file's directory count too. They may be links to a build, or
+    // that directory may be /tmp itself.
     if let Ok(neighbors) = fs::read_dir(&file.directory) {
         paths.extend(neighbors.flatten().map(|entry| entry.path()));
     }
@@ -137,7 +140,8 @@ fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
     let mut lines: Vec<String> =
         paths.iter().chain(&targets).map(|path| path.display().to_string()).collect();
     lines.extend(paths.iter().filter_map(|path| read_script(path)));
-    // A comment counts too, so that a user can name what is not found otherwise.
+    // The whole server file is included, with its comments, so that a user can name what is not
+    // found otherwise.
     let text = program.args.server.as_ref().and_then(|path| fs::read_to_string(path).ok());
     lines.extend([text.unwrap_or_default(), file.start.clone(), file.client.clone()]);
     Ok(lines.join("\n"))

@@ -32,6 +32,8 @@ impl NodeProcess {
     /// The end of a sentence that suggests why the node seems to hang. It is empty if nothing does.
     fn hint_for_hang(&self, now: Duration) -> String {
         let partial = self.partial_line();
+        // A *stray* is a message to a client that matches no request. It is a better hint than the
+        // fact that the node keeps printing.
         let stray = &self.last_stray;
         if self.sent_messages == 0 && partial.is_empty() {
             return "; it has printed nothing (flush standard output after each message)"
@@ -81,6 +83,8 @@ impl ProgramRun<'_> {
     /// Ends the run because a node does not answer, with a hint at the most likely mistake.
     pub(super) fn blame_for_hang(&self, node: usize) -> Stop {
         let process = &self.nodes[node];
+        // In these two stages the unanswered request is `init` or the workload's setup, which have
+        // their own timeout.
         let what = match (process.stage, &process.unanswered) {
             (Stage::Starting | Stage::Initialized, Some(request)) => {
                 let seconds = self.program.init_timeout.as_secs_f64();

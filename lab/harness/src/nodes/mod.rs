@@ -95,7 +95,7 @@ const COMMON_FAULTS: [FaultKind; 7] = [
 ];
 
 /// The further faults of `--nemesis all` for servers. Maelstrom's nodes are not expected to sync,
-/// so they get disk faults only by name.
+/// so they get a disk fault only if the user names it.
 const DISK_FAULTS: [FaultKind; 3] = [FaultKind::Power, FaultKind::SlowDisk, FaultKind::DiskError];
 
 impl Program {
@@ -114,6 +114,8 @@ impl Program {
                 program.namespace_error = Some(format!("{error:#}"));
             }
             kinds.extend(DISK_FAULTS);
+            // `--nemesis all` leaves out the faults that this system forbids. `obstacle` ignores
+            // the target, so `Aim::Random` is only a placeholder, here and below.
             kinds.retain(|kind| program.obstacle(*kind, &Aim::Random).is_none());
             kinds.extend(program.own_fault_kinds()?);
 
@@ -147,8 +149,8 @@ impl Program {
         Ok(kinds)
     }
 
-    /// Gives a fault of the server file the target that the file names, unless it has a target
-    /// other than `random`.
+    /// Gives a fault of the server file the target that the file names, unless the schedule has
+    /// chosen a target other than `random`. A fault's `aim` is its target.
     fn apply_own_target(&self, fault: &mut Fault) {
         let Some(file) = &self.server else { return };
         let Some(commands) = file.faults.get(fault.kind.name()) else { return };
@@ -175,8 +177,9 @@ impl Program {
     }
 }
 
-/// Aims the longest complete partition at the busiest node. A run has only a few partitions, and by
-/// chance all of them could miss the leader.
+/// Aims the longest complete partition at the busiest node, which is probably the leader. A
+/// partition is *complete* if it cuts all links between two groups of nodes. A run has only a few
+/// partitions, and by chance all of them could miss the leader.
 fn cut_off_leader_once(faults: &mut [Fault], time_limit: Duration) {
     let duration_under_load =
         |fault: &Fault| fault.duration.min(time_limit.saturating_sub(fault.at));
@@ -199,6 +202,7 @@ impl Subject for Program {
         &self.fault_kinds
     }
 
+    /// Why a fault of this kind cannot be injected in this test; `None` if it can.
     fn obstacle(&self, kind: FaultKind, _: &Aim) -> Option<String> {
         use FaultKind::{Clock, Corrupt, DiskFull, Members, StartupPower, Wipe};
         let needs_server = matches!(kind, Wipe | Corrupt | DiskFull | StartupPower | Clock);
@@ -232,11 +236,13 @@ impl Subject for Program {
         interval: Option<Duration>,
         time_limit: Duration,
     ) -> Schedule {
-        // The default is shortened for a short run, which would otherwise see hardly any fault.
+        // The default interval between faults is 10 s. It is shortened for a short run, which would
+        // otherwise see hardly any fault.
         let interval = interval.unwrap_or((time_limit / 5).min(Duration::from_secs(10)));
         let (at_startup, during_load): (Vec<FaultKind>, Vec<FaultKind>) =
             kinds.iter().partition(|kind| **kind == FaultKind::StartupPower);
-        // Servers need seconds to recover, and would never serve under many kinds at once.
+        // Servers need seconds to recover, and would never serve under many kinds at once. So with
+        // more than two kinds, the kinds take turns. The threshold is a rule of thumb.
         let kinds_take_turns = self.server.is_some() && during_load.len() > 2;
         let Schedule(mut faults) = if kinds_take_turns {
             Schedule::draw_in_turns(seed, &during_load, interval, time_limit)
@@ -256,7 +262,7 @@ impl Subject for Program {
             }
         }
         // A node has only one first start, so one fault of that kind is enough. Its duration is the
-        // time without power.
+        // time without power, which is short because the load has to wait for the node.
         let Schedule(startup_faults) = Schedule::draw(seed, &at_startup, interval, time_limit);
         if let Some(first) = startup_faults.into_iter().next() {
             let fault = Fault { at: Duration::ZERO, duration: Duration::from_millis(100), ..first };
@@ -269,8 +275,10 @@ impl Subject for Program {
         self.mentioned_variables()
     }
 
-    /// Maelstrom's nodes mostly wait, so a core has room for many. A server does more work, and has
-    /// client processes too. More jobs end a campaign sooner, but distort the nodes' timing.
+    /// How many runs execute in parallel by default. Maelstrom's nodes mostly wait, so a core has
+    /// room for many. A server does more work, and has client processes too. More jobs end a
+    /// campaign sooner, but distort the nodes' timing. The numbers are rules of thumb for that
+    /// trade.
     fn jobs(&self, cores: usize) -> usize {
         let nodes_per_core = if self.server.is_some() { 3 } else { 16 };
         (nodes_per_core * cores / self.nodes.len()).clamp(1, 8 * cores)

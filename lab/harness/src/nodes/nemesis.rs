@@ -29,7 +29,8 @@ pub(super) struct StartupLoss {
 /// pass, so that the cluster can still make progress.
 const PROBABILITY: f64 = 0.5;
 
-/// The longest extra delay of a reordered message or a duplicate.
+/// The longest extra delay of a reordered message or a duplicate. It is a rule of thumb, as is the
+/// interval below: a longer delay lets more messages overtake, but acts more like a loss.
 const LONGEST_DELAY: Duration = Duration::from_millis(500);
 
 /// How often a flapping partition switches between cut and healed.
@@ -120,12 +121,14 @@ pub(super) struct Disturbance {
     pub(super) duplicate_delay: Option<Duration>,
 }
 
-/// A fault that waits for the moment that its aim names.
+/// A fault that waits for the moment that its aim names, such as the next acknowledgement.
 pub(super) struct ArmedFault {
     pub(super) fault: Fault,
     /// When it stops waiting.
     pub(super) deadline: Duration,
-    /// The started `leader` fault that it moves to the next leader, as a position in `started`.
+    /// A `leader` fault isolates each new leader in turn, and arms a copy of itself to wait for the
+    /// next one. In that copy, this is the position in `started` of the fault that it will replace.
+    /// In any other armed fault it is `None`.
     pub(super) predecessor: Option<usize>,
 }
 
@@ -143,14 +146,16 @@ pub(super) struct Nemesis {
     pub(super) misses: Vec<(FaultKind, String)>,
     /// A sentence for each `undo` command that has never succeeded.
     pub(super) failed_undos: Vec<String>,
-    /// For each link, the highest ID that it has delivered while messages were being held.
+    /// For each link, the highest message ID that it has delivered while reorder faults were
+    /// holding messages. IDs grow in the order of sending.
     newest_delivered: HashMap<(usize, usize), u64>,
     /// How many messages reorder faults are holding.
     held_messages: usize,
 }
 
 impl Nemesis {
-    /// Schedules the faults of a load that begins at `start`.
+    /// Schedules the faults of a load that begins at `start`. It leaves out `startup-power`, which
+    /// has happened before the load.
     pub(super) fn plan(&mut self, faults: &[Fault], start: Duration) {
         let during_load = faults.iter().filter(|fault| fault.kind != FaultKind::StartupPower);
         self.planned = during_load.map(|fault| (start + fault.at, fault.clone())).collect();
@@ -245,8 +250,8 @@ impl Nemesis {
         })
     }
 
-    /// Credits the fault of this kind that keeps a node down or paused, if there is one, with a
-    /// message to that node.
+    /// Counts a message to a node as an effect of the active fault of this kind on that node. It
+    /// does nothing if there is no such fault.
     pub(super) fn count_message(&mut self, kind: FaultKind, node: usize) {
         if let Some(fault_index) = self.active_fault(kind, node) {
             self.started[fault_index].messages += 1;

@@ -70,7 +70,8 @@ pub(super) struct Network {
     pub(super) traffic: Traffic,
 }
 
-/// What a delayed message takes in memory besides its body.
+/// What a delayed message takes in memory besides its body. It is an estimate, which lets a flood
+/// of tiny messages reach the limit on memory too.
 const OVERHEAD_BYTES: usize = 256;
 
 impl Network {
@@ -102,8 +103,9 @@ impl Network {
         }
     }
 
-    /// Counts a new message, and returns its envelope and its latency. As in Maelstrom, messages
-    /// from and to clients have no latency.
+    /// Counts a new message, and returns its envelope and its latency. `from` is its real sender,
+    /// and `src` is the sender that it names. As in Maelstrom, messages from and to clients have no
+    /// latency.
     pub(super) fn admit(
         &mut self,
         from: Address,

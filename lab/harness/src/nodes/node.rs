@@ -29,7 +29,8 @@ struct Process {
     /// The process and its descendants. Dropping it kills its process group.
     group: synod_rig::Process,
     stdin: Sender,
-    /// Events are edge-triggered, so this stays set until a write has found `stdin` full.
+    /// Whether `stdin` may take more input. Events are edge-triggered, so this stays set until a
+    /// write has found `stdin` full.
     writable: bool,
     stdout: Lines,
     stderr: Lines,
@@ -89,7 +90,8 @@ pub(super) struct NodeProcess {
     pub(super) unanswered: Option<UnansweredRequest>,
     /// How many of its messages to clients answered no pending request.
     pub(super) stray_count: u64,
-    /// An excerpt of the last such message that was not merely late; empty if there is none.
+    /// An excerpt of its last message that matched no request, not counting late replies to
+    /// requests that have timed out; empty if there is none.
     pub(super) last_stray: String,
 
     /// Its standard error.
@@ -140,6 +142,7 @@ impl NodeProcess {
     }
 
     /// Spawns the process. The event loop gets the events of its pipes under the number `endpoint`.
+    /// With a `disk`, the process is subject to disk faults.
     pub(super) fn start(
         &mut self,
         mut command: Command,
@@ -177,7 +180,8 @@ impl NodeProcess {
         self.paused = false;
         self.was_killed = true;
         self.unanswered = None;
-        // The next process would count as out of step, and be restarted at each of its timeouts.
+        // A client process that has sent a stray reply, one that matches no request, is restarted
+        // at its next timeout. The next process must not inherit that mark.
         self.last_stray.clear();
         self.backlog = VecDeque::new();
         self.held_from_peers = None;
@@ -257,8 +261,8 @@ impl NodeProcess {
         }
     }
 
-    /// The next line of standard output. A pause also holds back what the node has printed but not
-    /// yet got through.
+    /// The next line of standard output. A pause also holds back the lines that the node printed
+    /// before it, if they have not been routed yet.
     pub(super) fn next_line(&mut self) -> Option<&[u8]> {
         if self.paused {
             return None;

@@ -26,7 +26,8 @@ pub(super) const READ_BYTES: usize = 64 << 10;
 /// The lines of an output pipe.
 pub(super) struct Lines {
     pipe: Receiver,
-    /// Events are edge-triggered, so this stays set until a read has emptied the pipe.
+    /// Whether the pipe may hold more output. Events are edge-triggered, so this stays set until a
+    /// read has emptied the pipe.
     pub(super) readable: bool,
     buffer: Vec<u8>,
     /// Where the next line starts in `buffer`. The bytes before it have been returned.

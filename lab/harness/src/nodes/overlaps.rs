@@ -41,6 +41,7 @@ impl Access {
         }
         // Polls and commits of offsets do not change the logs that they name.
         if let Some(offsets) = body["offsets"].as_object() {
+            // The key is quoted as JSON, so that it equals the `key` of a `send` to the same log.
             return offsets.keys().map(|key| Access::of_key(&json!(key), false)).collect();
         }
         if request.kind == "transfer" {
@@ -95,8 +96,9 @@ impl Overlaps {
             if earlier.received <= sent {
                 break;
             }
-            // A request may only have waited in the input of its client process. It has certainly
-            // run at the same time as another request of that process only if it was overtaken.
+            // A request may only have waited in the input of its client process. So two requests of
+            // one process count only if the one that was sent later was answered first, which
+            // proves that the process ran both at once.
             let may_have_queued = earlier.endpoint == endpoint && earlier.sent <= sent;
             if may_have_queued || !have_conflict(&accesses, &earlier.accesses) {
                 continue;
@@ -126,6 +128,9 @@ mod tests {
     /// client's queue.
     #[test]
     fn only_conflicting_concurrent_operations_count() {
+        // The first operation is an append to key 1 by process 0, from 1 to 5 ms. Each case has a
+        // name; the process, the step and the start of a second operation, which ends at 9 ms; and
+        // the expected count.
         let cases = [
             ("a read during an append", 1, json!(["r", 1, null]), 2, 2),
             ("another key", 1, json!(["append", 2, 1]), 2, 0),

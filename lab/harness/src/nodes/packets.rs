@@ -9,6 +9,8 @@
 //! silent for about as long again. To keep that from deciding a verdict, the last dropped segment
 //! of each connection is delivered when a fault ends. Its acknowledgement ends the sender's wait. A
 //! real network may delay a packet in the same way.
+//!
+//! A *flow* is one direction of a TCP connection. The *page* is the run's `run.html`.
 
 use std::time::Duration;
 
@@ -71,8 +73,8 @@ impl ProgramRun<'_> {
                 Some(packet) if is_between_servers => {
                     self.send_packet((from, to), packet, frame)?
                 }
-                // Faults spare the clients' packets, and ARP. Without ARP a sender would get an
-                // error, where a partition must be silent.
+                // Faults spare the clients' packets, and ARP. If ARP were cut, a sender would get
+                // the error "no route to host", but a partition must drop packets silently.
                 _ => self.switch.transmit(to, frame),
             }
         }
@@ -89,6 +91,8 @@ impl ProgramRun<'_> {
         let (from, to) = link;
         let now = self.now();
         let sender = Address::Node(from);
+        // `admit` takes the real sender and the sender that a message names. They differ only for a
+        // forwarded JSON message, and never for a packet.
         let (mut envelope, latency) = self.network.admit(sender, sender, Address::Node(to), now);
         if self.program.args.log_net_send {
             self.log_packet("send", link, packet);
@@ -128,6 +132,8 @@ impl ProgramRun<'_> {
         } else {
             None
         };
+        // These three faults keep the server from handling the packet, even if its kernel gets it.
+        // So the packet counts among the effects of each one that is active on the receiver.
         for kind in [FaultKind::Kill, FaultKind::Power, FaultKind::Pause] {
             self.nemesis.count_message(kind, to);
         }
@@ -142,7 +148,7 @@ impl ProgramRun<'_> {
         if let Some(flow) = tcp_flow(link, &packet) {
             self.switch.dropped_segments.remove(&flow);
         }
-        // Bare acknowledgements would double the page.
+        // The page leaves out bare acknowledgements, which would double its number of arrows.
         if !packet.payload.is_empty() {
             self.events.message(Kind::Message, link, envelope.sent, now, &describe(&packet, None));
         }
@@ -169,6 +175,7 @@ impl ProgramRun<'_> {
         for (flow, frame) in std::mem::take(&mut self.switch.dropped_segments) {
             let (from, to) = flow.link;
             let sender = Address::Node(from);
+            // As in `send_packet`, the real and the named sender are the same.
             let (envelope, _) = self.network.admit(sender, sender, Address::Node(to), self.now());
             self.deliver_packet(&envelope, &frame);
         }
@@ -184,7 +191,9 @@ impl ProgramRun<'_> {
     }
 }
 
-/// The flow that a packet belongs to; `None` unless it is a TCP segment.
+/// The flow that a packet belongs to; `None` unless it is a TCP segment. Segments with data and
+/// without data count as two flows. Only one dropped segment of each flow is kept, and a bare
+/// acknowledgement must not displace a segment with data.
 fn tcp_flow(link: (usize, usize), packet: &Packet<'_>) -> Option<Flow> {
     if packet.protocol != "tcp" {
         return None;

@@ -12,6 +12,11 @@
 //!
 //! A consistent history is not enough to pass: a cluster that stays down has one too. So the steps
 //! return why the run *shows too little*, if it does, and the verdict is then unknown.
+//!
+//! A node is *abandoned* if the run has given up restarting its server. `FinalReaders` says who
+//! must answer the final reads: `All` nodes, `Any` one, or `None` if the workload stores nothing.
+//! The numbers below are rules of thumb, most of which trade the length of a run against how much
+//! it shows.
 
 use std::time::Duration;
 
@@ -136,11 +141,15 @@ impl ProgramRun<'_> {
         let readers = self.program.workload.final_readers();
         let deadline = self.deadline_after(self.program.recovery_time);
         // Where every node must answer the final reads, those reads show its losses and hangs.
+        // Otherwise restarted nodes get extra requests, and silent nodes are probed. `lin-kv` skips
+        // the extra requests, and relies on its final reads of all written keys on each serving
+        // node.
         let all_must_answer = readers == FinalReaders::All;
         if !all_must_answer && self.program.workload.name != Name::LinKv {
             self.exercise_restarted_nodes()?;
         }
         self.await_recovery(deadline)?;
+        // Servers are not probed, because the silent one may be their client program.
         if !all_must_answer && self.servers.is_empty() {
             self.probe_unresponsive_nodes(deadline)?;
         }
@@ -166,8 +175,8 @@ impl ProgramRun<'_> {
         Ok(findings.objection)
     }
 
-    /// Makes the final reads. Where they may be stale, it repeats them until they have all
-    /// acknowledged writes, or the time for that is over. Returns why they are incomplete, if they
+    /// Makes the final reads. Where they may be stale, it repeats them until they show every
+    /// acknowledged write, or the time for that is over. Returns why they are incomplete, if they
     /// are.
     fn read_back(&mut self, readers: FinalReaders) -> Step<Option<String>> {
         let patience = self.program.recovery_time + self.convergence_time();
@@ -194,9 +203,10 @@ impl ProgramRun<'_> {
         (0..self.nodes.len()).all(|node| self.is_abandoned(node))
     }
 
-    /// Reports the rate that was reached and the waits for a CPU, since both distort the other
-    /// figures.
+    /// Reports the rate that was reached and the waits for a CPU. A low rate or a busy machine
+    /// distorts the other figures.
     fn measure_load(&mut self, duration: Duration, cpu_wait: Duration) {
+        // The clients that only read during faults send their requests on top of `--rate`.
         let sent = (self.history.operations - self.clients.reader_requests) as f64;
         let wanted = self.program.rate;
         let rate = sent / duration.as_secs_f64();
@@ -263,6 +273,8 @@ impl ProgramRun<'_> {
         if self.history.operations == 0 {
             return Ok(false);
         }
+        // A server is still down, and no final read was made, so the checker must not demand
+        // either.
         let conditions = Conditions { nodes_were_stopped: true, final_reads_are_complete: false };
         let verdict =
             self.program.workload.check(&self.history.path, &self.trial.directory, conditions)?;
@@ -354,7 +366,8 @@ impl ProgramRun<'_> {
     }
 
     /// Lets a random idle client send a request, if there is one whose node is ready and
-    /// `eligible`. Returns whether there was one.
+    /// `eligible`. Returns whether there was one. It skips a client *in reserve*: during a fault, a
+    /// server's last free client is held back, so that it can write after the election.
     fn send_next(&mut self, eligible: fn(&NodeProcess) -> bool) -> Step<bool> {
         let idle = &self.clients.idle;
         if idle.is_empty() {

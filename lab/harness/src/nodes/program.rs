@@ -80,10 +80,12 @@ impl Program {
         warn_of_dash(arguments);
 
         let is_server = server.is_some();
+        // Shrinking, the search for a smaller schedule that still fails, makes many runs too.
         let is_parallel =
             common.shrink || common.seeds.or(common.repeat).is_some_and(|runs| runs > 1);
         let timeout = default_timeout(args, workload.name);
-        // Nodes that start together share the CPU, and a server may first create its files.
+        // Nodes that start together share the CPU, and a server may first create its files. So the
+        // time is longer with parallel runs or servers, and at least a second for each node.
         let start_seconds = nodes.len().max(if is_parallel || is_server { 40 } else { 10 }) as u64;
         let path = match &args.bin {
             Some(bin) => locate(bin)?,
@@ -137,7 +139,8 @@ fn workload_options(
 }
 
 /// How long a client waits without `--timeout`. A request to a replicated store takes several
-/// messages in a row, so the time grows with `--latency`.
+/// messages in a row, so the time grows with `--latency`. With `--bin` the values are Maelstrom's,
+/// in which it grows only for `lin-kv`.
 fn default_timeout(args: &Args, workload: Name) -> Duration {
     let ten_messages = args.latency.unwrap_or_default() * 10;
     if args.server.is_some() {
@@ -199,7 +202,7 @@ fn node_names(
     server: Option<&ServerFile>,
 ) -> anyhow::Result<Vec<String>> {
     if let Some(count) = common.node_count {
-        // Only Maelstrom counts from 0.
+        // With `--node-count`, Maelstrom names its nodes from `n0` on. Servers start at `n1`.
         let first = if server.is_some() { 1 } else { 0 };
         return Ok(numbered_names(first, count));
     }

@@ -4,6 +4,9 @@
 //! would pass a database that forgets its data. The workload's *ledger* therefore records the
 //! writes, and its [`Audit`] compares them with the final reads. An acknowledged write is *lost* if
 //! no node has it, and *late* if some final read lacks it, but it may still arrive there.
+//!
+//! The *final reads* ask the nodes for their data after all faults have ended. An *objection* is a
+//! reason not to pass a run whose history the checker accepts.
 
 use serde_json::json;
 
@@ -12,7 +15,8 @@ use crate::outcome::{Figure, TrialVerdict, Validity, counted};
 use crate::workloads::{Audit, Name};
 
 /// How many late writes cause only a warning; more make the verdict unknown. A correct store with
-/// stale reads may never show its newest writes to an idle client.
+/// stale reads may never show its newest writes to an idle client. The number is a rule of thumb: a
+/// higher one would pass more replicas that are stuck.
 const TOLERATED_LATE_WRITES: u64 = 50;
 
 impl ProgramRun<'_> {
@@ -21,8 +25,9 @@ impl ProgramRun<'_> {
         self.ledger.as_ref().map(|ledger| ledger.audit(&self.program.nodes)).unwrap_or_default()
     }
 
-    /// Judges the writes that the final reads lack, if the checker accepts such reads. A lost write
-    /// makes the run invalid. Late writes make it unknown, or only add a warning.
+    /// Judges the writes that the final reads lack. That is needed only if the checker accepts
+    /// stale final reads; otherwise the checker reports those writes itself. A lost write makes the
+    /// run invalid. Late writes make it unknown, or only add a warning.
     pub(super) fn durability_objection(&mut self, audit: &Audit) -> Option<TrialVerdict> {
         if !self.program.workload.allows_stale_final_reads() {
             return None;
@@ -39,7 +44,8 @@ impl ProgramRun<'_> {
             "the final reads of {} still lack acknowledged writes; if it may lag longer, raise --recovery-time",
             self.nodes[node].name
         );
-        // Maelstrom does not demand that transactions reach every node.
+        // Maelstrom does not demand that transactions reach every node, so several nodes of `--bin`
+        // may stay apart. A single node has no replication that could excuse it.
         let may_diverge = self.servers.is_empty() && self.nodes.len() > 1;
         // If nothing at all was read back, the run has shown no durability, however few the writes.
         let is_slightly_behind = audit.read_back > 0 && audit.late <= TOLERATED_LATE_WRITES;

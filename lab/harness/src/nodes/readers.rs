@@ -1,9 +1,10 @@
 //! Keeps asking every server while a fault is active.
 //!
-//! The clients of a node that is cut off soon all hang in a write, and after their restart in
-//! `init`. A stale read would then go unseen. So each node has a *reader*: a client that never
-//! writes, and that was initialized before the fault. A stale read also needs a newer write
-//! on another node, so one client of each node is kept out of the first moments of an outage.
+//! When a node is cut off, all its clients soon hang in a write. They time out and are restarted,
+//! and then hang in `init`. A stale read would then go unseen. So each node has a *reader*: a
+//! client that never writes, and that was initialized before the fault. A stale read also needs a
+//! newer write on another node, so one client of each node is kept *in reserve*: it sends nothing
+//! in the first moments of an outage, and is free to write after the election.
 //!
 //! A `client` is a position in `clients.all`; [`super::clients`] explains their order.
 
@@ -11,7 +12,8 @@ use std::time::Duration;
 
 use super::run::{Phase, ProgramRun, Step};
 
-/// How many requests a reader sends each second, unless `--rate` is lower.
+/// How many requests a reader sends each second, unless `--rate` is lower. It sends at least one,
+/// so that even a short fault is seen.
 const READER_RATE: f64 = 10.0;
 
 /// How long a reader may take to answer after a fault. The first answer of a node that was paused
@@ -33,6 +35,7 @@ impl ProgramRun<'_> {
     pub(super) fn is_in_reserve(&self, client: usize) -> bool {
         let nodes = self.nodes.len();
         let has_spare_clients = self.program.clients >= CLIENTS_FOR_RESERVE * nodes;
+        // The reserve is for an election, which needs several servers and a fault.
         if self.servers.len() < 2 || self.nemesis.active.is_empty() || !has_spare_clients {
             return false;
         }
@@ -69,7 +72,7 @@ impl ProgramRun<'_> {
     }
 
     /// Keeps the request of a reader from timing out during a fault. `clock` is the time on the
-    /// timeout clock.
+    /// timeout clock, which leaves out waits for a CPU.
     ///
     /// A timeout replaces the process, and the new one may hang in `init` until the fault ends. A
     /// slow reader is better than none, so it stays until another client shows that `init` works.
@@ -79,7 +82,8 @@ impl ProgramRun<'_> {
         }
         let reader = &mut self.clients.all[client];
         let Some(pending) = &mut reader.pending else { return };
-        // A process that the reader shares with other clients must be replaced for their sake.
+        // A process that the reader shares with other clients must be replaced for their sake. A
+        // reader shares only the first process of its node, and those have the lowest numbers.
         let has_own_process = reader.endpoint >= self.nodes.len();
         let is_replaceable = self.servers[reader.node].last_init > pending.sent;
         if has_own_process && !pending.is_startup && !is_replaceable {

@@ -109,8 +109,8 @@ impl Recovery {
         }
     }
 
-    /// Whether a part has succeeded since the load ended, or else since the last fault and without
-    /// a failure after that.
+    /// Whether a part works again. Any success after the load shows that. A success between the
+    /// last fault and the end of the load shows it too, unless a later request has failed.
     fn works(&self, record: &Record) -> bool {
         let has_succeeded_after_load = record.success >= Some(self.load_ended);
         let has_succeeded_after_faults = record.success >= Some(self.faults_ended);
@@ -165,6 +165,7 @@ impl Recovery {
         let mut findings = Findings::default();
         for (part, record) in self.failing() {
             let sentence = describe_failing(part, record, names);
+            // A failing node is only a warning if it may be a follower that refuses all requests.
             let is_required = !matches!(part, Part::Node(_)) || self.all_nodes_should_serve();
             if is_required {
                 findings.add_objection(sentence);
@@ -177,6 +178,8 @@ impl Recovery {
         let had_faults = !self.faults_ended.is_zero();
         if had_faults && self.first_write > Some(self.faults_ended) {
             let sentence = "no write succeeded before the last fault ended, so the faults had no data to harm; raise --time-limit and --nemesis-interval";
+            // A write between the last fault and the end of the load makes this only a warning,
+            // which is lenient. A load without any successful write has tested nothing.
             let load_wrote_nothing = self.first_write > Some(self.load_ended);
             if load_wrote_nothing {
                 findings.add_objection(sentence.to_owned());

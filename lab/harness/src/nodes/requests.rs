@@ -8,7 +8,9 @@
 //! `position` is always a client's position in `clients.all`. The client's number, which messages
 //! carry, changes after each request with an unknown outcome. An *endpoint* is the process that
 //! gets a client's requests: its node, or one of the [client processes](super::client_processes) of
-//! a server. Deadlines are on the [timeout clock](ProgramRun::timeout_clock).
+//! a server. Deadlines are on the [timeout clock](ProgramRun::timeout_clock), which leaves out
+//! waits for a CPU. The *handshake* is `init` and the workload's setup. The *final reads* ask the
+//! nodes for their data after all faults have ended.
 
 use std::ops::Range;
 use std::time::Duration;
@@ -26,8 +28,9 @@ use crate::message::Object;
 use crate::schedule::{Aim, FaultKind};
 use crate::workloads::{Origin, Reply, Request};
 
-/// The error codes of Maelstrom's protocol that promise that the request had no effect.
-/// `docs/reference/test.md` gives their meanings.
+/// The error codes of Maelstrom's protocol that promise that the request had no effect. In order:
+/// node not found, not supported, temporarily unavailable, malformed request, abort, no such key,
+/// key already exists, precondition failed, and transaction conflict.
 const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, NO_SUCH_KEY, 21, PRECONDITION_FAILED, 30];
 
 const NO_SUCH_KEY: i64 = 20;
@@ -86,7 +89,8 @@ impl ProgramRun<'_> {
     /// How long `init` or the setup may take.
     fn handshake_timeout(&self) -> Duration {
         if self.program.server.is_some() {
-            // A client that hangs on a connection gets a second try.
+            // A client gets half of the server's time, so that one that hangs on a connection gets
+            // a second try.
             self.program.init_timeout / 2
         } else {
             self.program.init_timeout
@@ -99,7 +103,8 @@ impl ProgramRun<'_> {
         let Some(in_reply_to) = reply.get::<u64>("in_reply_to") else {
             return self.on_stray(envelope, body);
         };
-        // A client gives up its name when it gives up a request.
+        // A client gives up its name when it gives up a request, so a reply to a name that is no
+        // longer in use is a late one.
         let Some(&position) = self.clients.by_number.get(&number) else {
             return self.on_late_reply(envelope, body);
         };
@@ -135,7 +140,8 @@ impl ProgramRun<'_> {
     }
 
     /// Handles a reply to a request that its client has given up. That is normal, and shows that
-    /// the node is alive.
+    /// the node is alive. It still counts towards a flood, because a node may repeat such a reply
+    /// without end.
     fn on_late_reply(&mut self, envelope: &Envelope, body: &str) -> Step {
         let Some(sender) = envelope.endpoint else { return Ok(()) };
         let node = self.node_of_endpoint(sender);
@@ -231,6 +237,8 @@ impl ProgramRun<'_> {
         // A request without a body has not reached the node, and says nothing about it.
         if !request.body.is_null() {
             self.record_exchange(position, &request, &completion, sent..now);
+            // The recovery is judged before the final reads, whose failures are reported
+            // separately.
             if !request.is_final {
                 self.recovery.record(node, &request, &completion, sent);
             }
@@ -262,7 +270,9 @@ impl ProgramRun<'_> {
             Completion::Mismatch { .. } => {}
         }
 
-        // Only the clients of the load wait among the idle ones.
+        // Only the clients of the load wait among the idle ones. The positions before them belong
+        // to the nodes' own clients, and those after them to the clients that only read during
+        // faults.
         let is_load_client = (self.nodes.len()..self.clients.readers.start).contains(&position);
         if !is_load_client {
             return Ok(());
@@ -331,7 +341,10 @@ impl ProgramRun<'_> {
                 self.complete(position, Completion::Unknown(reason.into()))?;
             } else if is_own_client || !self.servers.is_empty() {
                 // A session lives in its client's process. Under the old name, the next process
-                // would be expected to have seen all that this one saw.
+                // would be expected to have seen all that this one saw. With `--server`, that
+                // applies to every client of the killed process. With `--bin`, the clients outlive
+                // their node, and only the node's own client, which sends the handshake, starts
+                // afresh.
                 self.start_new_session(position);
             }
         }
@@ -375,8 +388,10 @@ impl ProgramRun<'_> {
         let Some(pending) = &self.clients.all[position].pending else { return Ok(()) };
         let is_ready = process.stage == Stage::Ready;
 
-        // With `--server`, a client process that is silent or out of step is replaced. It may hang
-        // on a dead connection, and would fail all later requests too.
+        // With `--server`, a client process is replaced if it has not finished the handshake, has
+        // printed nothing since the request, or is *out of step*: it has sent a reply that matches
+        // no request. It may hang on a dead connection, and would fail all later requests too. A
+        // process that still answers other requests is kept.
         let is_silent = process.last_output < pending.sent;
         let is_out_of_step = !process.last_stray.is_empty();
         if self.program.server.is_some() && (!is_ready || is_silent || is_out_of_step) {

@@ -15,6 +15,8 @@ fn refuses_root(line: &str) -> bool {
     let line = line.to_lowercase();
     let is_separator = |letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter);
     let names_root = line.split(is_separator).any(|word| word == "root");
+    // These are parts of words in complaints such as "cannot be run as root". The list is generous,
+    // because a wrong guess is cheap.
     let topics = ["as root", "run", "exec", "user", "privilege", "refus", "permitted", "allowed"];
     names_root && topics.iter().any(|topic| line.contains(topic))
 }
@@ -35,7 +37,8 @@ impl ProgramRun<'_> {
         self.switch.machines.set_user(node, User::Nobody);
         // The next start must be a first start too, without the leftovers of this one.
         self.erase_files(node)?;
-        // In a user namespace, `nobody` owns the files of the real user already.
+        // Only a run without namespaces has to hand over the directory. In a user namespace,
+        // `nobody` owns the files of the real user already.
         if self.program.namespace_error.is_some() {
             std::os::unix::fs::chown(&self.nodes[node].directory, Some(NOBODY), Some(NOBODY))
                 .context("cannot give a node's directory to the user nobody")?;

@@ -78,14 +78,16 @@ impl<'a> ProgramRun<'a> {
         let sender = &mut self.nodes[node];
         sender.sent_messages += 1;
         sender.sent_bytes += line.len() as u64;
-        // Replies to clients do not tell a leader from a follower.
+        // Faults take the node with the highest `activity` for the leader. Replies to clients are
+        // left out, because followers send those too.
         if !matches!(dest, Address::Client(_)) {
             sender.activity += 1;
         }
         let Address::Node(peer) = dest else {
             return self.send_printed(endpoint, src, dest, body);
         };
-        // A node that writes to a peer may need the answer to finish its start.
+        // Messages from peers are held back while a node starts. A node that writes to a peer gets
+        // them now, because it may need the answer to finish its start.
         sender.release_peer_messages();
         // A fault for a new leader starts before that leader's first message is sent.
         if self.tracks_leader {
@@ -227,7 +229,8 @@ impl<'a> ProgramRun<'a> {
         body: &str,
         now: Duration,
     ) -> Step {
-        // A node may name a service as `src`. The reply to that must not be answered in turn.
+        // Only nodes are served. If a node names a service as `src`, the reply goes to that
+        // service, and answering it would start an endless exchange.
         let Address::Node(caller) = envelope.from else { return Ok(()) };
         let reply = self.services.call(service, envelope.src, body);
         if self.services.stored_bytes > STORED_BYTES_MAX {
@@ -260,6 +263,7 @@ impl<'a> ProgramRun<'a> {
             return Some("partition");
         }
         let node = self.endpoint(self.receiving_endpoint(envelope, to));
+        // In the stage `Booting`, the server or its client process cannot take requests yet.
         if matches!(node.stage, Stage::Down | Stage::Booting) {
             self.nemesis.count_message(FaultKind::Kill, to);
             return Some("the node is down");
@@ -268,7 +272,7 @@ impl<'a> ProgramRun<'a> {
             let queued_bytes = node.queued_bytes();
             self.nemesis.count_message(FaultKind::Pause, to);
             // The senders are not to blame for this backlog, so it must stay below the limit for
-            // floods.
+            // floods. Even if all nodes are paused, their shares add up to only half of that limit.
             let share_of_backlog = BACKLOG_BYTES_MAX / 2 / self.nodes.len();
             if queued_bytes > share_of_backlog {
                 return Some("the paused node's input is full");

@@ -6,7 +6,8 @@
 //!
 //! An *endpoint* is a process that gets requests: a node, or with `--server` one of the extra
 //! client processes of a node. All times are measured from the start of the run. The *page* is
-//! `run.html`, which shows the run's events.
+//! `run.html`, which shows the run's events. A *trial* is the input of one run: its seed, its
+//! schedule of faults, its time limit and its directory.
 
 use std::io::{ErrorKind, Write};
 use std::time::{Duration, Instant};
@@ -100,7 +101,8 @@ pub(super) struct ProgramRun<'a> {
     pub(super) network: Network,
     pub(super) clients: Clients,
     pub(super) workload: Box<dyn Workload>,
-    /// The record of the writes that the final reads must show, if the workload keeps one.
+    /// The record of the writes that must still be there when the nodes are read at the end of the
+    /// run, if the workload keeps one.
     pub(super) ledger: Option<Box<dyn Ledger>>,
     pub(super) nemesis: Nemesis,
     pub(super) history: History,
@@ -254,6 +256,7 @@ impl<'a> ProgramRun<'a> {
         if let Some(server) = self.servers.get_mut(node) {
             server.mark_readable();
         }
+        // With a limit of 0 bytes, an unfinished line of any length is taken.
         self.read_log(node, 0)
     }
 
@@ -267,8 +270,8 @@ impl<'a> ProgramRun<'a> {
             self.endpoint_mut(endpoint).write_input(now);
         }
         self.poll_until(wake)?;
-        // Taken before the reads: a reply that was there by now cannot time out, however slow this
-        // loop is.
+        // The time is taken before the reads, and the timeouts below are judged by it. So a reply
+        // that has arrived by now cannot time out, however slow this loop is.
         let now = self.now();
         for node in 0..self.nodes.len() {
             self.read_log(node, LOG_PIECE_BYTES)?;
@@ -353,6 +356,8 @@ impl<'a> ProgramRun<'a> {
             self.supervise_extra_clients(file)?;
         }
         self.decay_activity(now);
+        // The leader among Maelstrom's nodes is recognized by its messages, when they are routed.
+        // The packets of servers show it only by their number.
         if self.tracks_leader && !self.servers.is_empty() {
             self.detect_new_leader_among_servers()?;
         }

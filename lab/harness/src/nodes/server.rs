@@ -50,8 +50,8 @@ pub(super) struct Server {
     pub(super) log: Log,
     /// The earliest time for the next step of its start.
     pub(super) next_attempt: Duration,
-    /// From when its `--init-timeout` counts, on the timeout clock: the last time that it served,
-    /// or that a fault was active.
+    /// The time from which its `--init-timeout` counts: the last time that it served, or that a
+    /// fault was active. It is on the timeout clock, which leaves out waits for a CPU.
     pub(super) unready_since: Duration,
     /// Why it does not serve, as a sentence such as "it exited with status 1".
     pub(super) unready_reason: String,
@@ -110,9 +110,12 @@ impl Server {
 
     /// Kills all its processes at what looks like one instant.
     pub(super) fn kill(&mut self) {
-        // No process must get the time to react to the death of another.
+        // All processes are paused first, so that none gets the time to react to the death of
+        // another.
         self.pause();
         self.has_served = false;
+        // The signal reaches descendants that have left the process group. Dropping `running` kills
+        // the group itself.
         if let Some(mut running) = self.running.take() {
             running.group.signal_descendants(Signal::KILL);
         }

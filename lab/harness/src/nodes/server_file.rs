@@ -179,7 +179,8 @@ fn explain(message: &str) -> anyhow::Error {
     if let Some((duplicate_key, _)) = message.split_once(", set DuplicateKeyPolicy") {
         return anyhow::anyhow!("{duplicate_key}");
     }
-    // A message about a missing or unknown field says what to do already.
+    // A message about a missing or unknown field says what to do already. So do our messages about
+    // `fatal-log`, which contain the word "field" too.
     if message.contains("field") {
         return anyhow::anyhow!("{message}");
     }
@@ -214,6 +215,8 @@ mod tests {
             }
             assert!(!pattern.matches("no PANIC\x1b"), "{value}");
         }
+        // These are refused: two forms whose lines YAML joins, an empty list, and a pattern that
+        // YAML reads as a map because of its colon.
         for value in [">\n  PANIC\n  bad sum", "\n  PANIC\n  bad sum", "[]", "\n  - TRAP: a"] {
             assert!(fatal_log(value).unwrap_err().to_string().contains("fatal-log"), "{value}");
         }

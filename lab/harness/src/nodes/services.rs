@@ -23,14 +23,16 @@ use crate::message::Object;
 /// How many bytes the nodes of `synod test` may keep in its key-value services.
 pub(super) const STORED_BYTES_MAX: usize = 256 << 20;
 
-/// How many updates behind a caller of `seq-kv` can be.
+/// How many updates behind a caller of `seq-kv` can be. A higher number would allow staler reads,
+/// but each call searches that many updates.
 const STALE_UPDATES: usize = 32;
 
 /// How many replicas `lww-kv` simulates.
 const LWW_REPLICAS: usize = 5;
 
-/// The most steps of gossip that a key of `lww-kv` catches up on in one call. It bounds the cost of
-/// the call, and after so many steps the replicas almost certainly agree.
+/// The most steps of gossip that a key of `lww-kv` catches up on in one call. In a step, one
+/// replica passes its value to another. It bounds the cost of the call, and after so many steps the
+/// replicas almost certainly agree.
 const GOSSIP_STEPS: u64 = 200;
 
 /// What a stored key takes in memory besides its text, at most.
@@ -155,7 +157,8 @@ impl Sequential {
             Some((_, replaced)) => replaced,
             None => &current,
         };
-        // An operation that changes nothing can be ordered in the past.
+        // An operation that changes nothing can be ordered in the past. Any other is applied again,
+        // to the newest version, because other callers may have seen the versions in between.
         let (reply, new) = operation.apply(past);
         let changes_value = match (past, &new) {
             (_, None) => false,
@@ -418,6 +421,7 @@ mod tests {
             assert!(seen >= last);
             (last, stale) = (seen, stale + i32::from(seen < value));
         }
+        // The bound is loose on purpose: it shows only that stale reads are common.
         assert!(stale > 20, "{stale}");
     }
 

@@ -66,7 +66,8 @@ impl ProgramRun<'_> {
         let stage = self.nodes[node].stage;
         let server = &mut self.servers[node];
         // Many servers are ready only with a quorum, which any fault may take away. So the time
-        // limit runs only while no fault is active.
+        // limit runs only while no fault is active. It is measured on the timeout clock, which
+        // leaves out waits for a CPU.
         if stage == Stage::Ready || !self.nemesis.active.is_empty() {
             server.unready_since = clock;
         }
@@ -79,6 +80,8 @@ impl ProgramRun<'_> {
         if now < server.next_attempt {
             return Ok(());
         }
+        // `Booting` means that the server runs, but has no working client yet. In the later stages
+        // the client's handshake is in progress or done.
         match stage {
             Stage::Down => self.restart_node(node),
             Stage::Booting => self.start_client_if_ready(file, node),
@@ -97,7 +100,8 @@ impl ProgramRun<'_> {
             server.unready_reason = missing;
             return Ok(());
         }
-        // A client that still runs has answered `init` with an error, which is the better reason.
+        // This reason is reported if the server is given up later. A client that still runs has
+        // answered `init` with an error, and that error is kept as the better reason.
         if self.nodes[node].pid().is_none() {
             server.unready_reason =
                 "its client has not answered init (flush standard output after each message)"
@@ -139,8 +143,8 @@ impl ProgramRun<'_> {
         let last_line = self.endpoint(endpoint).log.tail.back();
         self.servers[node].client_last_words = last_line.map_or(how, String::as_str).to_owned();
         self.servers[node].client_exits += 1;
-        // If only an extra process fails, the client cannot run twice, and the first process still
-        // serves.
+        // The exit of a further process is no error. It may only mean that the client program
+        // cannot run twice, and the first process still serves.
         let is_first_process = endpoint == node;
         if self.phase == Phase::Startup && is_first_process {
             let name = &self.nodes[node].name;
@@ -173,8 +177,8 @@ impl ProgramRun<'_> {
             how = format!("{how} after \"{report}\"");
             has_crashed = true;
         }
-        // A user's command may stop a server. A server that aborts on such a command has crashed
-        // nevertheless.
+        // A user's command may stop a server. But a server that dies of a signal such as SIGABRT
+        // during that command has crashed nevertheless.
         let is_held_by_command = self.excuse_exit_by_command(node);
         if is_held_by_command && !has_crashed {
             return Ok(());
@@ -204,10 +208,12 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Whether the simulated disk may have caused a server's exit. It makes calls to files
-    /// interruptible, which a real disk does not, so the server need not handle that.
+    /// Whether the simulated disk may have caused a server's exit. The simulation lets a signal
+    /// interrupt a call to a file, which then fails with `EINTR`. That does not happen with a real
+    /// disk, so the server need not handle it.
     fn was_interrupted_by_disk(&self, node: usize) -> bool {
-        // The message starts with a capital or a small letter.
+        // The first letter of "interrupted" is left out, because it may be a capital or a small
+        // one.
         let reports_eintr =
             |line: &String| line.contains("nterrupted system call") || line.contains("EINTR");
         self.nodes[node].disk.is_some() && self.servers[node].log.tail.iter().any(reports_eintr)
@@ -304,8 +310,9 @@ impl ProgramRun<'_> {
         Ok(())
     }
 
-    /// Records the first failure of each class of each server. The first of the worst becomes the
-    /// verdict, unless the history has a violation, and the others become warnings.
+    /// Records a failure of a server, unless that server has had one of the same `validity`, such
+    /// as an earlier crash. At the end of the run, the first of the worst failures becomes the
+    /// verdict, unless the history has a violation. The other failures become warnings.
     fn blame_server(&mut self, node: usize, validity: Validity, what: &str) {
         let is_known = self
             .server_failures

@@ -33,8 +33,9 @@ use super::variables::set_variables;
 /// How many bytes of delayed packets `synod test --server` holds; further ones are dropped.
 const DELAYED_BYTES_MAX: usize = 64 << 20;
 
-/// One direction of a TCP connection. Segments without data count apart, so that they do not
-/// displace those with data.
+/// One direction of a TCP connection. The last dropped segment of each flow is kept, to be sent
+/// again when the fault ends. Segments without data form a flow of their own, so that a bare
+/// acknowledgement does not displace a kept segment with data.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) struct Flow {
     /// The sending and the receiving node.
@@ -44,7 +45,8 @@ pub(super) struct Flow {
     pub(super) has_data: bool,
 }
 
-/// In a run without servers, all its lists are empty.
+/// The hosts of a run, and the frames that wait for delivery. In a run without servers, all its
+/// lists are empty.
 #[derive(Default)]
 pub(super) struct Switch {
     /// The address of each node, and last that of the clients.
@@ -101,6 +103,7 @@ impl Switch {
         let names = program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]);
         let mut hosts = "127.0.0.1 localhost\n".to_owned();
         for (number, name) in names.enumerate() {
+            // The limit on the number of servers keeps the last byte from overflowing.
             let address = Ipv4Addr::new(10, 0, 0, number as u8 + 1);
             let host = Host::create(name, address)?;
             let cable = host.cable().as_raw_fd();
@@ -172,7 +175,8 @@ impl Switch {
         match self.hosts[host].cable().read(&mut self.buffer) {
             Ok(length) => Some(self.buffer[..length].to_vec()),
             Err(error) => {
-                // Events are edge-triggered, so only an empty cable may wait for the next one.
+                // Events are edge-triggered, so none comes for frames that are waiting already.
+                // After any other error the cable is therefore read again.
                 let is_empty = error.kind() == std::io::ErrorKind::WouldBlock;
                 self.readable[host] = !is_empty;
                 None

@@ -28,7 +28,7 @@ pub(super) fn set_variables(
     command.env("PEERS", peers.join(","));
     command.env("SYNOD_WORKLOAD", program.workload.name.to_string());
     command.env("HERE", &file.directory).env("SYNOD", std::env::current_exe()?);
-    // No proxy can be reached from a host, and none must get the test's traffic.
+    // A node's own network has no route to a proxy, and the test's traffic must not go to one.
     for name in ["http_proxy", "https_proxy", "all_proxy"] {
         command.env_remove(name).env_remove(name.to_uppercase());
     }
@@ -49,7 +49,8 @@ fn node_variables(
 }
 
 /// Replaces each `${NAME}` and `$NAME` of these variables: `$NODE=$ADDRESS:7000` becomes
-/// `n1=10.0.0.1:7000`.
+/// `n1=10.0.0.1:7000`. Unlike a shell, it does not look for the end of a name, so `$NODE_x` becomes
+/// `n1_x`.
 fn substitute(template: &str, variables: &[(&str, String)]) -> String {
     let mut text = template.to_owned();
     for (name, value) in variables {

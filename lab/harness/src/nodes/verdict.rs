@@ -8,6 +8,9 @@
 //! The worst finding becomes the verdict, and the others become warnings. A violation in the
 //! history comes first, then any other invalid finding, then an unknown one. The run is valid only
 //! if there is none of these.
+//!
+//! The *final reads* ask the nodes for their data after all faults have ended. An `Audit` compares
+//! them with the acknowledged writes. To *exercise* something is to really put it to the test.
 
 use std::collections::HashSet;
 use std::time::Duration;
@@ -18,7 +21,8 @@ use crate::coverage::{self, Failover};
 use crate::outcome::{InjectedFault, Outcome, TrialVerdict, Validity, counted};
 use crate::workloads::{Audit, Conditions};
 
-/// If this many compare-and-sets find another value and none succeeds, that is not bad luck.
+/// If this many compare-and-sets find another value and none succeeds, that is not bad luck. The
+/// number is a cautious rule of thumb; below it the verdict is only unknown.
 const CONCLUSIVE_MISMATCHES: u64 = 100;
 
 impl ProgramRun<'_> {
@@ -102,7 +106,8 @@ impl ProgramRun<'_> {
         }
         let unit = if self.servers.is_empty() { "message" } else { "packet" };
         let mut faults = self.nemesis.reports(end, unit);
-        // Maelstrom's other workloads are mostly solved without a leader.
+        // A fault is expected to cause a failover only among servers, or in a linearizable
+        // register. Maelstrom's other workloads are mostly solved without a leader.
         let may_have_leader =
             !self.servers.is_empty() || self.program.workload.is_linearizable_register();
         let failover = if may_have_leader { Failover::Possible } else { Failover::NotExpected };
@@ -129,7 +134,8 @@ impl ProgramRun<'_> {
             let sentence = "no request was sent; raise --rate";
             findings.push(TrialVerdict::new(Validity::Unknown, sentence));
         }
-        // The sort is stable, and the only finding that can be valid is the last one.
+        // Invalid findings move to the front, and the stable sort keeps the order otherwise. Only
+        // the last finding can be valid, so it is chosen only if there is no other.
         findings.sort_by_key(|finding| !finding.is_invalid());
         let verdict = findings.remove(0);
         for finding in findings {
@@ -162,6 +168,8 @@ impl ProgramRun<'_> {
     fn check_history(&self, final_reads_are_complete: bool) -> anyhow::Result<TrialVerdict> {
         let faults = &self.trial.schedule.0;
         let conditions = Conditions {
+            // Network faults spare the clients. Any other fault may have kept a node from
+            // answering.
             nodes_were_stopped: faults.iter().any(|fault| !fault.kind.is_of_network()),
             final_reads_are_complete,
         };
@@ -266,7 +274,9 @@ impl ProgramRun<'_> {
         }
         objections.extend(self.overlap_objection());
 
-        // This objection is the least specific one, so it is given only if there is no other.
+        // The objection that no fault had an effect is the least specific one, so it is given only
+        // if there is no other. It applies only to servers: a program of `--bin` gets the verdict
+        // that Maelstrom would give.
         let faults = self.nemesis.reports(self.now(), "packet");
         let all_missed = !faults.is_empty() && faults.iter().all(|fault| fault.effect.is_none());
         if all_missed && objections.is_empty() && !self.servers.is_empty() {
@@ -284,7 +294,7 @@ impl ProgramRun<'_> {
             return None;
         }
         let is_conclusive = if !self.servers.is_empty() {
-            // It may as well be the fault of the server's client.
+            // The server's client program may be to blame instead of the server.
             false
         } else if tally.mismatched > 0 {
             tally.mismatched >= CONCLUSIVE_MISMATCHES
