@@ -3,9 +3,13 @@
 //! An *access* is one read, write or append inside a transaction. Jepsen and Elle record a
 //! transaction as a list of them: `[[:append x 1] [:r x [1]] [:w y 2]]`.
 //!
-//! The value of a `:txn` can only be such a list, so it is parsed at once. One question stays open
-//! until the model is known: `[:r x [1]]` may have read a list with one appended element, or a
-//! register whose value is `[1]`. It is parsed as the first, and [`lists_to_values`] corrects that.
+//! A *form* is a parsed JSON or EDN value. The *survey* collects the evidence from which the model
+//! of the whole history is inferred.
+//!
+//! The value of a `:txn` can only be a list of accesses, so it is parsed at once. One question
+//! stays open until the model is known: `[:r x [1]]` may have read a list with one appended
+//! element, or a register whose value is `[1]`. It is parsed as a list, and `lists_to_values`
+//! corrects that in a history of registers.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -109,6 +113,7 @@ fn access_from_raw(builder: &mut Builder, access: RawValue) -> Result<Access, Ex
 pub(super) fn lists_to_values(builder: &mut Builder, accesses: &mut [Access]) {
     for access in accesses {
         if let AccessKind::ReadList(Some(members)) = &mut access.kind {
+            // Use the variants that a written list is parsed to, so that the read equals its write.
             let list = match &members[..] {
                 [first, second] => RawValue::Pair(*first, *second),
                 _ => RawValue::Values(std::mem::take(members)),
@@ -134,7 +139,9 @@ pub(super) fn resolve_nil_reads(accesses: &mut [Access], model: ModelKind) {
 }
 
 /// Turns the empty lists that were read from registers back into nil, for a history that has both
-/// lists and registers. Only the whole history shows which keys are registers.
+/// lists and registers. There `resolve_nil_reads` has made an empty list of every read of nil,
+/// because only the whole history shows which keys are registers: those that are written, and never
+/// appended to.
 pub(super) fn restore_nil_registers(history: &mut History) {
     let mut is_written = vec![false; history.keys.len()];
     let mut is_appended_to = vec![false; history.keys.len()];

@@ -55,6 +55,7 @@ fn parse_case<'a>(
     let operations = ops.seq().ok_or_else(|| ops.expected("an array of operations"))?;
 
     let name = history_name(&case, input_name);
+    // The model is a placeholder until `LineBuffer::finish` has chosen the real one.
     let builder = Builder::new(name, Format::Cases.name(), ModelKind::Register);
     let mut buffer = LineBuffer::new(builder, mapping);
     // A case may span many lines, and reports name the line of each operation.
@@ -70,6 +71,7 @@ fn parse_case<'a>(
     if let Some(model) = case.get_some("model") {
         buffer.declared_model = Some(lines::parse_model(model)?);
     }
+    // `get_some` would treat `null` as missing, but here it declares nil as the initial value.
     buffer.declared_initial = case.get("initial_value").or_else(|| case.get("initial")).map(datum);
     Ok(buffer)
 }

@@ -26,8 +26,8 @@ use crate::recording::Recording;
 const EXPECTED_EVENT: &str = "an event {\"write\": true or false, \"variable\": .., \
     \"value\": ..}, or {\"Write\"|\"Read\": {\"variable\": .., \"version\": ..}}";
 
-/// Passes the histories of an input to `sink` one by one. Each object is a history. All sessions
-/// outside of objects make one more.
+/// Passes the histories of an input to `sink` one by one. Each top-level object is a history.
+/// Sessions that have no such object around them together form one further history.
 pub(super) fn read(
     input: impl BufRead,
     name: &str,
@@ -119,6 +119,7 @@ fn parse_event(sessions: &mut Sessions, event: &Form<'_>) -> Result<Access, Malf
     };
     let variable = fields.get("variable").ok_or_else(|| event.expected(EXPECTED_EVENT))?;
     let value = fields.get("value").or_else(|| fields.get("version")).map_or(Datum::Nil, datum);
+    // A read without a value has found its variable unwritten, but a write must have one.
     if verb == Verb::Write && value == Datum::Nil {
         return Err(event.expected(EXPECTED_EVENT));
     }

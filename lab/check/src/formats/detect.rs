@@ -2,6 +2,12 @@
 //!
 //! The head may end in the middle of a value, so it is searched as text and not parsed. A wrong
 //! guess can be overridden with `--format`. The formats are listed in [`super`].
+//!
+//! Two values of `Format` cover several notations, because a new variant of that public enum would
+//! break the programs that match on it. `Cases` stands for small whole histories, either as JSON
+//! objects with `ops` or in textbook notation (`P1: w(x,1)`). `Dbcop` stands for transactions
+//! without times, in dbcop's JSON, dbcop's text or Plume's text. The reader tells the notations
+//! apart later.
 
 use super::encoding::UTF8_BOM;
 use super::error::{ImportError, Place, found};
@@ -25,6 +31,7 @@ const EXPECTED: &str = "a history: EDN or JSON operations ('{', '[', '('), or li
 
 /// Detects the format of an input from its first bytes, which must not be compressed.
 pub fn detect(head: &[u8]) -> Result<Format, ImportError> {
+    // Text has no zero bytes. UTF-16 has some, but the reader converts it to UTF-8 first.
     if let Some(zero) = head.iter().position(|byte| *byte == 0) {
         let expected =
             "a history as text or gzip, but the input is binary; unpack other archives first";
@@ -111,7 +118,8 @@ fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
     }
 }
 
-/// Tells the JSON formats apart by the field names of the first object.
+/// Tells the JSON formats apart by the field names of the first object. A name is searched for as
+/// text in quotes, so a value with the same text matches too.
 fn detect_json(content: &[u8]) -> Format {
     // Only dbcop has an array of arrays: its sessions of transactions.
     let visible = content.iter().filter(|byte| !byte.is_ascii_whitespace());
@@ -119,21 +127,28 @@ fn detect_json(content: &[u8]) -> Format {
         return Format::Dbcop;
     }
     let text = String::from_utf8_lossy(content);
+    // A long first line is taken for a whole object. Otherwise all of the head is searched.
     let first_object = match text.split_once('\n') {
         Some((line, _)) if line.len() > SHORT_LINE_BYTES => line,
         _ => &*text,
     };
     let has = |name: &str| first_object.contains(&format!("\"{name}\""));
+    // etcd's robustness tests write two kinds of files. An operation in `operations.json` has a
+    // `ClientId`, and a watch in `watch.json` has a `Request` and its `Responses`.
     if has("ClientId") || (has("Request") && has("Responses")) {
         return Format::Robustness;
     }
+    // dbcop writes the parameters of its run as `params`. A file without them still has its
+    // sessions in `data`, and the reads and writes of each transaction in `events`.
     if has("params") || (has("data") && has("events")) {
         return Format::Dbcop;
     }
+    // A case is an object with a whole history, whose operations are in `ops`.
     if has("ops") {
         return Format::Cases;
     }
-    // Our own lines may have a `type` as well, but they have a `start` and are never an `invoke`.
+    // What remains is Jepsen's events or our own lines, and both may have a `type`. But our
+    // operations have a `start` and are never an `invoke`, and our header has the field `synod`.
     let is_event = has("type") && (has("invoke") || !has("start")) && !has("synod");
     if is_event { Format::Events } else { Format::Synod }
 }

@@ -5,10 +5,11 @@
 //! reply may have taken any number of elements. Stored as a single dequeue, it could explain the
 //! absence of only one, and the others would be reported as lost.
 //!
-//! So it becomes one dequeue of unknown outcome for each element that may have gone in and never
-//! came out. After enqueues of 1, 2 and 3 and a dequeue of 1, for example, it becomes two dequeues.
-//! The checker is free to let each of them happen or not. This rule is our own. Its cost is linear
-//! in the length of the expanded history.
+//! So a drain without a reply becomes one dequeue of unknown outcome for each element that may have
+//! gone in and never came out. After enqueues of 1, 2 and 3 and a dequeue of 1, for example, it
+//! becomes two dequeues. The checker is free to let each of them happen or not, so too many copies
+//! do no harm to the verdict. This rule is our own. Its cost is linear in the length of the
+//! expanded history.
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};
@@ -47,6 +48,7 @@ fn count_remaining_elements(history: &History) -> HashMap<Key, usize, FixedState
             // An enqueue that timed out may have taken effect. If it were not counted, dequeuing
             // its element would use up the count of another, which would be reported as lost.
             (Call::Enqueue(_), Outcome::Ok(_) | Outcome::Unknown) => *count += 1,
+            // A dequeue that returned nil found the queue empty, and took nothing.
             (Call::Dequeue, Outcome::Ok(Reply::Value(value))) if *value != Value::NIL => {
                 *count = count.saturating_sub(1);
             }

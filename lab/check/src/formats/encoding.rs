@@ -72,7 +72,8 @@ impl Encoding {
     }
 }
 
-/// A reader that yields an input as UTF-8, with lines that end with a line feed.
+/// A reader that yields an input as UTF-8. It turns the line ends of old Macs into line feeds, and
+/// leaves `\r\n` as it is.
 pub(super) struct Decoded<R> {
     input: R,
     encoding: Encoding,
@@ -94,11 +95,13 @@ impl<R: BufRead> Decoded<R> {
     fn refill(&mut self) -> std::io::Result<()> {
         self.decoded.clear();
         self.consumed = 0;
+        // A chunk may hold only a part of a character, and then decodes to nothing.
         while self.decoded.is_empty() {
             let mut chunk = std::mem::take(&mut self.partial);
             let count = self.input.by_ref().take(CHUNK_BYTES as u64).read_to_end(&mut chunk)?;
             if count == 0 {
-                // Half a unit at the end is dropped, and half a character becomes U+FFFD.
+                // The input has ended, so nothing can complete these bytes. A single byte of a
+                // UTF-16 unit is dropped, and the first unit of a character of two becomes U+FFFD.
                 self.decoded = self.decode(chunk);
                 return Ok(());
             }

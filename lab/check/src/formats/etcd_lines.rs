@@ -8,7 +8,11 @@
 //! [`super::lines`] reads the process and the times, and calls this file for the rest. The names
 //! follow etcd's API; `docs/reference/history-format.md` lists every field. A number that a request
 //! omits is 0, as in etcd. A number that is missing from the body of a reply becomes
-//! [`UNRECORDED`], and is not checked.
+//! [`UNRECORDED`], and is not checked. A missing `revision` of a reply becomes 0, which also means
+//! that it was not recorded.
+//!
+//! A *form* is a parsed JSON or EDN value. `fields::check` refuses an object in which the name of a
+//! field looks misspelt.
 
 use super::fields;
 use super::form::{Form, Malformed, datum};
@@ -122,7 +126,8 @@ pub(super) fn reply(
         return Ok(Reply { revision, body });
     }
     let body = match request {
-        // Without both fields the result was not recorded, which must not count as an empty range.
+        // If the reply has neither field, the result was not recorded. That must not count as an
+        // empty range, so such a reply gets the body `Nothing` below.
         Request::Range(_) if object.get("pairs").is_some() || object.get("count").is_some() => {
             ReplyBody::Range(range_reply(builder, object)?)
         }

@@ -10,8 +10,8 @@
 //! A completion of type `:fail` means that the operation did not happen, and `:info` that it may
 //! have. The order of the events defines real time; `:time` is used only where it agrees.
 //!
-//! This file parses single events. [`super::script`] collects them, and builds the history once the
-//! last one is known.
+//! This file parses single events. `super::script` collects them in a *script*, and builds the
+//! history once the last one is known. Times are converted to integers, called *ticks*.
 
 use std::io::BufRead;
 
@@ -41,6 +41,7 @@ pub(super) fn read(
         Notation::Json => Format::Events.name(),
     };
     let mut parser = EventParser {
+        // The model is a placeholder until `Script::finish` has chosen the real one.
         script: Script::new(Builder::new(name, format, ModelKind::Register)),
         field_checker: FieldChecker::new(&fields::EVENT),
         mapping: plan.mapping,
@@ -88,6 +89,7 @@ impl EventParser<'_> {
             return Ok(());
         }
         let value = map.get("value");
+        // Without both fields, nothing says what the operation did.
         if value.is_none() && map.get_some("f").is_none() {
             return Err(map.expected("an operation with f or value"));
         }
@@ -105,6 +107,8 @@ impl EventParser<'_> {
         let builder = &mut self.script.builder;
         let key = map.get_some("key").map(|key| builder.key(datum(key)));
         let process = process.map(|process| builder.process(datum(process)));
+        // A test marks the reads at its end, when the store should have converged, as final. The
+        // checkers identify such a read by the time of its invocation.
         let is_final_read = event_type == EventType::Invoke
             && function == Function::Read
             && map.get("final?").and_then(Form::bool) == Some(true);
@@ -127,6 +131,7 @@ impl EventParser<'_> {
     /// unknown notation counts as missing, and is not an error.
     fn parse_time(&mut self, map: &Form<'_>) -> Option<Time> {
         let time = map.get("time")?;
+        // The first time with a fraction makes the ticks finer, also for the earlier events.
         if let Some(factor) = self.time_scale.adapt_to(time) {
             self.script.scale_times(factor);
         }
@@ -146,6 +151,9 @@ fn parse_type(map: &Form<'_>) -> Result<EventType, Malformed> {
     event_type.ok_or_else(|| form.expected("invoke, ok, fail or info as the type"))
 }
 
+/// Why the store refused a compare-and-set. `synod test` adds this field to a `:fail` if the
+/// refusal is to be checked as an observation of the register. With any other value in the field,
+/// the operation simply did not happen.
 fn parse_refusal(map: &Form<'_>) -> Option<Refusal> {
     match map.get("refusal")?.name()? {
         "mismatch" => Some(Refusal::Mismatch),

@@ -71,7 +71,8 @@ pub(super) const PAIR: Schema = Schema::new(&["key", "value", "create", "mod", "
 pub(super) const REPLY: Schema =
     Schema::new(&["revision", "pairs", "count", "deleted", "succeeded", "replies", "error"]);
 
-/// An invocation or a completion in Jepsen's format.
+/// An invocation or a completion in Jepsen's format. It has fewer synonyms than our own format, so
+/// fields such as `client` or `thread` are skipped here as unrelated.
 pub(super) const EVENT: Schema = Schema {
     names: &["process", "type", "f", "value", "key", "time", "index"],
     synonyms: &[
@@ -169,7 +170,10 @@ impl Schema {
 }
 
 /// Whether `name` is close enough to `field` to be a typing error. Longer fields tolerate more
-/// edits. One edit turns `id` or `f` into many unrelated names, so those tolerate none.
+/// edits. One edit turns `id` or `f` into many unrelated names, so those tolerate none. For the
+/// same reason a name of two letters, such as `en`, is not taken for a field of three. The
+/// thresholds are a judgement: higher ones would find more mistakes, and refuse more harmless
+/// fields.
 fn is_typing_error(name: &str, field: &str) -> bool {
     let tolerated_edits = match field.len() {
         0..=2 => 0,

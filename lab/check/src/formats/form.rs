@@ -169,8 +169,9 @@ pub(super) fn parse_first(text: &str, notation: Notation) -> Result<Form<'_>, Ma
     Parser::new(text, notation).form(0)
 }
 
-/// A method with the name of a construct starts at that construct's first byte, and stops after its
-/// last. `depth` is the number of forms around it.
+/// The state of parsing one text. A method with the name of a construct, such as `map` or `string`,
+/// starts at that construct's first byte, and stops after its last. Its parameter `depth` is the
+/// number of forms around the construct.
 struct Parser<'a> {
     text: &'a str,
     /// The offset of the next unread byte.
@@ -314,7 +315,8 @@ impl<'a> Parser<'a> {
 
     fn map(&mut self, depth: u32) -> Result<Kind<'a>, Malformed> {
         self.at += 1;
-        // A top-level map is usually an operation, and this spares most of those a reallocation.
+        // A top-level map is usually an operation, and most operations have at most 8 fields. Room
+        // for those avoids a reallocation.
         let mut entries = Vec::with_capacity(if depth == 0 { 8 } else { 0 });
         loop {
             self.skip_space(depth)?;
@@ -392,8 +394,9 @@ impl<'a> Parser<'a> {
         Ok(character)
     }
 
-    /// `u` and a UTF-16 unit. A character beyond U+FFFF is two such escapes, of ten bits each. A
-    /// lone half becomes the replacement character.
+    /// `u` and a UTF-16 unit in hexadecimal. A character beyond U+FFFF is two such escapes, each of
+    /// which holds ten bits of its distance from U+10000. The escape after a first half is taken
+    /// for the second half without a check. Any other lone half becomes the replacement character.
     fn unicode_escape(&mut self) -> Result<char, Malformed> {
         self.at += 1;
         let mut code = self.hex_unit()?;

@@ -40,7 +40,8 @@ pub(super) enum Function {
     Release,
     Transfer,
     Txn,
-    /// A request to etcd's store. It appears only in messages: no input can name it.
+    /// A request to etcd's store. It appears only in error messages. No input can name it as `f`,
+    /// because such an operation has the field `request` instead.
     Etcd,
     /// Asks a service to return the value that it is sent.
     Echo,
@@ -112,9 +113,10 @@ const NAMES: [(Function, &str); 62] = [
     (Assign, "assign"),
     (Subscribe, "subscribe"),
     (Ignore, "ignore"),
+    // Jepsen's Kafka test uses these two to restart a client and to collect diagnostics.
     (Ignore, "crash"),
     (Ignore, "debug-topic-partitions"),
-    // The names above, with underscores for their dashes.
+    // Some of the names above, with underscores for their dashes.
     (Read, "final_read"),
     (Cas, "compare_and_set"),
     (Cas, "compare_and_swap"),
@@ -158,7 +160,9 @@ impl Function {
     /// The functions of a Kafka-style log; `poll` is a name of `Dequeue`.
     pub(super) const OF_LOG: &'static [Function] = &[Send, Dequeue, Assign, Subscribe, Txn];
 
-    /// The functions that a model has, in the order in which messages list them.
+    /// The functions that a model has, in the order in which messages list them. Some lists have
+    /// several functions for one operation, because histories differ in what they call it: a
+    /// stack's `push` may be recorded as `enqueue`, and a counter's `increment` as `add`.
     pub(super) fn of_model(model: ModelKind) -> &'static [Function] {
         match model {
             ModelKind::Register => &[Read, Write, Cas, Delete],

@@ -12,6 +12,7 @@ pub(super) fn recognizes(head: &[u8]) -> bool {
 /// The decompressed bytes of a gzip file. Files that were concatenated have several *members*. All
 /// are read, because a history without its later operations could pass by mistake.
 pub(super) fn decompressed(input: impl BufRead) -> impl BufRead {
+    // The size of the buffer is not critical. A larger one needs fewer calls of the decoder.
     BufReader::with_capacity(1 << 16, Decoder(MultiGzDecoder::new(input)))
 }
 

@@ -17,11 +17,14 @@ use crate::reading::is_single_object;
 
 /// Sets the initial value to 0 where that is the convention. Call it once all operations and the
 /// model are known. A value that the user or the file declared must already be in the history.
+/// `by_user` and `by_file` are those declared values.
 pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Option<&Datum>) {
     let history = builder.history_mut();
     if !matches!(history.model, ModelKind::Register | ModelKind::TxnRegister) {
         return;
     }
+    // Only the user's option selects Knossos's rule for reads of nil. If the file itself declares
+    // the initial value, such reads are checked like any other.
     if by_user.is_some_and(|initial| *initial != Datum::Nil) {
         ignore_nil_reads(builder);
         return;
@@ -29,8 +32,10 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
     if by_user.is_some() || by_file.is_some() {
         return;
     }
+    // If 0 occurs nowhere in the history, no read has returned it.
     let Some(zero) = history.values.find(&Datum::Int(0)).map(Value) else { return };
     let Some((line, early_read)) = first_early_read(history, zero) else { return };
+    // A history has no real time if each of its processes has a clock of its own.
     let follows_convention = is_single_object(history) || history.clock == Clock::PerProcess;
     if follows_convention && !has_nil_read(history) {
         history.initial = zero;
@@ -161,6 +166,7 @@ fn ignore_nil_reads(builder: &mut Builder) {
     if has_ignored {
         let message =
             "the register does not start with nil, so reads of nil are ignored, as in Knossos";
+        // The line 0 means that the warning is not about a particular line.
         builder.warn(WarningKind::Assumption, 0, || message.into());
     }
 }

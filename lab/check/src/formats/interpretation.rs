@@ -8,6 +8,11 @@
 //!
 //! An operation that does not belong to the model is refused, because a verdict about it would be
 //! meaningless.
+//!
+//! A *raw* value still has the structure of its text. The *survey* has looked at all raw values of
+//! the history. The *workload* is the kind of test: operations of a model, a Kafka-style log, an
+//! echo service, or a generator of unique IDs. An *access* is one read, write or append inside a
+//! transaction.
 
 use super::error::Expected;
 use super::function::Function;
@@ -42,9 +47,13 @@ impl Interpretation {
         keys: Keys,
     ) -> Interpretation {
         let model = declared_model.unwrap_or_else(|| survey.infer_model(keys));
-        // Three workloads have no model of their own, and are stored as operations of another.
+        // Three workloads have no model of their own, and are stored as operations of another: a
+        // log as transactions on lists, an echo as a write, and a unique ID as an add to a set. A
+        // declared model rules these workloads out, unless it is the set that unique IDs use
+        // anyway.
         let (workload, model) = match declared_model {
             None if survey.has_log_operations => {
+                // The server may move a subscriber to another offset, which the log's check allows.
                 let log = Log::new(survey.has(Function::Subscribe));
                 (Workload::Log(log), ModelKind::ListAppend)
             }
@@ -76,7 +85,8 @@ impl Interpretation {
     ) -> Result<(Key, Call), Expected> {
         self.check_function(function)?;
         match self.workload {
-            // The default key is not interned, because the report would count it as another log.
+            // The keys of a log are in its accesses, so `Key(0)` is a placeholder. The default key
+            // is not used, because the report would count it as another log.
             Workload::Log(_) => return Ok((Key(0), logs::call(builder, function, raw)?)),
             Workload::Echo => {
                 return Ok((default_key(builder), Call::Write(raw.into_value(builder))));
@@ -91,6 +101,7 @@ impl Interpretation {
             return Ok((own_key, Call::Txn(accesses)));
         }
         if self.model == ModelKind::Versioned {
+            // The store chooses the version, so only the value belongs to the call.
             (_, argument) = argument.split_version();
         }
         Ok((key, self.single_key_call(builder, function, argument)?))
@@ -133,6 +144,7 @@ impl Interpretation {
         }
         match raw.split_pair() {
             Ok((name, value)) => Ok((self.key_named(builder, name), value)),
+            // A completion need not repeat the key of its invocation.
             Err(raw) if raw.is_nil() => Ok((default_key(builder), RawValue::Nothing)),
             Err(_) => Err("a value [key value], as the others of this history are".into()),
         }
@@ -201,6 +213,7 @@ impl Interpretation {
                 RawValue::Transfer(transfer) => Call::Transfer(transfer),
                 _ => return Err("{from, to, amount} for transfer".into()),
             },
+            // `check_function` has refused the remaining functions, or `call` has handled them.
             Function::Txn => {
                 return Err("transactions to be judged as txn-register or list-append".into());
             }
@@ -279,12 +292,14 @@ impl Interpretation {
         called: &[Access],
         returned: RawValue,
     ) -> Result<Box<[Access]>, Expected> {
-        // For a plain read, nil is a result. For a transaction, it means that none was recorded.
+        // For a plain read, nil is a result. For a transaction, nil means that no results were
+        // recorded. The accesses of the call then serve as the reply, with their reads unknown.
         let lacks_results =
             returned == RawValue::Nothing || (returned.is_nil() && function == Function::Txn);
         if lacks_results {
             return Ok(called.into());
         }
+        // The key matters only for a plain read, write or append, which has exactly one access.
         let key = called.first().map_or(Key(0), |access| access.key);
         let mut accesses = self.accesses_of(builder, function, key, returned)?;
         accesses::resolve_nil_reads(&mut accesses, self.model);
@@ -292,7 +307,8 @@ impl Interpretation {
     }
 
     /// The value in the completion of a register's write or compare-and-set, if it differs from the
-    /// value in the call. The store may have added a version to it: see [`super::stamped`].
+    /// value in the call. The store may have added a version to it, which makes it a *stamped*
+    /// value: see `super::stamped`.
     pub(super) fn stamped_value(
         &self,
         builder: &mut Builder,
@@ -300,6 +316,7 @@ impl Interpretation {
         raw: &RawValue,
     ) -> Option<Value> {
         let (Call::Write(called) | Call::Cas { new: called, .. }) = *call else { return None };
+        // If the call has nil, the completion supplies the value itself, and `reply` handles that.
         if self.model != ModelKind::Register || called == Value::NIL {
             return None;
         }
@@ -308,6 +325,7 @@ impl Interpretation {
             (_, raw) = raw.split_pair().ok()?;
         }
         let returned = match (call, &raw) {
+            // A compare-and-set completes with `[expected new]`, or with the new value alone.
             (Call::Cas { .. }, RawValue::Pair(..) | RawValue::List(_)) => {
                 let (_expected, new) = raw.into_two_values(builder)?;
                 new
@@ -341,11 +359,13 @@ impl Interpretation {
         builder.close_open_calls();
         let history = builder.history_mut();
         history.model = self.model;
-        // Compare calls with replies now, because the conversion to registers hides a difference.
+        // Look for transactions whose reply has other accesses than their call. This must come
+        // before the conversion to registers, which would hide the difference.
         let mismatch = match self.workload {
             Workload::Model => doubts::mismatched_replies(history),
             _ => None,
         };
+        // More checkers understand plain registers than transactions.
         let may_convert = !self.is_model_declared && self.model == ModelKind::TxnRegister;
         if may_convert && accesses::convert_to_registers(history) {
             self.workload = Workload::SingleAccess;
@@ -364,6 +384,7 @@ impl Interpretation {
                     default_key(&mut builder);
                 }
             }
+            // An echo service has no state, and so no initial value.
             Workload::Echo => {}
             _ => initial::choose(&mut builder, plan.options.initial.as_ref(), declared_initial),
         }

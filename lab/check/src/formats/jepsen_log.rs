@@ -50,6 +50,7 @@ pub(super) fn read(
     plan: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
     debug_assert_eq!(NAME, Format::JepsenLog.name());
+    // The model is a placeholder until `Script::finish` has chosen the real one.
     let mut script = Script::new(Builder::new(name, NAME, ModelKind::Register));
     let mut bytes = Vec::new();
     let mut line = 0u32;
@@ -123,7 +124,9 @@ impl Cells {
         let function = function_start..end_of_cell(bytes, function_start);
         let process = process_before(line, type_start)?;
 
-        // The quote that closes the function's cell is skipped. Any later quote opens the value.
+        // The value starts after the separators that follow the function. Quotes count as
+        // separators, but only the one that closes the function's cell may be skipped: any later
+        // quote opens the value.
         let is_function_quoted =
             bytes[..function.start].ends_with(b"\"") && bytes.get(function.end) == Some(&b'"');
         let gap_start = function.end + usize::from(is_function_quoted);
@@ -137,7 +140,8 @@ impl Cells {
     /// A text that starts with the value in EDN, without the quotes of a spreadsheet.
     fn value_text(&self, line: &str) -> String {
         let rest = line[self.value_start..].trim_end();
-        // Otherwise a quote starts an EDN string, and is part of the value.
+        // A quote belongs to the spreadsheet if the line is from one, or if a collection follows
+        // it. Any other quote starts an EDN string, and is part of the value.
         if let Some(quoted) = rest.strip_prefix('"')
             && (self.is_from_spreadsheet || quoted.starts_with(COLLECTION_STARTS))
         {
@@ -177,7 +181,8 @@ fn process_before(line: &str, type_start: usize) -> Option<Range<usize>> {
         return Some(start..end);
     }
     // The first cell of a table's row counts even if it is no number. The row is then refused,
-    // instead of being skipped as a log message.
+    // instead of being skipped as a log message. A row has a tab, a comma or a semicolon after its
+    // first cell, and that cell does not start like an EDN keyword or collection.
     let is_first_cell_of_row = bytes[..start].iter().all(|byte| is_separator(*byte))
         && bytes[end..].iter().any(|byte| matches!(byte, b'\t' | b',' | b';'))
         && !process.starts_with([':', '{', '[', '(']);
@@ -224,6 +229,7 @@ fn add_event(
             })?
         }
     };
+    // These lines have no cell for a key or an ID, and their order serves as their time.
     let event = Event {
         process: Some(process),
         event_type: cells.event_type,
@@ -267,8 +273,10 @@ fn process_number(cell: &str) -> Option<i64> {
     if is_exact_integer { Some(number as i64) } else { None }
 }
 
-/// Refuses a message of the events' logger that has either a valid process or a valid type, but not
-/// both. Its other messages have neither.
+/// Refuses a line that looks like an event with a damaged process or type. After `INFO  jepsen.util
+/// - ` an event has a valid process and a valid type, and the logger's other messages have neither.
+/// So a line with just one of them is refused. A damaged type must still start with a colon, or any
+/// message that begins with a number would be refused.
 fn refuse_damaged_event(text: &str, line: u32) -> Result<(), ImportError> {
     if !text.starts_with("INFO") {
         return Ok(());

@@ -10,8 +10,8 @@
 //! the orphan that was read first goes to the write that was invoked first, and so on. In
 //! `write nil (timed out), read 7`, for example, the write gets the value 7.
 //!
-//! The method is our own. It sorts the reads of orphans, and each assignment shifts the list of
-//! its key's valueless writes.
+//! The method is our own. Its cost is that of sorting the reads of orphans, and of removing the
+//! first entry from a key's list of valueless writes for each orphan.
 
 use foldhash::fast::FixedState;
 use hashbrown::{HashMap, HashSet};

@@ -12,7 +12,9 @@
 //!
 //! What a value means depends on the model, and the model may have to be inferred from all lines.
 //! So reading has two passes. The first parses each line into a [`PendingOperation`], and notes its
-//! value in the [`Survey`]. The second converts the operations with one [`Interpretation`].
+//! value in the [`Survey`]. The second converts the operations with one [`Interpretation`]. The
+//! survey collects the evidence for the model, and the interpretation is the meaning that is then
+//! chosen for all values.
 
 use std::io::BufRead;
 
@@ -39,6 +41,7 @@ pub(super) fn read(
     plan: &ReadPlan<'_>,
 ) -> Result<Recording, ImportError> {
     let format = Format::Synod.name();
+    // The model is a placeholder until `finish` has chosen the real one.
     let mut buffer = LineBuffer::new(Builder::new(name, format, ModelKind::Register), plan.mapping);
     let mut count = 0usize;
     for_each_form(input, Notation::Json, format, |piece, form| {
@@ -165,6 +168,7 @@ impl<'a> LineBuffer<'a> {
         if let Some(model) = header.get_some("model") {
             self.declared_model = Some(parse_model(model)?);
         }
+        // `get_some` would treat `null` as missing, but here it declares nil as the initial value.
         if let Some(initial) = header.get("initial") {
             self.declared_initial = Some(datum(initial));
         }
@@ -180,6 +184,7 @@ impl<'a> LineBuffer<'a> {
 
     fn add_watch(&mut self, watch: &Form<'_>, line: u32) -> Result<(), Malformed> {
         self.is_etcd = true;
+        // Let all times of the watch set the scale before any is converted, so they have one unit.
         for response in watch.get("responses").and_then(Form::seq).unwrap_or_default() {
             self.adapt_time_scale(response.get("time"));
         }
@@ -226,7 +231,7 @@ impl<'a> LineBuffer<'a> {
             // The operation failed or has an unknown outcome, so this time is not used.
             None => invoked,
         };
-        // `NEVER` is reserved for unknown outcomes.
+        // `NEVER`, the greatest time, is reserved for the completion of unknown outcomes.
         let completed = completed.min(NEVER - 1);
 
         let status = parse_status(object, end)?;
@@ -263,12 +268,14 @@ impl<'a> LineBuffer<'a> {
         let request = etcd_lines::request(builder, request)?;
         let outcome = match (common.status, reply) {
             (Status::Fail, _) => Outcome::Failed,
+            // Without a recorded reply, nothing shows what the store did with the request.
             (Status::Info, _) | (Status::Ok, None) => Outcome::Unknown,
             (Status::Ok, Some(reply)) => {
                 let reply = etcd_lines::reply(builder, reply, &request)?;
                 Outcome::Ok(Reply::Etcd(Box::new(reply)))
             }
         };
+        // The request names its own keys, so the key of the operation is a placeholder.
         let key = default_key(builder);
         let operation = common.operation(builder, key, Call::Etcd(Box::new(request)), outcome);
         builder.push(operation);
@@ -298,7 +305,8 @@ impl<'a> LineBuffer<'a> {
         let result = parse_result(object)?;
         let key = object.get_some("key").map(|key| self.builder.key(datum(key)));
 
-        // Only the value of a successful operation is evidence for the model.
+        // Only the value of a successful operation is evidence for the model. Any other operation
+        // is noted as an invocation without a value, so that only its function counts.
         let history = self.builder.history_mut();
         if common.status == Status::Ok {
             self.survey.note(history, Stage::CompletionOnly, function, &value);
@@ -392,8 +400,8 @@ fn convert(
 ) -> Result<(), Expected> {
     let PendingOperation { common, function, key, value, result } = pending;
     let is_ok = common.status == Status::Ok;
-    // A line has one value. That of a write is its argument, that of a read is what it returned,
-    // and that of a transaction or a send is both.
+    // A line has only one value. For a write it is the argument, and for a read it is the result.
+    // For a transaction or a send it is both.
     let (argument, returned) = match function {
         Function::Txn | Function::Send if is_ok => (value.clone(), value),
         _ if function.has_no_argument() => (RawValue::Nothing, value),
@@ -402,7 +410,9 @@ fn convert(
     let (key, mut call) = interpretation.call(builder, function, key, argument)?;
 
     if function == Function::Drain && is_ok {
-        // A drain is one dequeue for each element, and a last one that finds the queue empty.
+        // A drain takes elements until the queue is empty. It becomes one dequeue for each element,
+        // and a last one that returns nil. `drain` is only their template, so its outcome is
+        // unused.
         let elements = interpretation.drained_elements(builder, returned)?;
         let drain = common.operation(builder, key, call, Outcome::Unknown);
         for &element in elements.iter().chain([&Value::NIL]) {

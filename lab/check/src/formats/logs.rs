@@ -8,12 +8,13 @@
 //! | send | `[:send key message]` | `[:send key [offset message]]` |
 //! | poll | `[:poll]` | `[:poll {key [[offset message] ..]}]` |
 //!
-//! A history has no calls for logs, so these operations are stored as transactions on lists: a send
-//! as an append, and a poll as a read. [`crate::guarantees::log`] checks them.
+//! `Call` has no variants for logs, so these operations are stored as transactions on lists: a send
+//! as an append, and a poll as a read. Each such append or read is an *access*.
+//! `crate::guarantees::log` checks them.
 //!
 //! An *assignment* (`assign` or `subscribe`) lists the keys that its process polls from then on. It
-//! passes through the builder as a transaction too, which pairs it with its outcome, and
-//! [`take_assignments`] then removes it from the history.
+//! is stored as a transaction too, only so that the builder pairs its invocation with its
+//! completion. `take_assignments` then removes it from the history.
 
 use super::error::Expected;
 use super::form::{Form, Kind, Malformed, datum};
@@ -122,8 +123,8 @@ fn assignment_call(builder: &mut Builder, raw: RawValue) -> Result<Call, Expecte
     Ok(Call::Txn(accesses.into()))
 }
 
-/// Converts a completion. Returns a corrected call with the messages that the completion names, and
-/// a reply whose values are records.
+/// Converts a completion. Returns a corrected call, which replaces the call of the invocation and
+/// has the messages that the completion names, and a reply whose values are records.
 pub(super) fn reply(
     builder: &mut Builder,
     log: &mut Log,
@@ -166,6 +167,7 @@ pub(super) fn reply(
 pub(super) fn take_assignments(history: &mut History, log: &mut Log) {
     for operation in &history.operations {
         let Some(accesses) = assigned_keys(operation) else { continue };
+        // An assignment of unknown outcome is kept, because it may have taken effect.
         if operation.outcome != Outcome::Failed {
             log.assignments.push(Assignment {
                 process: operation.process,
@@ -177,7 +179,8 @@ pub(super) fn take_assignments(history: &mut History, log: &mut Log) {
     history.operations.retain(|operation| assigned_keys(operation).is_none());
 }
 
-/// One access for each assigned key, or `None` if the operation is not an assignment.
+/// One access for each assigned key, or `None` if the operation is not an assignment. An assignment
+/// of no keys gives `None` too, because it cannot be told from the call of a poll.
 fn assigned_keys(operation: &Operation) -> Option<&[Access]> {
     match &operation.call {
         Call::Txn(accesses) if accesses.first()?.kind == ASSIGNED => Some(accesses),

@@ -13,7 +13,9 @@
 //! | `textbook` | a line for each process, a notation of [`Format::Cases`] | `P1: write(x,4) -> read(y,0)` |
 //!
 //! Any of them may be compressed with gzip. Every error in an input becomes an [`ImportError`] with
-//! line, column and what was expected, never a panic.
+//! line, column and what was expected, never a panic. The last two rows have no value of their own
+//! in `Format`, because a new variant of that public enum would break the programs that match on
+//! it.
 //!
 //! An input passes through these stages:
 //!
@@ -162,8 +164,9 @@ impl Reader {
         name: &str,
         sink: &mut dyn FnMut(Recording),
     ) -> Result<(), ImportError> {
-        // Each layer shows only in the head of the layer around it. A stream cannot be rewound, so
-        // the head that was read is chained before the rest again.
+        // An input has up to three layers: gzip, an encoding, and the format. Each can be detected
+        // only after the layer around it is removed, so the head is read again each time. A stream
+        // cannot be rewound, so the head that was read is chained before the rest.
         let mut rest: Box<dyn BufRead + '_> = Box::new(input);
         let mut head = read_head(&mut rest)?;
         if gzip::recognizes(&head) {
@@ -200,8 +203,8 @@ impl Reader {
         let is_dbcop_text = format == Format::Dbcop && dbcop_text::recognizes(&head);
         let is_plume = format == Format::Dbcop && plume::recognizes(&head);
         let is_textbook = format == Format::Cases && !textbook::is_json(&head);
-        // The parsers ask for their buffer very often, which must not cost a dynamic call each
-        // time.
+        // The parsers ask for their buffer very often. `rest` is a trait object, so without a
+        // buffer of our own each of those requests would be a dynamic call.
         let input = BufReader::with_capacity(HEAD_BYTES, Cursor::new(head).chain(rest));
         match format {
             Format::Edn => events::read(input, Notation::Edn, name, &plan).map(sink),

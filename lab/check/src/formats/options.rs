@@ -19,7 +19,9 @@ pub enum Format {
     JepsenLog,
     /// Synod's own JSON lines, with one whole operation in each line.
     Synod,
-    /// Small whole histories: as JSON objects, or as textbooks write them.
+    /// Small whole histories: JSON objects with a history each, or textbook notation such as `P1:
+    /// w(x,1)`. The two share a variant, because a new one would break the programs that match on
+    /// this enum.
     Cases,
     /// The files `operations.json` and `watch.json` of etcd's robustness tests.
     Robustness,

@@ -75,8 +75,9 @@ struct Batch {
     text: String,
     /// For each piece, where it ends in `text`, and where it began in the input.
     bounds: Vec<(usize, Place)>,
-    /// An error if the input after these pieces cannot be split. The batch is then not full. The
-    /// pieces are still consumed, because they may have an earlier error.
+    /// An error if the input after these pieces cannot be split. The batch is then not full. Its
+    /// pieces are still consumed, because one of them may have an error that comes earlier in the
+    /// input, and the earliest error is the one to report.
     split_result: Result<(), ImportError>,
 }
 

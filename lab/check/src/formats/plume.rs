@@ -3,7 +3,8 @@
 //! Each line is one read or write of a transaction: `r(key,value,session,transaction)` or
 //! `w(key,value,session,transaction)`. The lines of different transactions may be interleaved. A
 //! session runs its transactions in the order of their first lines. There are no times.
-//! [`super::sessions`] builds the history.
+//! [`super::sessions`] builds the history. A *session* is one client, and an *access* is one read
+//! or write.
 
 use std::io::{BufRead, Read};
 
@@ -41,8 +42,8 @@ fn is_blank_or_comment(line: &str) -> bool {
     line.is_empty() || ["//", "#", "```"].iter().any(|mark| line.starts_with(mark))
 }
 
-/// The verb of an access, and the text after its opening parenthesis. A spreadsheet puts quotes
-/// around the line, because it has commas.
+/// Whether an access reads or writes, and the text after its opening parenthesis. A quote before
+/// the access is skipped: a spreadsheet puts quotes around the line, because it has commas.
 fn split_verb(line: &str) -> Option<(Verb, &str)> {
     let (name, rest) = line.trim_start_matches('"').split_once('(')?;
     match name.trim_end() {

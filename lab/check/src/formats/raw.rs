@@ -6,6 +6,8 @@
 //!
 //! All raw values of an input are in memory at once, so they must be small. *Scalars* (nil,
 //! booleans, numbers and texts) are interned, and a scalar or a pair of them needs no allocation.
+//! To *intern* a scalar is to store it once in the history's table, and to refer to it by its
+//! number, a `Value`. A *form* is a parsed JSON or EDN value.
 
 use super::error::Expected;
 use super::form::{Form, Kind, datum};
@@ -52,7 +54,8 @@ impl RawValue {
     /// Interns the scalars of a form. `text` is the text that the form was parsed from.
     pub(super) fn from_form(builder: &mut Builder, form: &Form<'_>, text: &str) -> RawValue {
         match &form.kind {
-            // A form does not say whether it is a set. Only its opening bracket shows that.
+            // Sets and lists are both parsed as `Seq`. Only the text tells them apart: the form of
+            // a set begins at the brace of its `#{`.
             Kind::Seq(members) if text.as_bytes().get(form.at as usize) == Some(&b'{') => {
                 let intern =
                     |member| RawValue::from_form(builder, member, text).into_value(builder);
@@ -193,6 +196,7 @@ impl RawValue {
                 texts.sort_unstable();
                 format!("{{{}}}", texts.join(", "))
             }
+            // These describe whole operations. No store holds them, so any text will do.
             RawValue::Accesses(_) | RawValue::Transfer(_) | RawValue::Steps(_) => {
                 "an operation".into()
             }

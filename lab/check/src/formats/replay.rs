@@ -5,8 +5,10 @@
 //! A [`Replay`] then converts each value, and passes the event to the [`Builder`], which pairs it
 //! with the other event of its operation.
 //!
-//! Some operations can be completed only from the whole history. The replay notes them, and at its
-//! end calls [`stamped`], [`late`] and [`drains`].
+//! Three kinds of operations can be finished only when the whole history is known. The replay notes
+//! them, and at its end calls a module for each. `stamped` handles writes to whose value the store
+//! added a version. `late` handles writes that name their value only in their completion, and got
+//! none. `drains` handles a *drain*, which takes all elements of a queue, if it got no reply.
 
 use super::error::Expected;
 use super::function::Function;
@@ -68,7 +70,8 @@ pub(super) struct Event {
     /// The input's own number for the event.
     pub(super) id: Option<u64>,
     pub(super) line: u32,
-    /// Whether this invokes a read that is marked with `:final? true`.
+    /// Whether this invokes a *final read*: one that is marked with `:final? true`, because the
+    /// test made it at its end, when the store should have converged.
     pub(super) is_final_read: bool,
     pub(super) refusal: Option<Refusal>,
 }
@@ -79,6 +82,7 @@ pub(super) struct Replay {
     interpretation: Interpretation,
     /// Whether a completion has supplied a value that its invocation lacked.
     has_late_values: bool,
+    /// The values in the completions of writes, where they differ from the values in the calls.
     stamps: Stamps,
     /// The lines that invoke drains.
     drain_lines: Vec<u32>,
@@ -156,6 +160,8 @@ impl Replay {
     fn complete_failed(&mut self, process: Process, time: Time, event: &Event) {
         let is_refused_cas = event.refusal.is_some()
             && matches!(self.builder.open_call(process), Some((_, Call::Cas { .. })));
+        // A refusal for an absent key shows that the register held nil, which says more than that
+        // the comparison failed. Only for plain registers is it stored as a read of nil.
         let is_read_of_nil = event.refusal == Some(Refusal::Absent)
             && self.interpretation.model == ModelKind::Register;
         let (corrected_call, outcome) = if !is_refused_cas {
@@ -208,8 +214,10 @@ impl Replay {
             self.builder.close_open_calls();
             stamped::reconcile(self.builder.history_mut(), &self.stamps);
         }
+        // `None`: events cannot declare an initial value.
         let mut recording = self.interpretation.finish(self.builder, plan, None);
-        // In any other history, `write nil` really writes nil.
+        // If no completion has supplied a missing value, the clients do not record their writes
+        // that way, and `write nil` really writes nil.
         if self.has_late_values {
             late::infer_values(&mut recording.history);
         }

@@ -80,6 +80,7 @@ fn to_read(builder: &mut Builder, model: ModelKind, returned: RawValue) -> Resul
         // A store may return nil for a counter that was never changed.
         ModelKind::Counter if returned.is_nil() => Reply::Number(initial_count(builder)),
         ModelKind::Counter => Reply::Number(returned.whole_number(builder)?),
+        // The read has no balances to check, so it agrees with every state.
         ModelKind::Bank if returned.is_nil() => Reply::Done,
         ModelKind::Bank => Reply::Balances(balances(builder, returned)?),
         // A read of a queue returns either one element or all of them.
@@ -113,6 +114,7 @@ fn balances(builder: &mut Builder, returned: RawValue) -> Result<Box<[(Key, i64)
         let account = account.into_value(builder);
         let name = key_name(builder.history_mut().value(account).clone());
         match balance {
+            // The account is left out of the reply. The line 0 means that no line is named.
             RawValue::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
                 format!("a read returned nil as the balance of account {name}; it is counted as 0")
             }),
@@ -138,7 +140,8 @@ fn numbered_accounts(
     Ok(accounts)
 }
 
-/// A lock may return a fencing token, or whether it was granted. Any other value means success.
+/// A lock may return a fencing token, which is a number that grows with each grant, or whether it
+/// was granted. Any other value means success.
 fn to_acquire(builder: &mut Builder, returned: &RawValue) -> Reply {
     let RawValue::One(value) = returned else { return Reply::Done };
     match builder.history_mut().value(*value) {

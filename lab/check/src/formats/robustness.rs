@@ -4,11 +4,12 @@
 //! file is a series of JSON objects. All files of a run make one history, so [`Robustness`] takes
 //! several inputs.
 //!
-//! An operation has Porcupine's fields: `ClientId`, the request as `Input`, the response as
-//! `Output`, and their times as `Call` and `Return`. A watch has a `Request` and its `Responses`.
-//! The types inside are those of `model/types.go` and `report/client.go` in etcd's
-//! `tests/robustness`, with embedded Go structs flattened. A program wrote these files, so a
-//! missing field is not an error, and mostly stands for Go's zero value.
+//! An operation has the fields of Porcupine, the checker that these tests use: `ClientId`, the
+//! request as `Input`, the response as `Output`, and their times as `Call` and `Return`. A watch
+//! has a `Request` and its `Responses`. The types inside are those of `model/types.go` and
+//! `report/client.go` in etcd's `tests/robustness`, with embedded Go structs flattened. A program
+//! wrote these files, so only the fields that give an object its structure are required. Any other
+//! missing field stands for Go's zero value, or for `UNRECORDED`, a number that is not checked.
 
 use std::io::BufRead;
 
@@ -91,10 +92,13 @@ impl Robustness {
         let returned = required_int(object, "Return")?;
         let request = self.request(input)?;
         let outcome = self.outcome(&request, output);
-        // A request that timed out may take effect after its call has returned.
+        // A request that timed out may take effect after its call has returned. `NEVER`, the
+        // greatest time, is reserved for such requests.
         let completed = if outcome == Outcome::Unknown { NEVER } else { returned.min(NEVER - 1) };
         let process = self.builder.process(Datum::Int(client));
+        // The request names its own keys, so the key of the operation is a placeholder.
         let key = default_key(&mut self.builder);
+        // The files have no IDs, so the builder numbers the operations.
         let id = self.builder.id(None);
         let call = Call::Etcd(Box::new(request));
         self.builder.push(Operation { process, key, call, outcome, invoked, completed, id, line });
@@ -111,6 +115,8 @@ impl Robustness {
             Some("txn") => Request::Txn(self.txn(required(input, "Txn")?)?),
             Some("leaseGrant") => {
                 let id = int(required(input, "LeaseGrant")?, "LeaseID", 0);
+                // A time to live of 0 means that it was not recorded, so early expiry is not
+                // checked.
                 Request::LeaseGrant { id, ttl: 0 }
             }
             Some("leaseRevoke") => {
@@ -147,7 +153,8 @@ impl Robustness {
         Ok(Txn { compares, then, otherwise })
     }
 
-    /// A condition compares the key's version if it has one, and otherwise its mod revision.
+    /// A condition compares the key's version if `ExpectedVersion` is not 0, and otherwise the
+    /// revision of the key's last modification.
     fn condition(&mut self, object: &Form<'_>) -> Compare {
         let target = match int(object, "ExpectedVersion", 0) {
             0 => CompareTarget::Mod(int(object, "ExpectedRevision", 0)),
@@ -180,7 +187,9 @@ impl Robustness {
     }
 
     /// Parses an `Output`. Some errors are definite answers of the store, which can be checked.
-    /// After any other error, such as a timeout, the request may or may not have taken effect.
+    /// After any other error, such as a timeout, the request may or may not have taken effect. The
+    /// exception is a request that only reads and has just a `ClientError`. It has no effect to be
+    /// in doubt about, so it counts as answered, with whatever the output has.
     fn outcome(&mut self, request: &Request, output: &Form<'_>) -> Outcome {
         let error = text(output, "Error");
         let client_error = text(output, "ClientError");

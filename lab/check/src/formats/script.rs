@@ -4,9 +4,10 @@
 //! meaning of a value such as `[7 1]` depends on the whole history (see [`super::survey`]). After
 //! the last event, [`super::replay`] converts the script to operations.
 //!
-//! If the survey cannot tell whether `[7 1]` is the value 1 of the key 7 or a value by itself, both
-//! histories are built and checked. The input is accepted if their verdicts agree. Otherwise the
-//! user must choose, because a guess could give the wrong verdict.
+//! The *survey* collects the evidence for that meaning. If it cannot tell whether `[7 1]` is the
+//! value 1 of the key 7 or a value by itself, both histories are built and checked. The input is
+//! accepted if their verdicts agree. Otherwise the user must choose, because a guess could give the
+//! wrong verdict. The user must also choose if the input is too long to be checked twice.
 
 use super::chunked::Chunked;
 use super::error::{ImportError, Place};
@@ -121,8 +122,9 @@ impl Script {
             return Err("an operation with a process, since another one is not answered yet");
         }
         self.has_open_anonymous_call = is_invocation;
-        // Completions alone do not show who made them. In one process they would get an order that
-        // the input does not claim, so each gets a process of its own.
+        // With invocations, the calls never overlap, so all can belong to process 0. Completions
+        // alone do not show who made them. In one process they would get an order that the input
+        // does not claim, so each gets a process of its own.
         let number = if self.has_invocations { 0 } else { self.event_count as i64 };
         Ok(self.builder.process(Datum::Int(number)))
     }
@@ -133,8 +135,9 @@ impl Script {
             // If the key has a field of its own, it is not also in the value.
             _ if self.survey.has_key_field => Keys::One,
             Some(keys) => keys,
-            // The invocation of a read would have settled the question. So nothing was read, and
-            // both interpretations have the same verdict.
+            // A read is invoked with `[key nil]` if pairs contain keys, and with nil if they do
+            // not, so any read would have settled the question. This history therefore reads
+            // nothing, and both interpretations have the same verdict.
             None if self.has_invocations => Keys::Each,
             None => return self.replay_both_ways(plan),
         };
@@ -179,6 +182,7 @@ impl Script {
             self.builder.history_mut().initial = initial;
         }
         if !self.has_invocations {
+            // Completions alone give an order within each process, but none between processes.
             self.builder.history_mut().clock = Clock::PerProcess;
         }
         let interpretation = Interpretation::new(&self.survey, plan.options.model, keys);

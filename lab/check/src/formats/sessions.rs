@@ -3,7 +3,8 @@
 //!
 //! A *session* is one client's sequence of transactions, and becomes a process. Nothing is known
 //! about the order of different sessions. So a transaction's position in the input serves as its
-//! time, and [`Clock::PerProcess`] keeps the checkers from comparing times across sessions.
+//! time, and [`Clock::PerProcess`] keeps the checkers from comparing times across sessions. An
+//! *access* is one read or write of a transaction.
 
 use super::options::Options;
 use super::{accesses, initial};
@@ -112,6 +113,7 @@ impl Sessions {
             history.model = ModelKind::Register;
             workload = Workload::SingleAccess;
         }
+        // Such histories often start with 0 by convention. `None`: the file declares no value.
         initial::choose(&mut self.builder, options.initial.as_ref(), None);
         let initial_declared = options.initial.is_some();
         Recording { workload, initial_declared, ..self.builder.finish().into() }

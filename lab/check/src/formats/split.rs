@@ -66,13 +66,15 @@ impl<R: BufRead> Splitter<R> {
         let is_edn = self.notation == Notation::Edn;
         while let Some(byte) = self.peek()? {
             match byte {
+                // A comma is space in EDN, and separates the members of an enclosing array in JSON.
                 b' ' | b'\t' | b'\r' | b'\n' | b'\x0c' | b',' => self.consume(byte),
                 // The bytes of a byte-order mark.
                 0xef | 0xbb | 0xbf if !self.has_started => self.consume(byte),
                 // The bytes of a no-break space, which editors and web pages put for a space.
                 0xc2 | 0xa0 => self.consume(byte),
                 b';' if is_edn => self.skip_line()?,
-                // Comments that people put into JSON, and the fences of Markdown.
+                // Comments that people put into JSON, after `//` or `#`, and the fences of
+                // Markdown. In EDN, `#` starts a form instead.
                 b'/' | b'`' => self.skip_line()?,
                 b'#' if !is_edn => self.skip_line()?,
                 b'[' if !self.has_started => self.enter_sequence(byte, b']'),

@@ -34,8 +34,9 @@ pub(super) fn reconcile(history: &mut History, stamps: &Stamps) {
     let mut plain_values = plain_values_of_completed_writes(history, stamps);
     let sources = match_timed_out_writes(history, &unexplained, &mut plain_values);
 
-    // An `:ok` may also carry something that is never stored, such as `"OK"`. Storing that would
-    // turn every correct read into a violation.
+    // An `:ok` may also carry something that is never stored, such as `"OK"`. Taking that for the
+    // written value would turn every correct read into a violation. So nothing changes unless some
+    // read has returned a stamped value.
     let reads_return_stamps = unexplained.iter().any(|read| plain_values.contains_key(read));
     if !reads_return_stamps {
         return;
@@ -92,6 +93,7 @@ fn match_timed_out_writes(
     let mut sources = BTreeSet::new();
     for write in timed_out {
         let Some(plain) = write.value_written() else { continue };
+        // Assume that this write may be a source, without comparing it. See `COMPARISONS`.
         if !can_compare_all {
             sources.insert(write.invoked);
             continue;
@@ -106,8 +108,8 @@ fn match_timed_out_writes(
     sources
 }
 
-/// Whether the text of `stamped` has every word and number of `plain`. A field that is nil in the
-/// call is one that the store fills in.
+/// Whether the text of `stamped` has every word and number of `plain`. The word `nil` is exempt,
+/// because a field that is nil in the call is one that the store fills in.
 fn contains(history: &History, stamped: Value, plain: Value) -> bool {
     let is_separator = |letter: char| !letter.is_alphanumeric();
     let stamped = history.value(stamped).to_string();
@@ -117,7 +119,8 @@ fn contains(history: &History, stamped: Value, plain: Value) -> bool {
 }
 
 /// Lets each write store its stamped value. The timed-out writes that were invoked at the times
-/// `sources` lose their value, and [`late::infer_values`] distributes the orphans among them.
+/// `sources` get nil, which `late::infer_values` takes for a missing value. It gives the orphan
+/// that was read first to the write that was invoked first, and needs sorted operations for that.
 fn stamp_writes(history: &mut History, stamps: &Stamps, sources: &BTreeSet<Time>) {
     for operation in &mut history.operations {
         let Call::Write(value) = &mut operation.call else { continue };

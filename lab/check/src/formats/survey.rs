@@ -7,9 +7,12 @@
 //! keyed, every call has a key, even a call that has no argument: `:read [7 nil]`.
 //!
 //! The survey sees each value once, and keeps only flags: what speaks for an interpretation, and
-//! what rules it out. It does so both for the whole values and for the second members of pairs,
-//! since it learns only at the end which of them are the real values. The rules are our own.
-//! [`super::interpretation`] applies the result.
+//! what rules it out. It keeps these flags twice, for the whole values and for the second members
+//! of pairs, because it learns only at the end which of them are the real values. The rules are our
+//! own. `super::interpretation` applies the result.
+//!
+//! A *raw* value still has the structure of its text. An *access* is one read, write or append
+//! inside a transaction, such as `[:r x 1]`.
 
 use super::function::Function;
 use super::options::Keys;
@@ -102,7 +105,8 @@ pub(super) enum Stage {
     Invocation,
     /// A successful completion, whose invocation has a value of its own.
     Completion,
-    /// A completion in a history that records no invocations.
+    /// A completion in a history that records no invocations, or a successful operation in a format
+    /// that has a single line for each operation.
     CompletionOnly,
 }
 
@@ -156,6 +160,7 @@ impl Shapes {
         let is_completion = stage != Stage::Invocation;
         let is_number = |version| matches!(history.value(version), Datum::Int(_));
         match value.split_pair() {
+            // This fits an invocation, but does not show that there are versions.
             Some((Value::NIL, _)) => {}
             Some((version, _)) if is_completion && is_number(version) => self.has_versions = true,
             // A key that was never written has no version.
@@ -227,7 +232,8 @@ impl Survey {
             return;
         }
         if stage == Stage::CompletionOnly {
-            // Only an invocation can show that a version is not part of what was written.
+            // A version shows as a nil in the invocation that becomes a number in the completion.
+            // Without the invocation, `[3 5]` may just as well be the value that was written.
             self.whole_values.rules_out_versions = true;
             self.keyed_values.rules_out_versions = true;
         }
@@ -286,8 +292,9 @@ impl Survey {
         if self.rules_out_keys || self.has_key_field || !self.has_pairs {
             return Some(Keys::One);
         }
-        // A read has nothing to put into a pair except its key. And members that always differ in
-        // their type are more likely a name and a value than two halves of a value.
+        // A read has no argument, so a pair in its invocation must contain its key. The second rule
+        // is a guess: members that always differ in their type, as in `[:x 1]`, are more likely a
+        // key and a value than two halves of a value.
         let members_always_differ = self.has_mixed_pair && !self.has_uniform_pair;
         if self.has_pair_without_argument || members_always_differ {
             return Some(Keys::Each);
@@ -314,7 +321,8 @@ impl Survey {
         use Function::*;
         let shapes = self.shapes(keys);
         let has_any = |functions: &[Function]| functions.iter().any(|function| self.has(*function));
-        // Without any append, a list that was read may also be a register's value.
+        // An append proves that the transactions work on lists. A list that was read does so only
+        // if nothing is written, because it could otherwise be the value of a register.
         let has_txn_lists =
             self.has_txn_appends || (self.has_txn_list_reads && !self.has_txn_writes);
         let is_read_only = !has_any(&[Write, Cas, Delete]);
@@ -352,6 +360,8 @@ impl Survey {
             // The maps are balances, in a history whose transfers were all left out.
             ModelKind::Bank
         } else if is_read_only && shapes.reads_collections {
+            // Nothing wrote these collections as values, so they are taken for the members of a
+            // set.
             ModelKind::Set
         } else {
             ModelKind::Register

@@ -57,7 +57,7 @@ pub(super) fn recognizes(head: &[u8]) -> bool {
 }
 
 /// Whether the line starts like `P1: fetch(`. The name may be a mistake, or one that `--map`
-/// declares.
+/// declares: detection does not know the user's names.
 fn has_unknown_call(mut line: Cursor<'_>) -> bool {
     line.skip_filler();
     if label_words(&mut line).is_none() {
@@ -67,8 +67,8 @@ fn has_unknown_call(mut line: Cursor<'_>) -> bool {
     line.name().is_some() && line.eat(&["("])
 }
 
-/// Whether the line starts like `w(x,1)`. With a number for the key it would more likely be in
-/// Plume's format.
+/// Whether the line starts like `w(x,1)`, an operation without a process. With a number for the key
+/// it would more likely be in the format of the checker Plume, which has lines like `w(1,5,0,2)`.
 fn lacks_process(mut line: Cursor<'_>, mapping: &Mapping) -> bool {
     ReadOrWrite::parse(&mut line, mapping)
         .is_some_and(|operation| matches!(operation.key, Some(Datum::Text(_))))
@@ -242,7 +242,9 @@ fn interval(
     starts: &BTreeSet<Time>,
 ) -> Result<(Time, Time), ImportError> {
     match entry.times {
-        // On paper [0,1] comes before [1,2]; the checker would take equal times for an overlap.
+        // On paper [0,1] comes before [1,2], but the checker takes equal times for an overlap. So
+        // an operation ends one unit earlier if another starts at its end. An instant cannot be
+        // shortened.
         Some((start, end)) if start < end && starts.contains(&end) => Ok((start, end - 1)),
         Some(times) => Ok(times),
         None if starts.is_empty() => Ok((position as Time, position as Time)),

@@ -19,7 +19,8 @@ const FILLER: &str = "-—_=>→~,、;.…|+*`$•]";
 /// The words of filler: "then" in English and Chinese, and the arrows of LaTeX.
 const FILLER_WORDS: [&str; 4] = ["then ", "然后", "\\rightarrow", "\\to "];
 
-/// The marks between the start and the end of an operation. A mark precedes its own prefixes.
+/// The marks between the start and the end of an operation. The first match is taken, so a longer
+/// mark such as `...` must come before a shorter one such as `..`.
 const TIME_SEPARATORS: [&str; 10] = [",", "、", "...", "..", "……", "…", "——", "--", "-", "~"];
 
 /// This many characters are searched to see whether an operation comes next. Without a bound, a
@@ -204,7 +205,7 @@ pub(super) fn leading(text: &str, is_wanted: impl Fn(char) -> bool) -> &str {
 }
 
 /// Whether a word is a whole operation without brackets: `Wx1`, or `Rxa` for the usual keys x, y
-/// and z.
+/// and z. Its *verb* is the first letter: r, w, or the Chinese character for read or write.
 ///
 /// The key is one letter, so that words such as `Read1` or `Wait5` are not taken for operations.
 pub(super) fn is_compact_operation(word: &str) -> bool {
@@ -216,7 +217,8 @@ pub(super) fn is_compact_operation(word: &str) -> bool {
     }
     let is_number = value.bytes().all(|byte| byte.is_ascii_digit());
     let is_letter = value.len() == 1 || datum_of(value) == Datum::Nil;
-    // Many words have three letters, such as `was` and `Red`, so a letter needs more evidence.
+    // Many words have three letters, such as `was` and `Red`. So if the value is a letter or nil,
+    // the verb must be a capital, and the key must be x, y or z.
     is_number || (is_letter && verb.is_ascii_uppercase() && "xyz".contains(key))
 }
 
@@ -239,6 +241,7 @@ fn without_index(text: &str) -> &str {
     }
 }
 
+/// Whether a character can be part of a value. Books write `⊥` and `∅` for nil.
 fn is_value_letter(letter: char) -> bool {
     letter.is_alphanumeric() || letter == '⊥' || letter == '∅'
 }

@@ -2,7 +2,9 @@
 //! `w(x,1)`, `write x 1`, `Wx1`, `x.write(1)` or `x := 1`. [`super::textbook`] describes the rest
 //! of the notation.
 //!
-//! The *verb* is the word for read or write, and an *index* may follow it, as in `W1(x)a`.
+//! The *verb* is the word for read or write, and an *index* may follow it, as in `W1(x)a`. A *time
+//! line* is the dashes and arrows that books draw between operations. `Mapping` has the verbs that
+//! the user has declared with `--map`.
 //!
 //! Each spelling has a function that returns `None` if the text is not in that spelling. None of
 //! them guesses, because a misread operation would change the verdict. A read without its value, or
@@ -116,6 +118,7 @@ fn with_one_argument(
     argument: Datum,
 ) -> Option<ReadOrWrite> {
     let is_name = matches!(argument, Datum::Text(_));
+    // In `Wx(1)`, the `x` was parsed as an index. Books usually call their keys x, y and z.
     let index_is_usual_key = matches!(index.as_deref(), Some("x" | "y" | "z"));
     // `Wx(1)` is complete, so a word after it belongs to the next operation.
     let is_complete = index_is_usual_key && !is_name;
@@ -126,6 +129,8 @@ fn with_one_argument(
     if is_name && !index_is_usual_key {
         return None;
     }
+    // The argument is the value. An index that starts with a letter is the key, as in `Wx(1)`.
+    // Otherwise the operation has no key, as in `W1(5)`.
     match index.as_deref() {
         Some(key) if key.starts_with(char::is_alphabetic) => {
             Some(ReadOrWrite::new(function, Datum::text(key), argument))
@@ -179,14 +184,15 @@ fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
     }
     let mut after_word = *line;
     after_word.advance(word.len());
-    // Arrows and time lines may be made of equals signs, too.
+    // In `==` and `=>`, the sign is part of a time line or an arrow, and announces no value.
     let has_equals_sign =
         after_word.rest.strip_prefix('=').is_some_and(|after| !after.starts_with(['=', '>']));
     if value.is_empty() || has_equals_sign {
         // The value follows the word, so all of the word after the verb is the key.
         *line = after_word;
         let value = result(line, function)?;
-        // Without a sign, two letters and a word are more likely text than an operation.
+        // Without an equals sign, two letters and a word, such as `we know`, are more likely prose
+        // than an operation.
         let is_certain = has_equals_sign || !matches!(value, Datum::Text(_));
         if !is_certain {
             return None;
@@ -243,7 +249,7 @@ fn verb_and_index(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<(Function,
     }
     line.advance(letters.len());
     let Some(function) = function_named(letters, mapping) else {
-        // The last letter may be an index, as in `Wx`.
+        // The letters may be a verb of one letter and an index of one letter, as in `Wx`.
         let (verb, index) = letters.split_at(letters.chars().next()?.len_utf8());
         let function = function_named(verb, mapping)?;
         if index.len() != 1 {

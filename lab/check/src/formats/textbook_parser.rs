@@ -11,6 +11,9 @@
 //! names a process, and an operation of the last named process. A label at the end of its line is a
 //! *heading*, and applies to the lines below it. *Filler*, such as arrows and semicolons, may stand
 //! between the parts. Any other text is an error, since it may be a mistyped operation.
+//!
+//! An operation may have an *index*, the `1` of `w1(x,1)`, which names its process if no label
+//! does. A *compact* operation is a single word, such as `Wx1`.
 
 use super::textbook_cursor::{Cursor, is_compact_operation};
 use super::textbook_operation::{ReadOrWrite, skip_acknowledgement};
@@ -77,11 +80,13 @@ impl<'a> Parser<'a> {
             }
             let at = line;
             if self.declaration(&mut line)? {
+                // A declaration ends the current process, so the next operation must name its own.
                 process = None;
                 self.heading = None;
             } else if let Some(operation) = self.operation(&mut line) {
                 // Operations on both sides of `||` run in parallel, so they are not of one process.
-                // In a table, `||` is only an empty cell.
+                // The second must name its own with a label or an index. In a table, `||` is only
+                // an empty cell.
                 let is_parallel = filler.contains("||") && !is_table_row;
                 if is_parallel && operation.index.is_none() {
                     return Err(at.expected(EXPECTED_PROCESS));
@@ -151,6 +156,8 @@ impl<'a> Parser<'a> {
     /// Reads a label, and returns the name of its process. `filler` is the filler before it. If no
     /// label comes next, the cursor does not move.
     fn label(&self, line: &mut Cursor<'a>, is_first_part: bool, filler: &str) -> Option<String> {
+        // Only at the start of a line, and not under a heading, may the colon be missing. Elsewhere
+        // a mistyped operation could too easily pass for the name of a process.
         if is_first_part
             && self.heading.is_none()
             && let Some(label) = self.label_without_colon(line)
@@ -160,7 +167,9 @@ impl<'a> Parser<'a> {
         let mut ahead = *line;
         let words = label_words(&mut ahead)?;
         // A label of several words must not swallow a mistyped operation before the real label, as
-        // in `P1: wx P2: r(x,0)`.
+        // in `P1: wx P2: r(x,0)`. So it is accepted only at the start of the line, after a
+        // semicolon or a bar, or if it begins with a word such as `client`. After a semicolon or a
+        // bar, a first word with a digit is still more likely a mistyped operation.
         if let [first_word, _, ..] = &words[..] {
             let follows_separator =
                 filler.contains([';', '|']) && !first_word.contains(char::is_numeric);

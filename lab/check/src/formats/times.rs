@@ -25,7 +25,8 @@ const LARGEST_EXPONENT: u64 = 38;
 /// The size of a tick in one input.
 #[derive(Clone, Copy, Default)]
 pub(super) struct TimeScale {
-    /// The number of decimal places in a tick; `None` until the first fraction.
+    /// How many decimal places of the input's times the ticks keep; `None` until the first
+    /// fraction.
     places: Option<u32>,
 }
 

@@ -3,6 +3,9 @@
 //! The value of a transaction, a bank transfer or an operation on a log has only one possible
 //! structure. It is parsed here, while an error can still name its column. Every other value stays
 //! a plain [`RawValue`] until [`super::interpretation`] has seen the whole history.
+//!
+//! The *function* is what the operation does, such as `read`. A *form* is a parsed JSON or EDN
+//! value. The *survey* collects the evidence from which the model of the history is inferred.
 
 use super::form::{Form, Kind, Malformed, datum};
 use super::function::{Function, Mapping};
@@ -21,6 +24,7 @@ pub(super) fn parse(
     value: &Form<'_>,
     text: &str,
 ) -> Result<RawValue, Malformed> {
+    // Nil is accepted for every function here, because an event may leave its value out.
     if value.kind == Kind::Nil {
         return Ok(RawValue::One(Value::NIL));
     }

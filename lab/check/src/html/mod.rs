@@ -7,8 +7,11 @@
 //! draws on a canvas, which handles a hundred thousand bars.
 //!
 //! This file turns a history and a report into the data that the script draws. `render` inserts
-//! them into the template, which is `page.html`, `page.css` and `page.js`. Of a history with more
-//! than [`OPERATIONS_SHOWN_MAX`] operations, the page has a window around the first violation.
+//! them into the template, which is `page.html`, `page.css` and `page.js`. If a history has more
+//! than `OPERATIONS_SHOWN_MAX` operations, the page shows a window around the first violation.
+//!
+//! A *finding* is the verdict on one consistency level, and its *evidence* is the operations that
+//! show a violation.
 
 mod render;
 
@@ -59,6 +62,7 @@ pub fn page(history: &History, report: &Report) -> String {
         .collect();
     let data = json!({
         "format": report.format,
+        // Without a shared clock, the script draws the operations in the order of the file.
         "shared": history.clock == Clock::Shared,
         "warnings": warnings,
         "staleness": report.staleness.as_ref().map(staleness_json),
@@ -117,7 +121,8 @@ fn finding_json(history: &History, shown: &ShownOperations, finding: &Finding) -
             out["headline"] = json!(exhausted.progress);
         }
         Verdict::Violated(evidence) => {
-            // The evidence of a search may be a whole window. Draw a smaller part if one suffices.
+            // The evidence of a search may be a long stretch of the history. Draw a smaller part of
+            // it if that also shows the violation.
             let narrowed = explain::piece::narrowed(history, finding.level, evidence);
             let evidence = narrowed.as_ref().unwrap_or(evidence);
             out["verdict"] = json!("violated");
@@ -180,6 +185,7 @@ fn bar(history: &History, operation: &Operation) -> Bar {
         // A compare-and-set whose comparison was false changed nothing, and is drawn as failed.
         failed: matches!(operation.outcome, Outcome::Ok(Reply::Flag(false)) | Outcome::Failed),
         label: label(history, operation),
+        // Only the page of a custom model shows the state after each operation.
         state: None,
         invoked: operation.invoked,
         completed: operation.completed,

@@ -15,7 +15,8 @@ use serde_json::{Value as Json, json};
 use super::OPERATIONS_SHOWN_MAX;
 use crate::history::{NEVER, Time};
 
-/// The bits that the column `kind` has in addition to the [`BarKind`]. `page.js` tests them.
+/// The bits that the column `kind` has in addition to the `BarKind`, which takes the lowest two.
+/// `page.js` tests them.
 const FAILED_BIT: u8 = 4;
 const UNKNOWN_BIT: u8 = 8;
 
@@ -69,8 +70,9 @@ pub(crate) struct ShownOperations {
 }
 
 impl ShownOperations {
-    /// Chooses among `total` operations. If they are too many, it takes those whose positions the
-    /// evidence has `cited`, and a window around the first of them.
+    /// Chooses which of `total` operations are shown. `cited` has the positions of the operations
+    /// that show a violation. If not all operations fit, the page gets the cited ones and a window
+    /// around the first of them, or the beginning of the history if none is cited.
     pub(crate) fn new(total: usize, cited: &[u32]) -> ShownOperations {
         let window_length = total.min(OPERATIONS_SHOWN_MAX);
         let centre = cited.first().map_or(0, |&position| position as usize);
@@ -98,7 +100,8 @@ impl ShownOperations {
     }
 
     /// The places of an order of operations. It is `None` unless all of them are on the page: with
-    /// a write left out, a correct order would look wrong.
+    /// a write left out, a correct order would look wrong. It is also `None` for an empty order,
+    /// which has nothing to draw.
     pub(crate) fn order(&self, positions: &[u32]) -> Option<Vec<u32>> {
         let places = self.places(positions);
         let is_complete = places.len() == positions.len();
@@ -142,7 +145,8 @@ fn fill_template(title: &str, data: &str) -> String {
 /// The fields of the script's data that come from `page`, with a column for each field of the bars.
 fn script_fields(page: &Page<'_>) -> [(&'static str, Json); 16] {
     // JavaScript's numbers are exact only up to 2^53, which a time in nanoseconds may exceed. So
-    // the bars have times relative to the first invocation, and that one is passed as text.
+    // the bars have times relative to the first invocation, and the time of that invocation is
+    // passed as text.
     let origin = page.bars.iter().map(|bar| bar.invoked).min().unwrap_or(0);
     let column = |cell: &dyn Fn(&Bar) -> Json| page.bars.iter().map(cell).collect::<Json>();
     let mut texts = Texts::default();
@@ -225,7 +229,8 @@ fn escape_for_script(data: &Json) -> String {
         .replace('\u{2029}', "\\u2029")
 }
 
-/// Escapes text for HTML, so that a history's name cannot inject markup.
+/// Escapes text for HTML, so that a history's name cannot inject markup. Escaping the braces is
+/// only a precaution: `fill_template` does not look for placeholders in inserted text.
 fn escape_html(text: &str) -> String {
     let mut out = String::with_capacity(text.len());
     for letter in text.chars() {

@@ -11,9 +11,14 @@
 //! | a deletion, answered at revision 9 | writes the tombstone "deleted at 9" |
 //! | a read at revision 10 that finds no key | reads the last tombstone up to 10, or else nil |
 //!
+//! A *pair* is a key with its value and revisions, and a *tombstone* is a value that stands for a
+//! deletion.
+//!
 //! A transaction is split into its operations on single keys, and a range into reads of the keys
 //! that it returned. A violation by the registers is one by the store. But atomicity is not
-//! checked, and some requests cannot be converted; [`Registers::cut`] counts both.
+//! checked, and some requests cannot be converted. Each such case is a *loss*, and is counted in
+//! `Registers::cut`. After any loss, a level that holds for the registers is reported as unknown
+//! for the store.
 //!
 //! The conversion is our own. One pass collects the known changes of each key and sorts them, and a
 //! second pass converts the operations.
@@ -40,8 +45,8 @@ pub(super) fn registers(history: &History) -> Registers {
     registers
 }
 
-/// Every change that a reply proves: one that its request made, or the last write of a pair that
-/// it read.
+/// Every change that a reply proves. The reply to a put or a deletion proves that change, and the
+/// reply to a read proves the last put of each pair that it returned.
 #[derive(Default)]
 struct KnownChanges {
     /// The changes of each key with their revisions, ascending.
@@ -112,6 +117,10 @@ impl KnownChanges {
     }
 
     /// The first revision at which the key of `put` is known to have got its value.
+    ///
+    /// This identifies the put only if no other put gives the key the same value. Otherwise the
+    /// choice of the first is arbitrary, and two puts then write the same revision. The causal
+    /// checkers need unique values, so they may report their levels as unknown.
     fn revision_of(&self, put: &Put) -> Option<i64> {
         let changes = self.by_key.get(&put.key)?;
         let (revision, _) = changes.iter().find(|(_, change)| *change == Change::Put(put.value))?;
@@ -179,10 +188,14 @@ impl Conversion<'_> {
         }
     }
 
+    /// Converts a request that may or may not have taken effect. Only puts are converted, because a
+    /// read of a pair needs a write to explain it. A deletion needs no counterpart: its revision is
+    /// not known, so `absent` never lets a read return its tombstone.
     fn unanswered(&mut self, request: &Request) {
         match request {
             Request::Put(put) => self.unanswered_put(put),
-            // Either branch may have run.
+            // Either branch may have run. Unlike for an answered transaction, no loss is counted,
+            // although the deletions are left out and the atomicity of the puts is not checked.
             Request::Txn(txn) => {
                 for step in txn.then.iter().chain(&txn.otherwise) {
                     if let TxnOp::Put(put) = step {
@@ -190,6 +203,8 @@ impl Conversion<'_> {
                     }
                 }
             }
+            // A deletion, a read, or the revocation of a lease. Counting it is conservative: it can
+            // only turn a level that holds into an unknown one.
             _ => self.count_loss(),
         }
     }
@@ -277,6 +292,7 @@ impl Conversion<'_> {
             return;
         }
         match self.changes.last_up_to(key, revision) {
+            // No change of the key is known up to then, so the read saw the initial value.
             None => self.add_read(key, Value::NIL),
             Some((deleted_at, Change::Delete)) => {
                 let tombstone = self.deleted_at(deleted_at);

@@ -4,7 +4,8 @@
 //! The causal checkers and the session guarantees need the write that each read saw. They find it
 //! by the value, and so need unique values. A store that numbers its writes has something better:
 //! the conversion uses that number as the value. `etcd` does so with the revisions of etcd's store,
-//! and `versioned` with the versions of a register.
+//! and `versioned` with the versions of a register. The *session guarantees* are the levels about
+//! what a single client sees, such as read-your-writes.
 
 mod etcd;
 mod plain;

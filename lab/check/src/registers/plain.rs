@@ -12,7 +12,7 @@ pub struct Registers {
     /// A position repeats if that operation was split.
     pub origin: Vec<u32>,
     /// How often the conversion lost information, by splitting an operation or leaving something
-    /// out. Unless it is 0, a level that holds for the registers need not hold for the original.
+    /// out. If this is more than 0, a level may hold for the registers and not for the original.
     pub cut: usize,
 }
 

@@ -8,6 +8,9 @@
 //! value with a version that no answered write has. If several such writes have that value, any of
 //! them may be the source, so the read is left out and counted in [`Registers::cut`].
 //!
+//! Deletes, and answered writes without a version, are left out and counted too. The conversion
+//! does not make up for them: a read that saw one of them can look like a violation.
+//!
 //! The conversion is our own, and takes linear time.
 
 use super::plain::Registers;
@@ -19,6 +22,7 @@ type Map<K, V> = hashbrown::HashMap<K, V, foldhash::fast::FixedState>;
 pub(super) fn registers(history: &History) -> Registers {
     let mut converter = Converter::new(history);
     for (position, operation) in (0..).zip(&history.operations) {
+        // A failed operation did not happen, so leaving it out loses nothing.
         if operation.outcome == Outcome::Failed {
             continue;
         }
@@ -75,14 +79,16 @@ impl<'a> Converter<'a> {
                 let written = self.intern(Datum::Int(*version));
                 Some((Call::Write(written), Outcome::Ok(Reply::Done)))
             }
-            // A compare-and-set that created a version has seen the version before it.
+            // A compare-and-set that created a version has seen the version before it. Before
+            // version 1 comes the initial value.
             (Call::Cas { .. }, Outcome::Ok(Reply::Number(version))) => {
                 let expected =
                     if *version <= 1 { Value::NIL } else { self.intern(Datum::Int(version - 1)) };
                 let new = self.intern(Datum::Int(*version));
                 Some((Call::Cas { expected, new }, Outcome::Ok(Reply::Flag(true))))
             }
-            // No read returns this placeholder. `finish` replaces it if the version is revealed.
+            // No read returns this placeholder. `finish` replaces it if the version is revealed. A
+            // compare-and-set becomes a plain write, because the version that it saw is not known.
             (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
                 let placeholder =
                     self.intern(Datum::text(format!("written by operation {position}")));
