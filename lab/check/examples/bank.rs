@@ -6,8 +6,9 @@
 //! ```
 //!
 //! It checks a correct run, which `teller` simulates, and the same run with one wrong balance in
-//! the middle. The exit status is 1 if a verdict on the bank's invariants is wrong or unknown, so
-//! that a wrong answer cannot pass for a fast one.
+//! the middle. The bank's *invariants* are that every read shows the same total, and no negative
+//! balance. The exit status is 1 if a verdict on them is wrong or unknown, so that a wrong answer
+//! cannot pass for a fast one.
 
 mod teller;
 

@@ -11,9 +11,9 @@
 //! | `set` | adds and removes, and a read of all members every 10,000 operations |
 //! | `growing-set` | adds, and one read at the end |
 //!
-//! With `lost`, the container loses the first element that is inserted from the middle of the
-//! history on. The operations are applied one after another, and `schedule` gives them overlapping
-//! intervals.
+//! With `lost`, the container loses one element, so that the checker has a violation to find. It is
+//! the first element that is inserted in the second half of the history. The operations are applied
+//! one after another, and `schedule` gives them overlapping intervals.
 
 mod schedule;
 
@@ -36,7 +36,8 @@ const TYPICAL_SIZE: u64 = 1000;
 /// in this many low bits. They keep the elements of the first million operations distinct.
 const INDEX_BITS: u32 = 20;
 
-/// The number of different priorities.
+/// The number of different priorities. It is arbitrary, but large enough to make equal priorities
+/// rare.
 const PRIORITIES: u64 = 1 << 20;
 
 #[derive(Clone, Copy, PartialEq)]
@@ -160,6 +161,7 @@ fn write_operations(
     for index in 0..count {
         let Interval { process, start, end } = schedule.draw(&mut dice, index);
         let should_take = container.should_take(&mut dice);
+        // Every element is distinct, so that a removal identifies the insertion that it undoes.
         let new_element = match kind {
             Kind::PriorityQueue => (dice.below(PRIORITIES) << INDEX_BITS) | index,
             _ => index,

@@ -20,12 +20,13 @@ use schedule::{Dice, Interval, Schedule};
 const SEED: u64 = 0x5eed;
 
 /// The number of consecutive operations whose reads are stale. Not every operation is a read, so a
-/// single one might plant no violation.
+/// single one might plant no violation. The exact numbers are arbitrary.
 const STALE_REGISTER_OPERATIONS: u64 = 20;
 const STALE_ETCD_OPERATIONS: u64 = 5;
 
 /// A write whose index is a multiple of this number saves the value that it replaces. Stale reads
-/// of the register return that value.
+/// of the register return that value. Saving it this rarely makes it, as a rule, too old for
+/// concurrency to excuse the read.
 const SAVE_OLD_VALUE_EVERY: u64 = 1000;
 
 /// The number of revisions by which a stale read of etcd lags. It is far more than the number of
@@ -107,6 +108,7 @@ fn write_etcd(out: &mut impl Write, count: u64, stale: Range<u64>) -> io::Result
             }
             8 => store.delete(out, key)?,
             _ => {
+                // Three of four transactions succeed, so that both branches occur.
                 let should_succeed = dice.below(4) > 0;
                 if should_succeed {
                     store.successful_txn(out, key, index)?;
@@ -227,7 +229,8 @@ mod tests {
     use synod_check::budget::Budget;
     use synod_check::{formats, linearizable};
 
-    /// Stale reads are a violation in a history with fewer revisions than they lag.
+    /// Stale reads are still a violation if the history is so short that the store has fewer
+    /// revisions than `STALE_REVISIONS` when they happen.
     #[test]
     fn a_short_history_can_be_stale() {
         let mut out = Vec::new();

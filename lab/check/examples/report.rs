@@ -43,6 +43,8 @@ fn main() -> Result<(), Box<dyn Error>> {
 fn print_text(assessment: &Assessment) {
     let report = &assessment.report;
     println!("{}: {} ({})", report.name, assessment.summary(), report.model);
+    // `None` means that no particular level is required, so the assessment chooses which violation
+    // to explain.
     if let Some(explanation) = assessment.explanation(None) {
         println!("{explanation}");
     }

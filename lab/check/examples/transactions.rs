@@ -12,6 +12,9 @@
 //! | `snapshot` | It reads as of its start. Only write conflicts abort it, so write skew remains. |
 //! | `stale` | As `serial`, but every thousandth transaction only reads, from a lagging replica. |
 //!
+//! In *write skew*, two concurrent transactions each read a key that the other writes, and both
+//! commit. Snapshot isolation allows that, but serializability does not.
+//!
 //! A transaction has one to four *accesses*, each a read or a write of one key with equal chance.
 //! The transactions commit one after another, each at its own *commit time*, and get overlapping
 //! intervals around those times. The store keeps every version of a key, so a transaction can read
@@ -154,6 +157,7 @@ impl Generator {
         let length = 1 + self.random.below(LONGEST_TRANSACTION);
         for position in 0..length {
             let slot = self.random.below(ACTIVE_KEYS);
+            // The lagging replica only serves reads.
             let is_write = self.random.percent(50) && !is_stale;
             if is_write {
                 // Every write has its own value, so that a read identifies the writes that it saw.
@@ -203,7 +207,8 @@ impl Generator {
         }
         transaction.writes.push((key, value));
 
-        // This also counts the transaction's writes of other keys, so a key may retire early.
+        // This also counts the transaction's writes of other keys, so a key may retire early. That
+        // is harmless, because the limit only bounds the length of the lists.
         let is_key_full = self.versions[key].len() + transaction.writes.len() >= WRITES_MAX;
         if is_key_full {
             self.active_keys[slot] = self.versions.len();

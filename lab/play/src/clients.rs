@@ -1,7 +1,8 @@
 //! The clients of a game: what they have requested, and which answers they have got.
 //!
-//! A script has no client objects, so the requests are reconstructed from its commands, and the
-//! answers from its effects:
+//! A *game* is a script of commands that the user gives to a simulated cluster. Each command has
+//! *effects*: a line of text for each thing that then happened. A script has no client objects, so
+//! the requests are reconstructed from its commands, and the answers from its effects:
 //!
 //! | command | request | the effect that answers it |
 //! |---|---|---|
@@ -20,7 +21,7 @@ use synod_sim::script::Cluster;
 
 use crate::excerpt::shorten;
 
-/// The requests in a frame: the latest ones.
+/// The requests in a frame: the latest ones. A *frame* is what the page shows after one command.
 const REQUESTS_MAX: usize = 8;
 
 /// A client's request at one replica. The page depends on the serialized names of the fields.
@@ -100,6 +101,7 @@ impl Clients {
     /// Adds the requests that a command makes at replica `id`, or ends those that it interrupts.
     fn observe_command(&mut self, verb: &str, id: NodeId, arguments: &[&str], cluster: &Cluster) {
         let node = format!("{id:?}");
+        // A replica that is down or paused does not take the request.
         let is_running = cluster.nodes[&id].replica.is_some() && !cluster.nodes[&id].paused;
         let state = if is_running { RequestState::Waiting } else { RequestState::Unanswered };
         let request = |kind, value, name| Request { node: node.clone(), kind, value, state, name };

@@ -74,7 +74,8 @@ pub(crate) struct Chapter {
 pub(crate) struct Lesson {
     /// The name in `synod play NAME` and in `#lesson=NAME`.
     pub(crate) name: &'static str,
-    /// The name in the route `story/NAME`. It equals `name`.
+    /// The name in the route `story/NAME`, from which the page gets the script. It equals `name`.
+    /// The field exists because the page reads it from every entry of its contents.
     story: &'static str,
     protocol: String,
     pub(crate) title: String,

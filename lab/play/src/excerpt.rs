@@ -1,5 +1,5 @@
-//! Shortens long texts for the page. One packet can carry a whole log, and every frame repeats each
-//! packet that is still in flight.
+//! Shortens long texts for the page. One packet can carry a whole log, and the page gets each
+//! packet again after every step, as long as it is in flight.
 
 /// The characters of one text in a frame.
 const TEXT_MAX: usize = 300;

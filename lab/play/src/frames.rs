@@ -106,7 +106,8 @@ pub(crate) struct Packet {
     /// The time at which the packet's delay ends, in microseconds. It is 0 if there is no delay.
     #[serde(rename = "until")]
     pub(crate) delayed_until: u64,
-    /// If the packet is a lie or was forged: the packet that an honest sender would have sent.
+    /// The packet that an honest sender would have sent, if this one was falsified: by a Byzantine
+    /// replica, or by the user with the command `forge`.
     pub(crate) truth: Option<String>,
 }
 

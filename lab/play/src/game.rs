@@ -1,4 +1,5 @@
-//! Plays the script of a game, and makes a [frame](crate::frames) after each of its commands.
+//! Plays the script of a game, and makes a [frame](crate::frames) after each of its commands. A
+//! frame is the state of the cluster as the page draws it.
 //!
 //! A *game* is what the user does with one cluster, and its whole state is its
 //! [script](synod_sim::script). So every request runs the script from its first command, and the
@@ -22,7 +23,7 @@ use crate::replicas;
 use crate::whys::{Why, Whys};
 
 /// The inputs that a game's replicas may get altogether: a page must not keep its server busy for
-/// long.
+/// long. An *input* is one thing that a replica handles, such as a message or a timer.
 const INPUTS_MAX: u64 = 300_000;
 
 /// The commands of a game's script.
@@ -61,7 +62,8 @@ pub(crate) struct ScriptFailure {
 /// Plays a script, and returns its frames, except for the first `known_frames`.
 #[must_use]
 pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> ScriptResult {
-    // The user may open a golden trace, in which the expected effects follow the commands.
+    // The user may open a script from the protocols' tests, in which the expected effects follow
+    // each command. `plain` removes those.
     let script = plain(script);
     let is_command = |line: &&str| !line.is_empty() && !line.starts_with('#');
     let commands: Vec<&str> = script.lines().map(str::trim).filter(is_command).collect();
@@ -70,6 +72,7 @@ pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> 
     if let Err(failure) = check_size(&commands) {
         return ScriptResult { first: first_unknown, frames: Vec::new(), error: Some(failure) };
     }
+    // The number of the first of the last `FRAMES_MAX` commands.
     let first_within_limit = (commands.len() + 1).saturating_sub(FRAMES_MAX);
     let first = first_unknown.max(first_within_limit);
 
@@ -77,7 +80,8 @@ pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> 
     let mut clients = Clients::default();
     let mut frames = Vec::new();
     for (number, command) in (1..).zip(commands) {
-        // `quietly` would hide the effects, from which the clients learn their answers.
+        // The prefix `quietly` would hide the effects of a command: the lines that say what it did.
+        // The clients learn their answers from those, so the prefix is dropped.
         let command = command.strip_prefix("quietly ").unwrap_or(command).trim_start();
         let mut effects = String::new();
         let result = runner.line(number, command, &mut effects);
@@ -213,6 +217,7 @@ mod tests {
     /// moment.
     #[test]
     fn a_timer_shows_when_the_election_starts() {
+        // With n1 and n2 down, n3 hears from no leader, and any packet in flight is its own.
         for protocol in ["raft", "multipaxos", "primary-backup"] {
             let start = "cluster 3\ntimeout n1\nrun 500ms\ncrash n1\ncrash n2\nsettle";
             let frame = last_frame(protocol, start);
@@ -225,12 +230,14 @@ mod tests {
             let before = last_frame(protocol, &format!("{start}\ntick {}us", left - 1));
             assert_eq!(before.nodes[2].timer.map(|timer| timer.left), Some(1), "{protocol}");
             assert_eq!(before.network.flight_count, 0, "{protocol}");
-            // The frame rounds the time down to microseconds.
+            // The frame rounds the time down to microseconds, so the timer may need one more.
+            // `sync all` completes any disk write that must precede the messages.
             let after = last_frame(protocol, &format!("{start}\ntick {}us\nsync all", left + 1));
             assert!(after.network.flight_count > 0, "{protocol}");
         }
     }
 
+    /// A PBFT backup runs its timer only while it waits for a request to be executed.
     #[test]
     fn a_leader_has_no_timer_and_an_idle_pbft_backup_has_none() {
         assert!(last_frame("raft", "cluster 3\ntimeout n1\nsettle").nodes[0].timer.is_none());
@@ -239,6 +246,8 @@ mod tests {
         assert!(waiting.nodes[1].timer.is_some());
     }
 
+    /// `forge` changes a message in flight so that a safety rule has no effect, such as the log
+    /// position in a vote request. An ordinary append has nothing that `forge` changes.
     #[test]
     fn forging_needs_a_message_that_a_safety_rule_reads() {
         let played =

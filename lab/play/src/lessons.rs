@@ -3,6 +3,8 @@
 //! The lessons of the [course](crate::course) come first. Then come the *stories*: the scripts of
 //! [`crate::scripts`], to each of which `lessons.txt` gives a title, a question and its answer.
 //! Stories are not on the page's menu, and open only by name, as in `synod play raft/figure-8`.
+//! Most of them are *golden traces*: scripts with their expected effects, which the tests of the
+//! protocols replay.
 
 use serde_json::{Value, json};
 use synod_sim::script::plain;
@@ -87,7 +89,8 @@ pub(crate) fn chapters() -> Value {
 }
 
 /// Returns the script of the lesson or story with this name. It has only commands and comments:
-/// neither the tags of a lesson, nor the expected effects of a golden trace.
+/// neither the tags of a lesson (such as `# question:`), nor the expected effects of a golden
+/// trace.
 pub(crate) fn script(name: &str) -> Option<String> {
     if let Some(lesson) = course::lessons().find(|lesson| lesson.name == name) {
         return Some(lesson.script.clone());
@@ -157,8 +160,9 @@ mod tests {
         }
     }
 
-    /// Every story can be played to its end, all that happens in it has a reason, and the page's
-    /// hash is the one of `synod simulate script`.
+    /// Every story can be played to its end, and `whys.txt` has an explanation for each of its
+    /// effects. The page's hash of the effects equals that of `synod simulate script`, so both run
+    /// a script alike.
     #[test]
     fn every_story_can_be_played_and_explained() {
         // These effects only report a replica's state, so they need no reason.

@@ -26,7 +26,8 @@ pub(crate) trait Shown: Family {
     /// `view`. It is empty if the protocol has no terms.
     const TERM_NAME: &'static str;
 
-    /// The script with which free play begins: a healthy cluster that has got its first command.
+    /// The script with which the page begins when the user picks this protocol instead of a lesson:
+    /// a healthy cluster that has got its first command.
     const FIRST_SCRIPT: &'static str;
 
     /// Whether entries with the same position and content, but of different terms, are different
@@ -135,8 +136,8 @@ fn command_text(command: &Command) -> String {
     }
 }
 
-/// The text of a cell that holds a configuration, such as `members n1 n2, learners n3`. A joint
-/// configuration also lists its outgoing voters.
+/// The text of a cell that holds a configuration, such as `members n1 n2, learners n3`. During a
+/// membership change, a *joint* configuration also lists the voters of the old configuration.
 #[must_use]
 pub(crate) fn members_text(members: &Members) -> String {
     let groups = [

@@ -1,7 +1,8 @@
 //! The table of the playground's protocols.
 //!
-//! The code that plays a script is generic over the protocol, but a request names its protocol by a
-//! string. The table leads from that name to the code for that protocol.
+//! A *script* is the list of commands that the user has given to a simulated cluster. The code that
+//! plays a script is generic over the protocol, but a request names its protocol by a string. The
+//! table leads from that name to the code for that protocol.
 
 use synod_core::Described as _;
 use synod_sim::families::Simulated;
@@ -16,9 +17,10 @@ pub(crate) struct PlayableProtocol {
     pub(crate) name: &'static str,
     /// The protocol's description for the user.
     pub(crate) about: &'static str,
-    /// The script with which free play begins.
+    /// The script with which the page begins when the user picks this protocol instead of a lesson.
     pub(crate) first_script: &'static str,
-    /// [`play`] for this protocol.
+    /// [`play`] for this protocol. It takes the script, the number of commands whose results the
+    /// page has already, and the explanations to show beside each step.
     pub(crate) play: fn(&str, usize, &Whys) -> ScriptResult,
     /// Runs a script as `synod simulate script` does, and returns its trace and its hash. A test
     /// compares the playground with it.

@@ -1,9 +1,12 @@
-//! Draws the replicas of a [frame](crate::frames), for games and for simulated runs alike.
+//! Draws the replicas of a [frame](crate::frames), which is the page's view of a cluster at one
+//! moment. It serves the user's scripts and simulated runs alike.
 //!
 //! It takes two passes. [`draw`] looks at one replica: it builds the log from the records on the
 //! disk, so a replica that is down has a log too. [`finish_logs`] then compares all logs, which
 //! shows what no single replica knows. For example, if n1 has decided `x` at position 3, then the
-//! undecided `y` at position 3 of n2 is *doomed*: it will be overwritten.
+//! undecided `y` at position 3 of n2 is *doomed*: it will be overwritten. Each entry of a log is
+//! drawn as a *cell*. Only a blockchain has cells off the *main branch*: the blocks of its losing
+//! forks.
 
 use std::collections::BTreeMap;
 
@@ -84,7 +87,8 @@ fn role_name(role: Role) -> String {
 
 /// Marks the doomed entries, and then cuts each log down to its latest cells.
 pub(crate) fn finish_logs<S: Shown>(replicas: &mut [ReplicaView]) {
-    // Without a total order, replicas may rightly hold different entries at one position.
+    // Without a total order, replicas may rightly hold different entries at one position. `SCRIPTS`
+    // is the order that the protocol guarantees at every step of a script.
     if S::SCRIPTS == Order::Total {
         mark_doomed::<S>(replicas);
     }
@@ -108,6 +112,8 @@ fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
             continue;
         }
         let Some(decided) = decided_at.get(&cell.at) else { continue };
+        // A cell's `mark` is its term. In Raft, the same command in another term is another entry.
+        // In Paxos it is the same value, accepted in another ballot.
         let has_other_term = S::TERM_IDENTIFIES_ENTRY && cell.mark != decided.mark;
         if has_other_term || cell.text != decided.text {
             cell.state = CellState::Doomed;

@@ -1,8 +1,13 @@
 //! How the playground draws each protocol's log.
 //!
-//! A protocol's `draw` applies one record of the disk to a [`Picture`]. A record puts an entry into
-//! a cell, marks cells as decided, replaces cells by a snapshot, or is a promise to other replicas,
-//! such as a vote. The picture shows only the latest promise. Other records are not shown.
+//! A protocol's `draw` applies one record of the disk to a [`Picture`], which has a *cell* for each
+//! entry of the log. A cell has a position, a label such as the entry's term, and a text. A record
+//! puts an entry into a cell, marks cells as decided, replaces cells by a snapshot, or is a promise
+//! to other replicas, such as a vote. The picture shows only the latest promise. Other records are
+//! not shown, such as `Life`, which counts the replica's restarts.
+//!
+//! Each `FIRST_SCRIPT` is what the page plays when the user picks the protocol. Its durations only
+//! have to give a working cluster, and their exact values are arbitrary.
 
 use synod_core::Index;
 use synod_protocols::ElectionTimer;
@@ -84,6 +89,7 @@ impl Shown for Simulated<MultiPaxos> {
                 };
                 picture.put(pvalue.at.0, format!("{:?}", pvalue.ballot), text);
             }
+            // This record stands for all positions up to `last`.
             multipaxos::Record::Decided(last) => {
                 for at in picture.base + 1..=last.0 {
                     picture.decide(at);
@@ -193,7 +199,8 @@ impl Shown for Simulated<PrimaryBackup> {
 }
 
 /// Causal broadcast has no positions that replicas share. A replica's cells are numbered in the
-/// order of its own records, and its vector clock is shown in place of a promise.
+/// order of its own records, and its vector clock is shown in place of a promise. A *cast* is one
+/// broadcast message, and the vector clock counts the casts that the replica has from each origin.
 impl Shown for Simulated<Causal> {
     const TERM_NAME: &'static str = "";
     const FIRST_SCRIPT: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
@@ -219,9 +226,10 @@ impl Shown for Simulated<Causal> {
     }
 }
 
-/// A replica keeps the blocks of all forks, so a height may have several cells. The records do not
-/// say which chain is the best one: `draw` puts each block on any free branch, and `finish` moves
-/// the best chain to the main branch.
+/// In proof of work, a replica keeps the blocks of all forks, so a height may have several cells,
+/// each on its own *branch*. The records do not say which chain is the best one: `draw` puts each
+/// block on any free branch, and `finish` moves the best chain to the main branch. The *tip* is the
+/// last block of the best chain.
 impl Shown for Simulated<Pow> {
     const TERM_NAME: &'static str = "height";
     const FIRST_SCRIPT: &'static str = concat!(
@@ -247,6 +255,7 @@ impl Shown for Simulated<Pow> {
                 };
                 picture.cells.insert((block.height, branch), cell);
             }
+            // The root is the block at which the snapshot was taken.
             pow::Record::Root(root) => picture.compact_to(root.height),
         }
     }
@@ -264,6 +273,7 @@ impl Shown for Simulated<Pow> {
             },
         };
         move_chain_to_main_branch(picture, tip);
+        // All other blocks are on forks that have lost, at least for now.
         for cell in picture.cells.values_mut() {
             if cell.branch != MAIN_BRANCH {
                 cell.state = CellState::Doomed;

@@ -50,7 +50,9 @@ pub extern "C" fn answer_request() -> u32 {
     status
 }
 
-/// Answers a request by its path, which has no leading slash.
+/// Answers a request by its path, which has no leading slash. `contents` lists the protocols and
+/// the lessons, `play` runs the script in the body, and `story/NAME` returns the script of a
+/// lesson.
 fn route(path: &str, body: &str) -> Result<String, String> {
     match path {
         "contents" => Ok(requests::contents().to_string()),

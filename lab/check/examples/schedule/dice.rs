@@ -7,6 +7,7 @@ pub(crate) struct Dice(pub(crate) u64);
 impl Dice {
     /// Returns a number in `0..limit`. The limit must not be 0.
     pub(crate) fn below(&mut self, limit: u64) -> u64 {
+        // The shifts 13, 7 and 17 are from the paper. They visit every state except 0.
         self.0 ^= self.0 << 13;
         self.0 ^= self.0 >> 7;
         self.0 ^= self.0 << 17;

@@ -1,11 +1,13 @@
 //! Describes a violation of a level below linearizability, for registers whose reads identify their
 //! writes.
 //!
-//! These levels ignore real time, so a sentence may claim only what sessions and reads show. An
-//! order that a checker inferred is no fact: in a contradiction, the opposite order follows too.
-//! So this module computes the *causal order* of the cited operations again, from each process's
-//! own order and from the *source* of each read, which is the write that it saw. It then tries a
-//! few patterns of its own on every pair of operations, the easiest to understand first.
+//! These levels ignore real time, so a sentence may claim only what sessions and reads show. A
+//! *session* is the operations of one process, in their order. An order that a checker inferred is
+//! no fact: in a contradiction, the opposite order follows too. So this module takes the *cited*
+//! operations, which the checker gave as its proof, and computes their *causal order* again. That
+//! order follows from the sessions, and from the *source* of each read, which is the write that it
+//! saw. The module then tries a few patterns of its own on every pair of operations, the easiest to
+//! understand first.
 
 use super::{register, words};
 use crate::history::{History, Operation, Value};
@@ -159,6 +161,7 @@ impl<'a> Cited<'a> {
         }
         let noun = self.noun(write);
         let who = words::who(self.history, self.operation(write));
+        // Turns "process 2's write of x=1" into "write of x=1".
         let without_owner = &noun[who.len() + "'s ".len()..];
         Some(format!("{} after its own {without_owner}", self.clause(read)))
     }
@@ -173,7 +176,9 @@ impl<'a> Cited<'a> {
         Some(format!("{} after it had read the newer {newer}", self.clause(read)))
     }
 
-    /// "process 4 read x=1 again after x=2". This does not claim which value is the newer one.
+    /// "process 4 read x=1 again after x=2". A value that is written only once cannot come back,
+    /// whichever of the two writes is the newer one. The sentence therefore does not claim an
+    /// order.
     fn returns_to_value(&self, read: usize, between: usize) -> Option<String> {
         let key = self.operation(read).key;
         let value = self.operation(read).value_read()?;

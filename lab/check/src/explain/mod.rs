@@ -1,4 +1,6 @@
-//! Explains why a level fails: finds a small violating part of the history, and describes it.
+//! Explains why a level fails: finds a small violating part of the history, and describes it. A
+//! *level* is a consistency level, such as linearizability, and a *finding* is the verdict on one
+//! level.
 //!
 //! An explanation has a *headline*, which is one sentence; the *cited* operations, which prove the
 //! violation; and the *steps* of the contradiction, each of which puts one operation before
@@ -58,6 +60,8 @@ pub fn explain(history: &History, finding: &Finding) -> String {
         Verdict::Unknown(exhausted) => {
             format!("{title}: unknown ({}): {}.\n", exhausted.limit.name(), exhausted.progress)
         }
+        // A search reports only where it got stuck. `narrowed` then looks for a few operations that
+        // show the violation by themselves.
         Verdict::Violated(evidence) => {
             let narrowed = piece::narrowed(history, finding.level, evidence);
             violated(history, finding.level, narrowed.as_ref().unwrap_or(evidence))
@@ -93,6 +97,8 @@ pub fn in_brief(history: &History, report: &Report) -> String {
             return format!("not {}: {sentence}", finding.level.title());
         }
     }
+    // No level is violated. Name the strongest that holds, or else say why the strongest level is
+    // unknown.
     let holds = |finding: &&Finding| matches!(finding.verdict, Verdict::Holds(_));
     if let Some(strongest) = report.findings.iter().find(holds) {
         return strongest.level.title().to_string();
@@ -108,7 +114,8 @@ pub fn in_brief(history: &History, report: &Report) -> String {
 /// The steps of a contradiction, in the order in which to show them.
 ///
 /// A step that is inferred from a read ("but p read 1, as if ...") only makes sense after the facts
-/// that it contradicts. A cycle can start anywhere, so such a first step is moved to the end.
+/// that it contradicts. A cycle can start anywhere, so such a first step is moved to the end. If
+/// all steps are inferred, no fact could come first, and the order stays.
 pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
     let mut steps = evidence.cycle.clone();
     let is_inferred = |edge: &Edge| matches!(edge.why, Why::Overwrites | Why::WriteOrder);
@@ -165,6 +172,7 @@ fn operation_line(history: &History, operation: &Operation) -> String {
         NEVER => "?".to_string(),
         time => time.to_string(),
     };
+    // The line is 0 if the operation was not read from a line of a file.
     let place = match operation.line {
         0 => format!("id {}", operation.id),
         line => format!("id {}, line {line}", operation.id),

@@ -1,4 +1,5 @@
-//! Finds the writes that must stay when [`piece`](super::piece) shrinks a history of registers.
+//! Finds the writes that must stay when [`piece`](super::piece) shrinks a history of registers,
+//! which means that it removes operations to get a small counter-example.
 //!
 //! A part of a history proves a violation only if every linearization of the whole would also be
 //! one of the part. Without its write, a correct read would look wrong. So:
@@ -52,6 +53,8 @@ struct Writes<'a> {
 }
 
 /// From the time `completed` on, every write that completed before `latest_call` is overwritten.
+/// For example, a write runs from time 10 to 20. It replaces every write that completed before 10,
+/// so a read that is called after 20 cannot see those.
 #[derive(PartialEq, Eq, PartialOrd, Ord)]
 struct Barrier {
     /// When an acknowledged write completed.
@@ -90,6 +93,7 @@ impl<'a> Writes<'a> {
         writes
     }
 
+    /// The writes that must stay as long as `operation` stays.
     fn needed_by(&self, operation: &Operation) -> Vec<u32> {
         let is_failed_comparison = matches!(operation.outcome, Outcome::Ok(Reply::Flag(false)));
         if is_failed_comparison {
@@ -107,7 +111,8 @@ impl<'a> Writes<'a> {
         if !readable.is_empty() {
             return readable;
         }
-        // All were overwritten. Keep the last, or a stale value would look as if never written.
+        // Every write of the value was overwritten, so the read is stale. Keep the last of these
+        // writes, or the explanation would say that the value was never written.
         let last = called_in_time.max_by_key(|&write| at(write).completed);
         last.into_iter().collect()
     }

@@ -2,9 +2,10 @@
 //!
 //! If a value was written twice, only a search can decide linearizability, and a search reports
 //! only how far it got. [`shrink`](super::shrink) cannot help, because it must know which write
-//! each read saw. So this module removes operations by delta debugging (`reduce`), and checks the
-//! rest again in each *trial*. Of a long history, `write 1`, `write 2` and a later `read 1` may
-//! remain. That takes some hundred checks of ever shorter histories, so only explanations do it.
+//! each read saw. So this module removes chunks of operations (`reduce`), and keeps a removal if
+//! the rest still violates. Each such check of the rest is a *trial*. Of a long history, `write 1`,
+//! `write 2` and a later `read 1` may remain. That takes some hundred checks of ever shorter
+//! histories, so it is done only when a violation is explained.
 //!
 //! A piece proves that the whole history violates only if no removal can create a violation. For
 //! registers, `needed_writes` says which writes must stay; for other models, `units` does.
@@ -20,7 +21,8 @@ use super::reduce::{WorkLimit, remove_chunks, without};
 use super::sentence;
 use super::units::Units;
 
-/// Search steps for each trial; a piece that needs more is not tried further.
+/// Search steps for each trial; a piece that needs more is not tried further. Such a trial counts
+/// as not violating, so the operations that it left out stay in the piece.
 const STEPS_MAX: u64 = 200_000;
 
 /// Up to this number of operations, a register's operations are first compared with one another,
@@ -66,8 +68,10 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
         return Some(described);
     }
 
-    // The piece may be simple enough for an algorithm that gives a reason. For a register that
-    // reason is not used: it speaks of the piece's writes, and may be false of all writes.
+    // No known pattern fits. But the piece may be simple enough for an algorithm that gives a
+    // reason. For a register that reason is not used. It would be a claim about the writes in the
+    // piece, and the whole history may have further writes that make the claim false. Without a
+    // reason, the first impossible reply is accused.
     let alone = history.restricted(&operations);
     let (operations, reason) = match linearizable::check(&alone, &budget).0 {
         Verdict::Violated(found) if found.sufficient && history.model != ModelKind::Register => {
@@ -129,6 +133,7 @@ fn smallest_of_units(
     history: &History,
     violates: &mut dyn FnMut(&History) -> bool,
 ) -> Option<Vec<u32>> {
+    // A failed operation had no effect, so it is never needed.
     let mut kept = positions_where(history, |operation| operation.outcome != Outcome::Failed);
     if kept.len() > OPERATIONS_MAX || !violates(&history.restricted(&kept)) {
         return None;
@@ -173,6 +178,8 @@ pub fn smallest(
     let mut trial = |ops: &[u32]| work.admit(ops.len()) && violates(&history.restricted(ops));
 
     let all: Vec<u32> = (0..history.operations.len() as u32).collect();
+    // Start from the answered operations. Writes of unknown outcome are added only where those need
+    // them.
     let early = positions_where(history, |operation| operation.is_ok() && operation.invoked <= end);
     let mut kept = with_needed_writes(history, &all, early);
     if !trial(&kept) {
@@ -181,7 +188,8 @@ pub fn smallest(
     loop {
         let len_before = kept.len();
         remove_chunks(&mut kept, |kept, chunk| {
-            // Needed writes come back, so the rest may be no shorter.
+            // `with_needed_writes` puts back each write that a remaining read needs, so the rest
+            // may be no shorter than before.
             let rest = with_needed_writes(history, kept, without(kept, chunk));
             if rest.len() >= kept.len() || !trial(&rest) {
                 return false;
@@ -206,8 +214,9 @@ fn is_of_registers(history: &History) -> bool {
         })
 }
 
-/// The operations of `kept` that were called until some read completed, for the earliest read at
-/// which they violate. Operations that were called after the contradiction add nothing to it.
+/// Tries to cut `kept` off at the completion of each read, from the earliest on, and returns the
+/// first such prefix that still violates. A successful compare-and-set counts as a read. Operations
+/// that were called after the contradiction add nothing to it.
 fn violating_prefix(
     history: &History,
     kept: &[u32],
@@ -221,7 +230,8 @@ fn violating_prefix(
     ends.dedup();
     for end in ends {
         let prefix: Vec<u32> = kept.iter().copied().filter(|&i| at(i).invoked <= end).collect();
-        // A read that is still in flight at `end` may have seen a write that is cut off.
+        // A read that is still in flight at `end` may have seen a write that is cut off. The read
+        // would then look wrong, and the prefix would prove nothing.
         let has_open_read = prefix.iter().any(|&i| at(i).completed > end && saw_value(i));
         if prefix.len() < kept.len() && !has_open_read && trial(&prefix) {
             return Some(prefix);

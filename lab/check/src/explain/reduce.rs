@@ -1,4 +1,5 @@
-//! The loop that all shrinkers share: removes chunks of a list while the rest still fails.
+//! The loop that reduces a violating history to a small counter-example: it removes chunks of a
+//! list of operations, as long as the rest still fails the check.
 //!
 //! This is a simple form of delta debugging (Zeller and Hildebrandt, 2002). Of eight operations, it
 //! tries to remove each half, then each pair, then each single operation. Every attempt is a
@@ -8,7 +9,7 @@
 use std::ops::Range;
 
 /// The work that each trial counts for in addition to its operations, so that trials of tiny
-/// histories also use up the limit.
+/// histories also use up the limit. Its exact value is arbitrary.
 const TRIAL_OVERHEAD: usize = 8;
 
 /// A limit on the operations that all trials together may look at. Once it is reached, every trial

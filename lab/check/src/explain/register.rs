@@ -12,8 +12,9 @@
 //! 4. Three ways in which a compare-and-set can be impossible.
 //!
 //! An *observation* is a read or a successful compare-and-set, and its *sources* are the writes
-//! that it can have seen. Operations are named by their positions in the history. Most patterns
-//! scan the register's operations once for each suspect.
+//! that it can have seen. A *rival* is another value of the register, which may have replaced the
+//! observed one. Operations are named by their positions in the history. Most patterns scan the
+//! register's operations once for each suspect.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -39,7 +40,8 @@ struct Observation {
     by: u32,
     value: Value,
     /// The source that completed last. A write that follows it in real time follows all sources.
-    /// `None` if there is no source, or only the initial value.
+    /// `None` if there is no source, or only the initial value. A write of unknown outcome never
+    /// completes, so it counts as the last.
     source: Option<u32>,
     /// How many sources there are. The initial value counts as one.
     source_count: usize,
@@ -66,6 +68,8 @@ struct Witnesses {
 }
 
 /// How doubtful an accusation is. The fields are compared in this order, and the least is chosen.
+/// So the explanation that declares the fewest replies wrong wins, and then the one with the
+/// shorter proof.
 #[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
 struct Doubt {
     /// How many replies the accusation declares wrong; 0 if the order of the writes is certain.
@@ -91,6 +95,7 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
 pub(super) fn stale_read(history: &History, suspects: &[u32], part: &[u32]) -> Option<Description> {
     let register = Register { history, part };
     let mut observations = register.observations(suspects);
+    // A value without a source is not stale. `is_newer` would mistake it for the initial value.
     observations.retain(|observation| observation.source_count > 0);
     register.stale(&observations, suspects)
 }
@@ -230,7 +235,9 @@ impl Register<'_> {
         if self.precedes(source, newer) {
             return Some(smallvec![edge(source, newer, Why::RealTime)]);
         }
-        // A compare-and-set comes after the only write of the value that it expected.
+        // A compare-and-set comes after the only write of the value that it expected. The
+        // observation itself is excluded, because it cannot have replaced the value before it saw
+        // it.
         let expects_old_value =
             matches!(self.at(newer).call, Call::Cas { expected, .. } if expected == old.value);
         if expects_old_value && old.source_count == 1 && newer != old.by {
@@ -322,7 +329,8 @@ impl Register<'_> {
         format!("{did} after {} had replaced it", self.assignment(old.by, newer))
     }
 
-    /// A value that a rival had replaced, as the operations that saw the rival show.
+    /// A value that a rival had replaced, as the operations that saw the rival show (pattern 3).
+    /// Returns the description, and how doubtful it is.
     fn outdated(&self, old: &Observation, rival: &Rival) -> Option<(Doubt, Description)> {
         if rival.value == old.value {
             return None;
@@ -334,8 +342,10 @@ impl Register<'_> {
         let in_time = writers.filter(|&writer| !self.precedes(of_presence, writer));
         let writer = in_time.max_by_key(|&writer| self.at(writer).completed)?;
 
-        // Unless the rival's writes certainly come later, its reads may be the wrong ones instead.
-        // Then count how many observations this accusation would declare stale.
+        // If every write of the rival certainly comes after the old value, the observation is
+        // certainly stale. Otherwise the rival may be the older value, and the reads of the rival
+        // the wrong ones. The doubt is then the number of observations that this accusation
+        // declares stale: all that saw the old value after the rival was first shown.
         let is_order_certain = rival.writers.iter().all(|&writer| self.is_newer(old, writer));
         let wrong_replies = if is_order_certain {
             0
@@ -344,7 +354,8 @@ impl Register<'_> {
         };
         let doubt = Doubt { wrong_replies, needs_two_witnesses: of_presence != of_order };
 
-        // The sentence names the rival's write already, so prefer another operation as its proof.
+        // The sentence says "after 2 had replaced it, as ... shows". To name the write of 2 there
+        // again would add nothing, so the other witness is preferred.
         let witness = if of_order == writer { of_presence } else { of_order };
         let proof = words::the(self.history, self.at(witness));
         let sentence = format!("{}, as {proof} shows", self.replaced_by(old, rival.value));
@@ -363,7 +374,9 @@ impl Register<'_> {
     }
 
     /// Finds the proof that a rival lies between the sources of `old` and `old` itself.
-    /// `first_shown` is the first to complete of [`Self::shown_before`].
+    /// `first_shown` is the first to complete of [`Self::shown_before`]. One operation may prove
+    /// both halves: that the rival came after the sources, and that it was there before `old` was
+    /// called. Otherwise each half needs its own witness.
     fn witnesses(&self, old: &Observation, rival: &Rival, first_shown: u32) -> Option<Witnesses> {
         if let Some(both) = self.shown_before(old, rival).find(|&i| self.is_newer(old, i)) {
             return Some(Witnesses { of_presence: both, of_order: both });
@@ -430,6 +443,8 @@ impl Register<'_> {
         let Call::Cas { expected, .. } = self.at(cas).call else { return None };
         let Some(Reply::Flag(false)) = self.at(cas).reply() else { return None };
         let write = self.writers(expected).filter(|&write| self.precedes(write, cas)).last()?;
+        // Another write can lie between the two, unless it completed before `write` was called, or
+        // was called after `cas` had completed.
         let may_be_replaced = self
             .all()
             .filter(|&other| self.writes_other_than(other, expected))

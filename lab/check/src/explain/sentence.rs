@@ -17,6 +17,9 @@ pub(crate) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
     let description = match history.model {
         ModelKind::Register => register::describe(history, suspects, part)?,
         // An append produces a value that no write contains, so the key is no register then.
+        // Without appends, only stale reads are looked for. A value that no write contains may
+        // still be correct here, because this model takes nil and the empty text for the same
+        // value.
         ModelKind::KeyValue if !has_append(history, part) => {
             register::stale_read(history, suspects, part)?
         }

@@ -24,13 +24,15 @@ const READS_MAX: usize = 16;
 struct Element {
     /// The first addition to be called. The element cannot be present before.
     first_add: Option<u32>,
-    /// The last addition to complete. A removal after it is final.
+    /// The last addition to complete. After a removal that follows it, the element cannot come
+    /// back. An addition of unknown outcome never completes, so no removal follows it.
     last_add: Option<u32>,
     /// The first addition that failed.
     failed_add: Option<u32>,
     /// The first removal to be called. The element cannot disappear before.
     first_remove: Option<u32>,
-    /// The last removal to be called, of those that were acknowledged.
+    /// The last removal to be called, of those that were acknowledged. Of those, it is the most
+    /// likely to follow every addition.
     acknowledged_remove: Option<u32>,
 }
 
@@ -59,6 +61,7 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
         return None;
     }
     let set = Set::new(history, part);
+    // First the patterns that prove one read wrong by itself, then those that need two reads.
     for pattern in [Set::not_added, Set::duplicate, Set::missing, Set::removed, Set::reordered] {
         if let Some(description) = reads.iter().find_map(|read| pattern(&set, read)) {
             return Some(description);
@@ -74,7 +77,8 @@ pub(super) fn describe(history: &History, suspects: &[u32], part: &[u32]) -> Opt
     None
 }
 
-/// The steps for a read that does not reflect an operation which had completed before it.
+/// The steps for a read that does not reflect an operation which had completed before it. Real time
+/// puts the operation first, but the reply puts the read first.
 fn missed(operation: u32, read: u32) -> Vec<Edge> {
     vec![
         Edge { before: operation, after: read, why: Why::RealTime },

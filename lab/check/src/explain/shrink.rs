@@ -6,10 +6,11 @@
 //! violating part proves that the whole violates. For example, if q reads x=2 and then the older
 //! x=1, only the two writes and the two reads remain.
 //!
-//! Shrinking starts from the operations of the bad pattern that the checker found. It removes
-//! chunks of halving size, until no single operation can be removed (delta debugging: Zeller and
-//! Hildebrandt, 2002). Each attempt is a *trial*, which checks the remaining operations again. The
-//! cost is bounded by a limit on the operations of all trials together.
+//! Shrinking starts from the operations of the *bad pattern* that the checker found: a few
+//! operations whose order contradicts the level. It removes chunks of halving size, until no single
+//! operation can be removed (delta debugging: Zeller and Hildebrandt, 2002). Each attempt is a
+//! *trial*, which checks the remaining operations again. The cost is bounded by a limit on the
+//! operations of all trials together.
 
 use super::reduce::{WorkLimit, minimize, without};
 use crate::causal::order::{Extra, Readers, View, topological};
@@ -23,7 +24,8 @@ use crate::verdict::{Edge, Evidence};
 const WORK_MAX: usize = 40_000_000;
 
 /// In a counter-example with more operations, those of unknown outcome get no reader that proves
-/// them. Each such reader takes a scan of the whole history.
+/// them. Such a reader shows that a write which timed out did take effect. Finding each one takes a
+/// scan of the whole history.
 const WITNESSED_MAX: usize = 100;
 
 /// A counter-example with more operations than this is worth a second attempt from another start.
@@ -32,7 +34,9 @@ pub const READABLE_MAX: usize = 10;
 /// The smallest violating part that could be found, ascending. Unless the work limit was reached,
 /// no single operation of it can be removed.
 ///
-/// `seed` are the operations to start from. If they do not violate, the whole history is used.
+/// `reads_from` is the history with the write that each read saw. `seed` are the operations to
+/// start from, together with the writes that they read. If they do not violate, the whole history
+/// is used.
 /// ```
 /// use synod_check::{budget::Budget, causal, explain::shrink, generate::Script};
 /// use synod_check::{reads_from::ReadsFrom, verdict::Level};
@@ -63,7 +67,9 @@ pub fn smallest(
     }
     remove_unneeded(reads_from, &mut best, &mut trial);
 
-    // That is only a local minimum. The history may have a smaller violation elsewhere.
+    // That is only a local minimum, and the history may have a smaller violation elsewhere. So if
+    // the result is too long to read, start again from a window of the history. That is not tried
+    // if no operation at all could be removed.
     if best.len() > READABLE_MAX && best.len() < reads_from.len() {
         let mut other = violating_window(reads_from, &mut trial);
         remove_unneeded(reads_from, &mut other, &mut trial);
@@ -91,13 +97,16 @@ fn remove_unneeded(
     });
 }
 
-/// A short range of a topological order that violates: first its earliest end, then its latest
-/// start. More operations never repair a violation, so a binary search finds each.
+/// Finds a short *window* that violates: a range of the operations, sorted so that each comes after
+/// its causes. It finds the shortest violating prefix, and then cuts off as much of its beginning
+/// as possible. More operations never repair a violation, so a binary search finds each of the two
+/// ends.
 ///
 /// Returns all operations if causality is cyclic, because there is no such order then.
 fn violating_window(reads_from: &ReadsFrom, trial: &mut dyn FnMut(&[Op]) -> bool) -> Vec<Op> {
     let mut order = Vec::new();
     let readers = Readers::of(reads_from);
+    // The causes are only each process's own order and the write that each read saw.
     let no_edges = Extra::new(reads_from.len());
     if topological(reads_from, &readers, &no_edges, View::Everything, &mut order).is_none() {
         return reads_from.ops().collect();
@@ -192,6 +201,8 @@ fn cite(
         after: reads_from.origin(step.after),
         why: step.why,
     };
+    // Some steps of the contradiction were derived by a rule. The `justification` proves those, and
+    // is shown after them.
     let mut cycle: Vec<Edge> = pattern.steps.iter().map(to_edge).collect();
     for edge in pattern.justification.iter().map(to_edge) {
         if !cycle.contains(&edge) {

@@ -2,7 +2,8 @@
 //!
 //! A good headline says which process did what. Some checkers write such a sentence into the
 //! evidence's `reason`. Others only name a pattern there, such as "WriteCORead", and then the
-//! headline is built from the cited operations.
+//! headline is built from the cited operations. The *cited* operations are those that the evidence
+//! lists as its proof.
 
 use super::{causal, sentence, words};
 use crate::history::{History, ModelKind, is_local, is_transactional};
@@ -29,6 +30,7 @@ pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String 
     if evidence.reason.is_empty() {
         return sentence::no_order(history, &evidence.operations);
     }
+    // A headline must say who did what. If the reason does not, the operations are listed after it.
     if reason_names_process(history, evidence) {
         return evidence.reason.clone();
     }
@@ -37,9 +39,13 @@ pub fn headline(history: &History, level: Level, evidence: &Evidence) -> String 
 
 /// Whether the checker wrote its reason for this very violation, instead of naming a pattern.
 fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> bool {
+    // The checkers of transactions write whole sentences. One that ends with the name of an anomaly
+    // comes from them too.
     if is_transactional(history.model) || Anomaly::of(&evidence.reason).is_some() {
         return true;
     }
+    // So do the checkers that judge one object at a time: those of linearizability, if each
+    // operation touches one key, and those of eventual consistency for sets and counters.
     let is_judged_by_object = match level {
         Level::Linearizable => is_local(history.model),
         Level::Eventual => matches!(history.model, ModelKind::Set | ModelKind::Counter),
@@ -50,7 +56,8 @@ fn reason_is_sentence(history: &History, level: Level, evidence: &Evidence) -> b
         && (history.model != ModelKind::Register || reason_names_process(history, evidence))
 }
 
-/// Whether the reason mentions the process of a cited operation. True if none is cited.
+/// Whether the reason mentions the process of a cited operation. True if none is cited, because
+/// there is then nothing to add to the reason.
 fn reason_names_process(history: &History, evidence: &Evidence) -> bool {
     let mut cited = evidence.operations.iter().map(|&i| &history.operations[i as usize]);
     evidence.operations.is_empty()
@@ -60,7 +67,8 @@ fn reason_names_process(history: &History, evidence: &Evidence) -> bool {
 /// Builds a sentence from the cited operations and steps, if they have a known shape.
 fn from_operations(history: &History, level: Level, evidence: &Evidence) -> Option<String> {
     let cited = &evidence.operations[..];
-    // Eventual consistency cites two final reads that disagree.
+    // Eventual consistency cites two reads that disagree, although each was the last read of its
+    // process, and was called after all writes had completed.
     if level == Level::Eventual
         && let &[one, other] = cited
     {
@@ -88,6 +96,7 @@ fn against_real_time(history: &History, evidence: &Evidence) -> Option<String> {
         edge.why != Why::RealTime && evidence.cycle.contains(&reverse)
     };
     let edge = evidence.cycle.iter().find(|edge| is_reversed_in_time(edge))?;
+    // The replies put `late` first, but it was called after `early` had completed.
     let late = history.operations.get(edge.before as usize)?;
     let early = history.operations.get(edge.after as usize)?;
     let did = format!("{} {}", words::who(history, late), words::did(history, late));

@@ -1,4 +1,5 @@
-//! Groups the operations of a history into *units* that shrinking may remove.
+//! Groups the operations of a history into *units*, which may be removed to shrink a violating
+//! history to a small counter-example.
 //!
 //! A removal must not turn a possible history into an impossible one, or the smaller history would
 //! prove nothing. For example, without `enqueue 1`, a correct `dequeue 1` looks wrong. So these are
@@ -7,7 +8,8 @@
 //! - A read, or a dequeue that found nothing, is a unit by itself: it changes nothing.
 //! - In a queue, bag, stack or priority queue, all operations on one element are a unit, because
 //!   the other elements behave the same without it.
-//! - In a set that is true only of an element that no remaining read contains.
+//! - In a set, the operations on one element are a unit only if no remaining read contains that
+//!   element. Without its addition, such a read would look wrong.
 //!
 //! All other operations stay: a dequeue of unknown outcome, which could have taken any element, and
 //! every change of a counter, bank, key-value store or versioned register.
@@ -23,8 +25,9 @@ pub(super) struct Units {
 }
 
 impl Units {
-    /// The units among `kept`. Returns `None` for a model whose operations depend on one another in
-    /// other ways.
+    /// The units among `kept`, the positions of the operations that have not been removed yet.
+    /// Returns `None` for the models that are not listed above, such as a mutex: no rule is
+    /// implemented for what can safely be removed from them.
     pub(super) fn of(history: &History, kept: &[u32]) -> Option<Units> {
         let has_elements = match history.model {
             ModelKind::Queue

@@ -197,9 +197,10 @@ impl Phrase<'_> {
     }
 }
 
-/// The name of a key; `None` for the only object of a history that names none.
+/// The name of a key; `None` for the only object of a history that names none. Sentences then say
+/// "read 1" instead of "read register=1".
 pub(crate) fn named(history: &History, key: Key) -> Option<String> {
-    // The other keys of a bank are its accounts.
+    // A bank is one object, although its accounts are keys of the history too.
     let is_one_object = history.keys.len() == 1 || history.model == ModelKind::Bank;
     // Operations without a key are imported with the key "register".
     let is_placeholder = matches!(history.key(key), Datum::Text(text) if &**text == "register");
@@ -373,7 +374,9 @@ fn is_string(text: &str) -> bool {
     let is_collection = [("[", ']'), ("{", '}'), ("#{", '}')]
         .iter()
         .any(|(open, close)| text.starts_with(open) && text.ends_with(*close));
-    // The last digit rules out "inf" and "NaN". A real integer would not be stored as text.
+    // Rust also parses "inf" and "NaN" as numbers, so the text must end with a digit. A text that
+    // parses as a 64-bit integer was a string in the input, because such an integer is not stored
+    // as text.
     let is_other_number = text.ends_with(|last: char| last.is_ascii_digit())
         && text.parse::<f64>().is_ok()
         && text.parse::<i64>().is_err();

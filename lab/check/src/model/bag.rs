@@ -30,6 +30,7 @@ impl Model for Bag {
                 Some(([&inside[..at], &[*value], &inside[at..]].concat().into(), *unknown_dequeues))
             }
             // The queue was empty, so each element must have gone to a dequeue of unknown outcome.
+            // Those dequeues are now used up. If there were too few, the reply is impossible.
             (Call::Dequeue, Some(Reply::Value(Value::NIL))) => {
                 let unused = unknown_dequeues.checked_sub(inside.len() as u32)?;
                 Some((Box::default(), unused))
@@ -39,7 +40,7 @@ impl Model for Bag {
                 Some(([&inside[..at], &inside[at + 1..]].concat().into(), *unknown_dequeues))
             }
             (Call::Dequeue, _) => Some((inside.clone(), unknown_dequeues + 1)),
-            // The result of a read is not checked.
+            // The model defines no result for a read, so it accepts any.
             (Call::Read, _) => Some(state.clone()),
             _ => None,
         }

@@ -116,5 +116,7 @@ pub fn bank_of(history: &History) -> Result<Bank, Evidence> {
     }
     let keys = (0..history.keys.len() as u32).map(Key);
     let accounts = keys.filter(|key| is_account[key.0 as usize]).collect();
+    // The history does not say whether its bank refuses overdrafts. Allowing them is the cautious
+    // choice: it cannot make a correct history look wrong.
     Ok(Bank { accounts, overdraft: Overdraft::Allowed })
 }

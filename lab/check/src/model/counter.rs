@@ -1,7 +1,8 @@
 //! A counter, with increments and reads.
 //!
-//! A reply that has a number must be the count after the operation. Any other reply is accepted. An
-//! increment that overflows an `i64` is impossible.
+//! A reply that has a number must be the count after the operation. Any other reply is accepted,
+//! because an increment is often only acknowledged. An increment that overflows an `i64` is
+//! impossible.
 
 use super::Model;
 use crate::history::{Call, Reply};

@@ -1,7 +1,8 @@
 //! One key of a key-value store whose values are texts: get, put, append, delete, compare-and-set.
 //!
-//! An absent key is the empty text, as in Porcupine's model. The state is a text instead of an
-//! interned [`Value`], because appends produce texts that occur nowhere in the history.
+//! An absent key is the empty text, as in the model of the checker Porcupine. A [`Value`] is only
+//! an index into the history's table of values. The state is a text instead, because appends
+//! produce texts that occur nowhere in the history.
 
 use super::Model;
 use crate::history::{Call, Datum, History, Reply, Value};
@@ -64,7 +65,8 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// Appends only lengthen the text, so it must be a prefix of the text that was read.
+    /// Lets the search abandon a state from which appends alone cannot lead to the text that a read
+    /// returned. Appends only lengthen the text, so the state must be a prefix of that text.
     fn can_lead_to(&self, state: &Box<str>, _: &Call, reply: &Reply) -> bool {
         match reply {
             Reply::Value(read) => self.starts_with(*read, state),
@@ -72,7 +74,8 @@ impl Model for KeyValue<'_> {
         }
     }
 
-    /// A call resets the text if it replaces it with a prefix of the text that was read.
+    /// Whether a call is a *reset*, which can make the read possible again after any state. It is
+    /// one if it replaces the text with a prefix of the text that was read.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {

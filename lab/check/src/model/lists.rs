@@ -1,5 +1,5 @@
-//! Transactions over many keys: registers and lists that elements are appended to, as in Elle's
-//! rw-register and list-append.
+//! Transactions over many keys: registers and lists that elements are appended to, as in the
+//! workloads rw-register and list-append of Elle, Jepsen's checker of transactions.
 //!
 //! All accesses of one transaction take effect at once and in order, so linearizable here means
 //! strictly serializable.
@@ -9,7 +9,8 @@ use crate::history::{Access, AccessKind, Call, Key, Reply, Value};
 
 /// A store of registers and lists. A transaction can span keys, so the state holds all of them.
 pub struct Transactions {
-    /// The value of a register that was never written. Such a register may also be read as nil.
+    /// The value of a register that was never written. Such a register may also be read as nil,
+    /// which is how a store reports a key that does not exist.
     pub initial: Value,
 }
 

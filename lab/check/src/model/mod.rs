@@ -2,8 +2,9 @@
 //!
 //! A model says how an object behaves when operations run one at a time. It has an initial state,
 //! and a *step* that leads from a state, by a call and its reply, to the next state. If the object
-//! could not have given that reply, there is no next state. As in Porcupine, that is all a model
-//! must define; the other methods of [`Model`] help the search to save time and memory.
+//! could not have given that reply, there is no next state. As in the checker Porcupine, that is
+//! all a model must define. The *search* looks for an order of the operations in which every step
+//! is possible, and the other methods of [`Model`] help it to save time and memory.
 //!
 //! The built-in models use the history's [`Call`](crate::history::Call) and
 //! [`Reply`](crate::history::Reply). Your own can have any types. Give it to a
@@ -88,7 +89,9 @@ pub trait Model: Sync {
     fn initial(&self) -> Self::State;
 
     /// The state after `call` took effect in `state` and was answered `reply`; `None` if it cannot
-    /// be answered so. A `reply` of `None` is unknown, and agrees with everything.
+    /// be answered so. A `reply` of `None` is unknown, and agrees with everything. The search also
+    /// tries to leave such an operation out, so a model need not allow for a call that never took
+    /// effect.
     fn step(
         &self,
         state: &Self::State,

@@ -39,6 +39,8 @@ impl Model for Mutex {
                 // The token is unknown, so later tokens are compared with the last known one.
                 _ => Some(Lock::Held(last)),
             },
+            // An acquisition of unknown outcome needs no arm here. If it was refused, it changed
+            // nothing, and the search can leave it out.
             (Lock::Held(_), Call::Acquire) if is_refused => Some(*state),
             (Lock::Held(last), Call::Release) => Some(Lock::Free(last)),
             // A read of a lock has no checked result.

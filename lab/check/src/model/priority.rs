@@ -11,7 +11,8 @@ use crate::history::{Call, History, Reply, Value};
 /// One priority queue, empty at first.
 pub struct PriorityQueue {
     /// For each [`Value`], its position among all values in ascending order. A value beyond the end
-    /// of this table is ranked by its own number.
+    /// of this table is ranked by its own number. That only happens with a table that a caller has
+    /// built by hand.
     pub rank: Box<[u32]>,
 }
 

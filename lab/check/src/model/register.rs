@@ -38,7 +38,9 @@ impl Model for Register {
         }
     }
 
-    /// Every change replaces the whole value. So without a reset, the value must be right already.
+    /// Lets the search abandon a state from which a read cannot get its reply without a *reset*,
+    /// which is a call that writes the value that was read. Every change replaces the whole value,
+    /// so without a reset the value must be right already.
     fn can_lead_to(&self, state: &Value, _: &Call, reply: &Reply) -> bool {
         match reply {
             Reply::Value(read) => read == state,
@@ -46,7 +48,8 @@ impl Model for Register {
         }
     }
 
-    /// A call is a reset for a read if it writes the value that was read.
+    /// A call is a reset for a read if it writes the value that was read. For any other kind of
+    /// call or reply the answer is `true`, which only costs the search time.
     fn resets_to(&self, call: &Call, _: &Call, reply: &Reply) -> bool {
         match (call, reply) {
             (Call::Write(value) | Call::Cas { new: value, .. }, Reply::Value(read)) => {

@@ -34,7 +34,8 @@ impl Model for Stack {
     }
 }
 
-/// The step for a dequeue or a read, in a collection that gives out its last element next.
+/// The step for a dequeue or a read, in a collection that gives out its last element next. The
+/// priority queue uses it too. Only a reply of one value is checked here.
 pub(super) fn pop_or_peek(
     state: &[Value],
     call: &Call,

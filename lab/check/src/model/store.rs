@@ -6,10 +6,12 @@
 //! store leave it at revision 3, with x created at 2, modified at 3, and at version 2.
 //!
 //! The model checks only what the history shows. Fields that a recorded reply lacks (a number of
-//! -1, a missing body) are not checked. A lease without a recorded grant is assumed to exist, until
-//! it is revoked. Contents from before the history are [`Slot::Unknown`], and become known at the
-//! first read. Their leases are assumed not to expire until a read has shown them. Authentication
-//! is not modelled, nor the sort order of a range: importers sort pairs.
+//! -1, a missing body) are not checked. A *lease* is a timer to which keys can be attached: they
+//! are deleted when it expires or is revoked. A lease without a recorded grant is assumed to exist,
+//! until it is revoked. Contents from before the history are [`Slot::Unknown`], and become known at
+//! the first read. Their leases are assumed not to expire until a read has shown them.
+//! Authentication is not modelled. Neither is the sort order of a range, because the parsers of
+//! histories sort the pairs of each reply by key.
 //!
 //! [`Store`] executes requests. If replies have revisions, the checker replays them in that order.
 //! Otherwise it searches for an order, with [`StoreModel`].
@@ -74,12 +76,14 @@ pub enum Changes {
 pub fn changes(request: &Request) -> Changes {
     match request {
         Request::Put(_) => Changes::Surely,
+        // The model has no clock, so a keep-alive changes nothing in it.
         Request::Range(_) | Request::Other | Request::LeaseKeepAlive { .. } => Changes::Never,
         Request::Txn(txn) => {
             let mut operations = txn.then.iter().chain(&txn.otherwise);
             let only_reads = operations.all(|operation| matches!(operation, TxnOp::Range(_)));
             if only_reads { Changes::Never } else { Changes::Perhaps }
         }
+        // These create a revision only if they delete a key.
         Request::Delete(_) | Request::LeaseRevoke { .. } => Changes::Perhaps,
         // These create no revision. But they affect later replies, so they must not pass as reads.
         Request::LeaseGrant { .. } | Request::Compact { .. } => Changes::Perhaps,

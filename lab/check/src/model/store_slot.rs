@@ -1,4 +1,6 @@
-//! One key of etcd's store: what it holds, and how replies and transactions are compared with it.
+//! One key of etcd's store: what it holds, and how replies and transactions are compared with it. A
+//! *revision* is the number of a change of the whole store, and a *pair* is a key with its value
+//! and numbers, as a reply reports it.
 //!
 //! A history may begin when the store has contents already, and may not record every field of a
 //! reply. So a whole key can be [`Slot::Unknown`], and each of its numbers can be [`UNRECORDED`].
@@ -53,6 +55,7 @@ impl Slot {
     pub(super) fn after_put(&self, put: &Put, revision: i64) -> Slot {
         let (create, version) = match self {
             Slot::Absent => (revision, 1),
+            // A known version is at least 1. An unknown version stays unknown.
             Slot::Present(entry) if entry.version > 0 => (entry.create, entry.version + 1),
             Slot::Present(entry) => (entry.create, UNRECORDED),
             // The put may have created the key, or overwritten it.
@@ -110,7 +113,8 @@ impl Slot {
             (Slot::Absent, _) => Some(false),
             (Slot::Present(entry), CompareResult::Equal) => Some(entry.value == operand),
             (Slot::Present(entry), CompareResult::NotEqual) => Some(entry.value != operand),
-            // Interned values do not show the order of their texts.
+            // A `Value` is only an index into the history's table, and does not show the order of
+            // the texts.
             (Slot::Present(_), CompareResult::Greater | CompareResult::Less) => None,
         }
     }

@@ -1,4 +1,10 @@
-//! The state of etcd's store, and the effect of each request on it. [`store`](super) has the terms.
+//! The state of etcd's store, and the effect of each request on it.
+//!
+//! The store's *revision* grows by one with each request that changes keys. A *lease* is a timer to
+//! which keys can be attached: they are deleted when it expires or is revoked. A *compaction*
+//! discards the revisions below a given one. A history may begin when the store has contents
+//! already. A key that the history names is then *unknown* until it is read or written, and there
+//! may also be *unnamed* keys, which the history never mentions.
 //!
 //! Each request is applied and checked in one step: the store does what etcd would do, and returns
 //! a [`Mismatch`] if the recorded reply is not the one that etcd would give. A *refusal* is a reply
@@ -112,15 +118,17 @@ impl Store {
         }
         let creates_revision = match effect {
             Effect::Unchanged => false,
-            // Believe the reply. Without one, assume a change: a request that changed nothing is
-            // like one that never arrived, and the caller tries that too.
+            // The revision in the reply shows whether something was removed. Without a reply,
+            // assume a change. That loses no case: a request that changed nothing is like one that
+            // never arrived, and the caller also tries the history without the request.
             Effect::Unclear => reply.is_none_or(|reply| reply.revision > self.revision),
             Effect::Changed => true,
         };
         if creates_revision {
             self.revision += 1;
         }
-        // The header of a reply has the revision after the request. A refusal has no header.
+        // The header of a reply has the revision after the request. A refusal has no header. Its
+        // revision is then 0, like one that was not recorded.
         if let Some(reply) = reply
             && reply.revision > 0
             && reply.revision != self.revision
@@ -134,6 +142,7 @@ impl Store {
     }
 
     fn on_range(&mut self, names: &Names, range: &Range, body: Option<&ReplyBody>) -> Checked {
+        // A request for revision 0 asks for the current revision.
         let is_future = range.revision > self.revision;
         let is_current = range.revision == 0 || range.revision == self.revision;
         match body {
@@ -154,12 +163,14 @@ impl Store {
     /// Checks the reply to a read against the current contents, and learns the unknown keys that it
     /// reveals.
     pub fn range(&mut self, names: &Names, range: &Range, reply: &RangeReply) -> Checked {
+        // In etcd, a limit of 0 means no limit.
         let limit = if range.limit > 0 { range.limit } else { i64::MAX };
         // A reply that reaches the limit may omit keys that exist.
         let is_complete = (reply.pairs.len() as i64) < limit;
         // The slots and the pairs are both in key order, so one pass matches them.
         let mut pairs = reply.pairs.iter().peekable();
-        // How many keys are known to exist in the range so far, and whether there may be more.
+        // `count` is the number of keys that are known to exist in the range so far. It is not
+        // exact if the limit may have hidden an unknown or unnamed key.
         let mut count = 0;
         let mut is_count_exact = is_complete || !self.may_have_unnamed_keys(range.end);
         for rank in names.ranks(range.key, range.end) {
@@ -196,13 +207,15 @@ impl Store {
                 extra.modified
             )));
         }
-        // The reply's count ignores the limit.
+        // etcd counts all keys in the range, even those that the limit leaves out of the reply.
         if reply.count != UNRECORDED && is_count_exact && reply.count != count {
             return Err(Mismatch(format!("it says {} keys, but there were {count}", reply.count)));
         }
         Ok(())
     }
 
+    /// Whether a range may contain keys that the history never names. A single key is always named,
+    /// by the request itself.
     fn may_have_unnamed_keys(&self, end: RangeEnd) -> bool {
         self.has_unnamed_keys && end != RangeEnd::Single
     }
@@ -214,6 +227,8 @@ impl Store {
         body: Option<&ReplyBody>,
     ) -> Result<Effect, Mismatch> {
         if let Some(ReplyBody::LeaseRefused) = body {
+            // A granted lease counts as alive until `end_lease` ends it. Unlike `on_lease_revoke`,
+            // this does not allow for a lease that has expired unnoticed.
             if self.leases.get(&put.lease) == Some(&Lease::Granted) {
                 return Err(Mismatch(format!("the lease {} was refused, but is there", put.lease)));
             }
@@ -277,6 +292,8 @@ impl Store {
             let problem = format!("it says {reported} keys deleted, but there were {actual}");
             return Err(Mismatch(problem));
         }
+        // A deletion creates a revision only if it removes a key. If no key was known to exist and
+        // the reply has no count, nothing shows whether it did.
         Ok(if present > 0 || reported > 0 {
             Effect::Changed
         } else if reported == UNRECORDED && at_most > 0 {
@@ -293,7 +310,8 @@ impl Store {
         body: Option<&ReplyBody>,
     ) -> Result<Effect, Mismatch> {
         let (reported, replies) = match body {
-            // The cause of a transaction's refusal is not checked.
+            // A refused transaction changes nothing. The cause of the refusal is not checked, so a
+            // wrong refusal goes unnoticed.
             Some(ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision) => {
                 return Ok(Effect::Unchanged);
             }
@@ -311,7 +329,10 @@ impl Store {
             (Some(actual), _) => actual,
             // The comparison involves unknown contents, so believe the reply.
             (None, Some(reported)) => reported,
-            // Nothing shows the branch, so prefer one that can change the store. See `must_guess`.
+            // Nothing shows the branch, so prefer one that can change the store: `then` if
+            // `otherwise` only reads, and else `otherwise`. A branch that only reads is like a
+            // request that never arrived, which the caller also tries. `must_guess` reports when
+            // this choice may be wrong.
             (None, None) => only_reads(&txn.otherwise),
         };
 
@@ -327,7 +348,8 @@ impl Store {
         let mut effect = Effect::Unchanged;
         for (i, operation) in branch.iter().enumerate() {
             match (operation, replies.get(i)) {
-                // A read that names a revision may differ from the current contents.
+                // Only a read of the current revision is checked, which etcd assumes for a revision
+                // of 0 or less. The contents at other revisions are not kept.
                 (TxnOp::Range(range), Some(TxnReply::Range(reply))) if range.revision <= 0 => {
                     self.range(names, range, reply)?;
                 }
@@ -358,8 +380,11 @@ impl Store {
         let Request::Txn(txn) = request else { return false };
         let is_open = match reply.map(|reply| &reply.body) {
             Some(ReplyBody::Txn { succeeded: Some(_), .. }) => false,
+            // The transaction was answered, but its branch was not recorded. The choice matters if
+            // either branch writes.
             Some(_) => !only_reads(&txn.then) || !only_reads(&txn.otherwise),
-            // Without a reply, a branch that only reads is like a request that never arrived.
+            // Without a reply, a branch that only reads is like a request that never arrived, which
+            // the caller also tries. So the choice is a guess only if both branches write.
             None => !only_reads(&txn.then) && !only_reads(&txn.otherwise),
         };
         is_open && self.all_hold(names, &txn.compares).is_none()
@@ -381,6 +406,8 @@ impl Store {
 
     fn on_lease_grant(&mut self, id: i64, body: Option<&ReplyBody>) -> Checked {
         match body {
+            // etcd refuses to grant an ID that is in use. That is certainly wrong only for a lease
+            // that has ended: any other ID may have been granted outside the history.
             Some(ReplyBody::LeaseRefused) if self.is_revoked(id) => {
                 Err(Mismatch(format!("lease {id} was refused as existing, but had been revoked")))
             }
@@ -423,6 +450,7 @@ impl Store {
                 *slot = Slot::Absent;
                 effect = Effect::Changed;
             } else if entry.lease == UNRECORDED && may_have_old_keys {
+                // The key's lease was not recorded. It may be this one, so the key may be gone.
                 *slot = Slot::Unknown;
             }
         }
@@ -435,7 +463,9 @@ impl Store {
     }
 
     fn on_compact(&mut self, revision: i64, body: Option<&ReplyBody>) -> Checked {
-        // Until the history shows a compaction, one from outside it may explain any refusal.
+        // etcd refuses to compact at a revision that is compacted already. Until the history shows
+        // a compaction, one from outside the history may explain any such refusal. A refusal of the
+        // revision as a future one is not checked.
         let is_known_uncompacted = self.compacted != 0 && revision > self.compacted;
         match body {
             Some(ReplyBody::Compacted) if is_known_uncompacted => Err(Mismatch(format!(

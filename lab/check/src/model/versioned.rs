@@ -10,7 +10,8 @@ use crate::history::{Call, Datum, History, Reply, Value};
 
 /// One versioned register, at version 0 and without a value at first.
 pub struct Versioned<'a> {
-    /// The history whose table has the versions that reads returned.
+    /// The history. A read's reply has its version as a `Value`, which is an index into the
+    /// history's table of values.
     pub history: &'a History,
 }
 

@@ -92,7 +92,8 @@ fn film<S: Shown>(
 ) -> Result<Film, RunOptionsError> {
     let skipped_events = count_events::<S>(seed, options)?.saturating_sub(EVENTS_DRAWN_MAX);
 
-    // The simulator owns its observer, so the observer gets shared handles.
+    // The *observer* is a closure that the simulator calls after each event. The simulator owns it,
+    // so it gets shared handles to the steps and to the recorder of the trace.
     let latest = Rc::new(RefCell::new(LatestSteps::default()));
     let recorder = Recorder::recording();
     let observer = {
@@ -175,6 +176,7 @@ fn draw_step<S: Shown>(
     let whys = whys.of_step(S::NAME, "", &effects.join("\n"));
     effects.truncate(EFFECTS_MAX);
 
+    // `stills` yields a view of each machine. The cache saves reading an unchanged log again.
     let mut nodes: Vec<ReplicaView> =
         world.stills(log_cache).map(|machine| draw_replica::<S>(&machine)).collect();
     replicas::finish_logs::<S>(&mut nodes);
@@ -193,6 +195,7 @@ fn draw_step<S: Shown>(
         explanation: Explanation { effects, whys },
         nodes,
         network: Network::new(flights.iter().map(draw_packet), lost, world.cut_links()),
+        // Only the frames of a script list falsified messages and clients' requests.
         lies: Vec::new(),
         requests: Vec::new(),
     };
@@ -216,6 +219,8 @@ fn late_violation_step(last: &Frame, property: &str, trace: &[TraceEvent]) -> St
 
 /// Draws a machine's replica together with the faults that the simulator has given it.
 fn draw_replica<S: Shown>(machine: &MachineView<'_, StoreSubject>) -> ReplicaView {
+    // A crash may lose two kinds of records: those that are written but not synced, and those that
+    // still wait for the disk. Both are drawn as pending.
     let (durable, unsynced) = machine.records.split_at(machine.durable);
     let pending = unsynced.iter().chain(machine.waiting.iter().copied());
     let mut view = replicas::draw::<S, _>(machine.id, machine.replica, durable, pending);
@@ -233,6 +238,7 @@ fn draw_replica<S: Shown>(machine: &MachineView<'_, StoreSubject>) -> ReplicaVie
 fn draw_packet(in_flight: &PacketInFlight) -> Packet {
     let text = match &in_flight.packet {
         Some(envelope) => show_envelope(envelope),
+        // The network has corrupted the bytes, so there is no message to show.
         None => "Damaged".to_owned(),
     };
     Packet::new(in_flight.flight, in_flight.from, in_flight.to, &text)

@@ -65,6 +65,7 @@ fn try_run(options: &Options) -> anyhow::Result<()> {
             return Ok(());
         }
         let film = run::film_as_json(run_args)?;
+        // No lesson is to be opened, so the URL has no fragment.
         return server::serve(options.port, "", Some(film));
     }
     let fragment = match &options.lesson {

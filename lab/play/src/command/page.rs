@@ -3,7 +3,7 @@
 
 use base64::prelude::{BASE64_STANDARD, Engine as _};
 
-/// The page without its scripts.
+/// The page without its scripts. The empty icon keeps the browser from requesting `favicon.ico`.
 const DOCUMENT: &str = concat!(
     "<!doctype html>\n<html lang=\"en\">\n<meta charset=\"utf-8\">\n",
     "<meta name=\"viewport\" content=\"width=device-width\">\n",

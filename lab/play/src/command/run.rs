@@ -31,6 +31,7 @@ pub(super) fn film_as_json(args: &RunArgs) -> anyhow::Result<Bytes> {
 }
 
 fn record_film(args: &RunArgs) -> anyhow::Result<Film> {
+    // `wishes` turns the flags into options for the simulator.
     let options = args.wishes()?;
     let found = FILM_BY_PROTOCOL.iter().find(|(name, _)| *name == args.protocol);
     let Some((name, record)) = found else {
@@ -81,12 +82,14 @@ mod tests {
         serde_json::from_slice(&film_as_json(&args(flags)).expect("it runs")).expect("JSON")
     }
 
+    /// PBFT with four replicas tolerates one Byzantine replica, so two can break agreement.
     const TWO_LIARS: &str = "--protocol pbft --nodes 4 --faults none --seconds 1 --liars 2";
 
     /// Finds the first seed with which these flags violate a property. Returns the flags with that
     /// seed, and the trace hash of its run.
     fn violating<F: synod_sim::family::Family>(flags: &str, property: &str) -> (String, u64) {
         let options = args(flags).wishes().expect("options of a run");
+        // The bound is arbitrary. It only ends the test if no seed violates the property.
         for seed in 1..2000 {
             let outcome = Simulator::of::<F>()
                 .run_observed(seed, &options, Recorder::default(), Box::new(|_| {}))
@@ -111,7 +114,9 @@ mod tests {
     #[test]
     fn a_film_shows_how_a_run_ends() {
         let (disagrees, _) = violating::<PbftFamily>(TWO_LIARS, "agreement");
-        // This violation is found when the time is over, so the observer does not see it.
+        // Here two of three replicas may lose their disks, which can leave the cluster without a
+        // quorum. That violation is found only when the time is over, after the last event. So this
+        // case tests the step that the film adds for such a violation.
         let (hangs, _) = violating::<RaftFamily>(
             "--nodes 3 --faults wipe,members --seconds 3 --liars 2",
             "termination",

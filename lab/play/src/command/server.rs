@@ -35,7 +35,8 @@ const CONTENT_SECURITY_POLICY: &str = concat!(
     "form-action 'none'",
 );
 
-/// The bytes of a request: more than the longest script needs.
+/// The bytes of a request: more than the longest script needs. That holds for commands of ordinary
+/// length. A script in which thousands of commands are near their size limit is refused here.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// Scripts that are played at once. Each occupies a thread, and further scripts wait their turn.
@@ -120,6 +121,7 @@ async fn serve_connection(server: Arc<Server>, stream: TcpStream) {
         }
     });
     let mut http = hyper::server::conn::http1::Builder::new();
+    // With a timer, hyper closes a connection whose request headers do not arrive in time.
     http.timer(TokioTimer::new());
     // The browser may leave at any time, so an error is not worth reporting.
     let _ = http.serve_connection(TokioIo::new(stream), service).await;
@@ -159,7 +161,8 @@ async fn route(server: &Server, request: Request<Incoming>) -> Result<Content, H
 /// Refuses requests from the pages of other sites.
 fn check_source<T>(request: &Request<T>) -> Result<(), HttpError> {
     // DNS rebinding: a site can point its own name at 127.0.0.1, and the browser then treats this
-    // server as part of that site. The site's name remains in the Host header.
+    // server as part of that site. The site's name remains in the Host header, so only the names of
+    // loopback are accepted there.
     let host = header_text(request, header::HOST).unwrap_or_default();
     let host_name = host.rsplit_once(':').map_or(host, |(name, _port)| name);
     let is_loopback = host_name.eq_ignore_ascii_case("localhost") || host_name == "127.0.0.1";

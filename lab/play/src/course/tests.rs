@@ -1,6 +1,8 @@
 //! Compares what the lessons say with what their runs do.
 //!
-//! A line `# check: FACT` must be one of the [`facts`] at the end of its block:
+//! A lesson is a script for a simulated cluster. Blank lines divide it into *blocks*, and a block
+//! with commands is one step. Playing it gives a *frame*, the state of the cluster, after each
+//! command. A line `# check: FACT` must be one of the [`facts`] of the last frame of its block:
 //!
 //! | fact | meaning |
 //! |---|---|
@@ -12,7 +14,7 @@
 //! | `write x at n1: answered` | a client's write |
 //! | `read at n3: waiting`, `local read at n3: answered x=1` | a client's read, with its result |
 //! | `n1 -> n2 Prepare`, `n1 -> n2 forged Promise`, `2 in flight` | the messages in flight |
-//! | `agreement is violated` | the script's oracle has stopped the run |
+//! | `agreement is violated` | the run has stopped, because it violated this property |
 
 use std::collections::BTreeSet;
 
@@ -134,15 +136,18 @@ fn every_lesson_asks_before_its_run_answers() {
     for lesson in lessons() {
         let name = lesson.name;
         let steps: Vec<&str> = lesson.script.split("\n\n").collect();
+        // The bounds are a matter of taste.
         assert!((3..=8).contains(&steps.len()), "{name} has {} steps", steps.len());
         for step in &steps {
             assert!(step.starts_with("# ") && count_commands(step) > 0, "{name}: {step}");
         }
-        // One answer must hold all frames of the lesson.
+        // The server sends at most `FRAMES_MAX` frames in one response, and a whole lesson must fit
+        // into one.
         assert!(count_commands(&lesson.script) <= FRAMES_MAX, "{name}");
         assert!(lesson.question.ends_with('?') && lesson.question_step + 1 < steps.len(), "{name}");
         assert!(lesson.choices.len() >= 2 && lesson.right_choice.is_some(), "{name}");
         assert!(!lesson.title.is_empty() && !lesson.answer.is_empty(), "{name}");
+        // A mutant is a deliberate bug in a protocol, and releases contain none.
         assert!(!lesson.script.contains("mutant="), "{name} must run in a build without mutants");
     }
 }
