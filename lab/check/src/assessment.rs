@@ -5,6 +5,11 @@
 //! reads are final, that its single operations were transactions, or that it is a workload without
 //! a model, such as a Kafka-style log. A [`Recording`] keeps this, and an [`Assessment`] uses it.
 //!
+//! A *model* gives the legal replies of a kind of object, such as a register or a set. The *ladder*
+//! is the order of the levels from strong to weak, and the module that checks them. A *finding* is
+//! the verdict on one level or guarantee. The *final reads* are those that a test makes after its
+//! last update, to see whether the store has converged.
+//!
 //! ```
 //! use synod_check::assessment::{Assessment, Requirement};
 //! use synod_check::{budget::Budget, formats::Reader};
@@ -94,6 +99,7 @@ fn amend(finding: &mut Finding, recording: &Recording, guarantees: &[GuaranteeFi
 /// ladder infers convergence from linearizability, but a store that loses every update after the
 /// last read has a linearizable history too.
 fn require_final_reads(eventual: &mut Finding, recording: &Recording) {
+    // Unique IDs are stored as a set too, but that workload has no reads.
     if !matches!(recording.workload, Workload::Model) {
         return;
     }
@@ -105,7 +111,8 @@ fn require_final_reads(eventual: &mut Finding, recording: &Recording) {
 }
 
 /// Improves the evidence against a bank whose reads have different totals. The ladder cannot know
-/// which of those reads is wrong, but the total that the user declared says so.
+/// which of those reads is wrong, but the total that the user declared says so. If all reads agree
+/// with one another, the violation has another cause, and keeps its evidence.
 fn blame_wrong_total(
     violation: &mut Finding,
     recording: &Recording,
@@ -130,7 +137,7 @@ fn judge_levels(
     budget: &Budget<'_>,
 ) -> Report {
     let history = &recording.history;
-    // Each of these three workloads has its own guarantee first.
+    // For each of these three workloads, the first of `guarantees` is the finding on its own rules.
     let (model, linearizable) = match (&recording.workload, guarantees.first()) {
         (Workload::Log(log), Some(kafka)) => ("kafka-log", log.linearizable(history, kafka)),
         (Workload::Echo, Some(_)) => ("echo", guarantees::replies::echo_linearizable(history)),
@@ -177,8 +184,10 @@ impl<'a> Assessment<'a> {
             isolation = findings;
             guarantees.push(uncommitted);
         } else if is_transactional(history.model) && recording.has_model() {
+            // Read uncommitted is an isolation level, and is listed before a bank's guarantees.
             guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
         } else if history.model == ModelKind::Set && guarantees.is_empty() {
+            // A set that has a guarantee already stands for unique IDs, and is never read.
             let check = |history: &History| convergence::no_lost_adds(history, &report);
             let no_lost_adds =
                 GuaranteeFinding::of(Guarantee::NoLostAdds, "last read", history, budget, check);
@@ -229,7 +238,8 @@ impl<'a> Assessment<'a> {
 
     /// Whether a level holds, by its own verdict or else by implication from another level's.
     fn level_decided(&self, level: Level) -> Option<bool> {
-        // Implication would bring back the verdict that `require_final_reads` withdrew.
+        // A linearizable set or counter without a final read has an unknown verdict on convergence
+        // (see `require_final_reads`). Implication would turn it back into "holds".
         if level == Level::Eventual
             && let Some(finding) = self.convergence()
         {
@@ -284,11 +294,13 @@ impl<'a> Assessment<'a> {
     /// reads succeeded". It adds what the levels alone would hide, and may be empty.
     fn exception(&self) -> String {
         let linearizable = self.report.decided(Level::Linearizable);
+        // If linearizability is unknown for lack of a success, the summary has said so already.
         if linearizable.is_some()
             && let Some(Verdict::Unknown(why)) = without_success(&self.recording.history)
         {
             return format!("; but {}", why.progress);
         }
+        // The search for an order of a bank's transfers may give up. Say what is known even so.
         if linearizable.is_none()
             && self.decided(Requirement::Guarantee(Guarantee::Bank)) == Some(true)
         {
@@ -347,10 +359,13 @@ impl<'a> Assessment<'a> {
         if let Some(divergence) = self.convergence().filter(is_violated) {
             return Some(divergence);
         }
-        // The findings are sorted from strong to weak, and a stronger level compares as smaller.
+        // The findings are sorted from strong to weak, and a stronger level compares as smaller. If
+        // no level holds, the weakest violated level above eventual consistency is taken.
         let strongest = self.report.strongest().unwrap_or(Level::Eventual);
         let mut violations = self.report.findings.iter().filter(is_violated);
         let nearest_above = violations.clone().rfind(|finding| finding.level < strongest);
+        // A level that is listed later may be violated too, because not every level implies all
+        // later ones.
         nearest_above.or_else(|| violations.next())
     }
 

@@ -1,17 +1,19 @@
 //! Elle's names of consistency models, which `synod check --require` and `synod test` both take.
 //!
-//! Elle has more levels than this checker. Each of them lies in a *bracket* between levels that the
-//! checker has: it holds if the stronger one holds, is violated if a weaker one is, and is unknown
-//! otherwise. For example, cursor stability holds if snapshot isolation does, and is violated if
-//! read committed is.
+//! Elle is Jepsen's checker of transactions. It has more levels than this checker, and calls them
+//! *models*. Each of them lies in a *bracket* between levels that the checker has: it holds if the
+//! stronger one holds, is violated if a weaker one is, and is unknown otherwise. For example,
+//! cursor stability holds if snapshot isolation does, and is violated if read committed is.
 //!
-//! Strong session snapshot isolation also has a check of its own, which closes that gap.
+//! Strong session snapshot isolation also has a check of its own, which can decide it where its
+//! bracket does not. A *requirement* is a level or a guarantee that this checker has.
 
 use crate::assessment::{Assessment, Requirement};
 use crate::guarantees::Guarantee;
 
 /// Each row has Elle's name of a model, a level that implies the model, and the levels that the
-/// model implies.
+/// model implies. For transactions, "linearizable" means strict serializable, and "sequential"
+/// means strong session serializable.
 const BRACKETS: [(&str, &str, &[&str]); 19] = [
     ("strong-serializable", "linearizable", &["linearizable"]),
     ("conflict-serializable", "serializable", &["serializable"]),
@@ -73,6 +75,8 @@ impl Bracket {
 
     /// Whether the model applies only to transactions.
     pub fn is_isolation_level(&self) -> bool {
+        // `stronger` does not show this: it may be a level such as linearizable, which single
+        // operations have too.
         self.weaker.iter().any(|weaker| weaker.is_isolation_level())
     }
 

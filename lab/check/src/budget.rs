@@ -90,6 +90,8 @@ pub const STEPS_BETWEEN_LOOKS: u64 = 4096;
 impl Default for Budget<'static> {
     fn default() -> Budget<'static> {
         Budget {
+            // These are round numbers. Larger limits decide more histories, but a search that
+            // cannot succeed then takes longer to give up.
             steps_max: 200_000_000,
             memory_max: 1 << 30,
             deadline: None,

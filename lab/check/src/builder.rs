@@ -25,7 +25,8 @@ pub struct Builder {
     last_event: Time,
     /// The number of operations that were added to the history.
     pushed: u64,
-    /// Whether the input gave an ID to some operation. Only then are duplicate IDs reported.
+    /// Whether the input gave an ID to some operation. Only then are duplicate IDs looked for,
+    /// because the builder's own numbers are distinct.
     has_given_ids: bool,
 }
 
@@ -195,7 +196,8 @@ impl Builder {
         self.push(Operation { process, key, call, outcome, invoked, completed, id, line });
     }
 
-    /// A time for an event that has none in the input: just after the last event.
+    /// A time for an event that has none in the input: just after the last event. It is never
+    /// negative, so the first event gets 0.
     pub fn next_time(&self) -> Time {
         self.last_event.saturating_add(1).max(0)
     }
@@ -270,7 +272,8 @@ fn warn(
     }
 }
 
-/// Warns of names and values that are probably typing errors.
+/// Warns of names and values that are probably typing errors. These warnings have line 0, because
+/// the tables of names do not record lines.
 fn warn_of_lookalikes(history: &mut History) {
     let kind = WarningKind::Assumption;
     if let Some(value) = lookalikes::value_with_no_break_space(history) {
@@ -319,7 +322,8 @@ fn warn_of_overlaps(history: &mut History) {
     }
 }
 
-/// Whether two operations are takes of the same drain (see [`Builder::complete_each`]).
+/// Whether two operations are takes of the same drain (see [`Builder::complete_each`]). Such takes
+/// share their times and their ID on purpose, so they are no anomaly.
 pub(crate) fn are_one_call(one: &Operation, other: &Operation) -> bool {
     one.process == other.process
         && one.call == Call::Dequeue

@@ -24,13 +24,15 @@ fn is_read(access: &Access) -> bool {
 fn has_read(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => accesses.iter().any(is_read),
-        // An answered comparison reveals something about the value.
+        // An answered comparison reveals something about the value. A compare-and-set without a
+        // reply counts only as an attempt to write.
         Call::Cas { .. } => operation.is_ok(),
         call => matches!(call, Call::Read | Call::Dequeue),
     }
 }
 
-/// Whether an operation counts as an attempt to put data into the store.
+/// Whether an operation counts as an attempt to put data into the store. Requests to etcd are not
+/// inspected: all of them count as writes, and none as a read.
 fn has_write(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => !accesses.iter().all(is_read),
@@ -60,7 +62,8 @@ fn few_successes_among(
             succeeded += usize::from(operation.is_ok());
         }
     }
-    // Without any success, the verdict itself says so.
+    // A group without any success gets no warning. It is left to `one_sided`, which decides whether
+    // the verdict itself must mention it.
     if succeeded == 0 || succeeded * ATTEMPTS_PER_SUCCESS > attempts {
         return None;
     }
@@ -74,6 +77,8 @@ fn few_successes_among(
 pub(crate) fn one_sided(history: &History) -> Option<String> {
     let reads = history.operations.iter().filter(|operation| has_read(operation));
     if !reads.clone().any(Operation::is_ok) {
+        // The writes need no look here. If they all failed too, then nothing succeeded at all, and
+        // `evidence::without_success` reports that.
         return none_succeeded(reads.count(), "reads");
     }
     // Unlike a read, a write that timed out may have taken effect, so it is not a refusal.
@@ -92,8 +97,9 @@ fn none_succeeded(attempts: usize, group: &str) -> Option<String> {
     Some(format!("none of the {attempts} {group} succeeded"))
 }
 
-/// A warning about the transactions whose reply has other steps than their call. The checkers read
-/// only the reply, so they would not notice that the store dropped a write from it.
+/// A warning about the transactions whose reply has other steps (reads and writes of single keys)
+/// than their call. The checkers read only the reply, so they would not notice that the store
+/// dropped a write from it.
 pub(crate) fn mismatched_replies(history: &History) -> Option<Warning> {
     let mut mismatched = history.operations.iter().filter(|operation| is_mismatched(operation));
     let first = mismatched.next()?;

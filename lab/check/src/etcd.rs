@@ -6,10 +6,10 @@
 //! A key may be attached to a *lease*, and is deleted when that lease expires or is revoked. A
 //! *watch* streams the changes of a range of keys to a client.
 //!
-//! Keys and values are the history's interned numbers. A range is `[key, end)` as in etcd's API,
-//! with [`RangeEnd`] for its three forms. Only fields that the model can check are kept: no cluster
-//! IDs, no terms, no Raft indexes. Source: etcd's `rpc.proto` and `kv.proto` (v3), and the
-//! operations that its robustness suite records.
+//! Keys and values are *interned*: each is a small number, which a table of the history turns back
+//! into text. A range is `[key, end)` as in etcd's API, with [`RangeEnd`] for its three forms. Only
+//! fields that the model can check are kept: no cluster IDs, no terms, no Raft indexes. Source:
+//! etcd's `rpc.proto` and `kv.proto` (v3), and the operations that its robustness suite records.
 
 use crate::interned::{Key, Time, Value};
 

@@ -10,8 +10,10 @@
 //! to 2. Afterwards p may read 1 and then 2; but if p ends with 1 and q with 2, they have diverged.
 //!
 //! - A write of unknown outcome may still take effect, so a key with one is never at rest.
-//! - If the times of different processes cannot be compared, every read counts as at rest.
-//! - A read of a value that was never written violates this level, like every other.
+//! - If the times of different processes cannot be compared, the run is assumed to have ended idle.
+//!   Every read then counts as at rest, even if a write has an unknown outcome.
+//! - A read of a value that was never written violates this level, like every other. That is not
+//!   checked if some read returned a value that was written more than once.
 //! - Sets and counters have their own check, in `convergence`.
 //!
 //! Linearizable histories converge. No other level guarantees it, because only real time bounds
@@ -57,8 +59,8 @@ pub fn check(history: &History, _budget: &Budget) -> (Verdict, String, Option<St
     check_with_final_reads(history, &[])
 }
 
-/// Like [`check`], for an input that marks the final reads of its sets or counters. `marked` has
-/// their invocation times.
+/// Like [`check`], for an input that marks the final reads of its sets or counters: the reads that
+/// a test makes after its last update. `marked` has their invocation times.
 pub(crate) fn check_with_final_reads(
     history: &History,
     marked: &[Time],
@@ -74,7 +76,8 @@ pub(crate) fn check_with_final_reads(
             };
             (verdict, staleness(history, &reads_from))
         }
-        // Which write a read saw does not matter for convergence, so repeated values do no harm.
+        // Some read does not identify its write, because its value was written twice. The last
+        // reads can still be compared, but the staleness cannot be measured.
         Err(Undecidable::Ambiguous { .. }) => (compare_last_reads(history), None),
         Err(reason @ (Undecidable::NotRegister { .. } | Undecidable::TooLong)) => {
             let progress = reason.words(history);
@@ -100,7 +103,8 @@ fn compare_last_reads(history: &History) -> Verdict {
     let Some([one, other]) = disagreement(history, &rest_times(history)) else {
         return Verdict::holds();
     };
-    // A recorded run ends at rest. An exercise need not, so its reads may precede the writes.
+    // A recorded run is assumed to end idle. An exercise, which a person wrote in textbook
+    // notation, need not, so its last reads may precede the writes.
     if history.is_exercise() && history.clock == Clock::PerProcess {
         let progress = "last reads differ, but without times they may precede a write".to_string();
         return Verdict::Unknown(Exhausted { limit: Limit::NoSharedClock, progress });
@@ -184,6 +188,8 @@ fn staleness(history: &History, reads_from: &ReadsFrom) -> Option<Staleness> {
     let mut staleness = Staleness::default();
     let mut buckets: BTreeMap<i64, u64> = BTreeMap::new();
     for read in reads_from.ops() {
+        // `Nothing` is an operation that does not read, and `ThinAir` a read of a value that was
+        // never written. Neither has an age.
         let written = match reads_from.source(read) {
             Source::Nothing | Source::ThinAir => continue,
             Source::Initial => Time::MIN,
@@ -203,7 +209,8 @@ fn staleness(history: &History, reads_from: &ReadsFrom) -> Option<Staleness> {
     Some(staleness)
 }
 
-/// The operation of the history that `op` stands for.
+/// The operation of the history that `op` stands for. `ReadsFrom` numbers operations in its own
+/// way.
 fn operation<'a>(history: &'a History, reads_from: &ReadsFrom, op: Op) -> &'a Operation {
     &history.operations[reads_from.origin(op) as usize]
 }

@@ -1,4 +1,6 @@
 //! Verdicts and evidence that several checkers build in the same way.
+//!
+//! Evidence names an operation by its *position*, which is its index in the history's operations.
 
 use crate::explain::words;
 use crate::history::{History, Operation};
@@ -22,8 +24,9 @@ pub(crate) fn without_success(history: &History) -> Option<Verdict> {
 
 /// Evidence from the positions of some operations, in any order, and a sentence.
 ///
-/// It is not marked as sufficient. Most of these violations are about something that no operation
-/// did, which only the whole history can show.
+/// It is not marked as *sufficient*, which would claim that these operations alone violate the
+/// level. Most of these violations are about something that no operation did, which only the whole
+/// history can show.
 pub(crate) fn evidence(operations: impl IntoIterator<Item = u32>, reason: String) -> Evidence {
     let mut operations: Vec<u32> = operations.into_iter().collect();
     operations.sort_unstable();

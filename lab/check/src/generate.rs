@@ -130,12 +130,15 @@ pub struct Random(u64);
 impl Random {
     /// A generator whose whole sequence is determined by `seed`.
     pub fn new(seed: u64) -> Random {
+        // The multiplier is the step of `bits`, and the offset is arbitrary. So all seeds share one
+        // sequence: seed n + 1 starts one number later in it than seed n.
         Random(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15).wrapping_add(0x632b_e59b_d9b4_e019))
     }
 
     /// The next 64 bits.
     pub fn bits(&mut self) -> u64 {
         self.0 = self.0.wrapping_add(0x9e37_79b9_7f4a_7c15);
+        // The step above, and these shifts and multipliers, are SplitMix64's published constants.
         let mut z = self.0;
         z = (z ^ (z >> 30)).wrapping_mul(0xbf58_476d_1ce4_e5b9);
         z = (z ^ (z >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);

@@ -51,8 +51,8 @@ pub enum Call {
     /// Take the next element out of a queue or a stack. The reply is the element, or nil if there
     /// was none.
     Dequeue,
-    /// Lock the mutex. If the lock issues fencing tokens, the reply is a [`Reply::Number`] with the
-    /// token.
+    /// Lock the mutex. If the lock issues fencing tokens (numbers that grow with each acquisition),
+    /// the reply is a [`Reply::Number`] with the token.
     Acquire,
     /// Unlock the mutex.
     Release,
@@ -110,8 +110,8 @@ pub enum Reply {
     Flag(bool),
     /// A counter's value, a fencing token, or the version that a write created.
     Number(i64),
-    /// The members of a set, the elements of a list, or the elements that a drain took. For a
-    /// versioned register: the version and the value.
+    /// The members of a set, the elements of a list, or the elements that a *drain* took, which is
+    /// a call that empties a queue. For a versioned register: the version and the value.
     Values(Box<[Value]>),
     /// All balances of a bank.
     Balances(Box<[(Key, i64)]>),
@@ -208,8 +208,8 @@ pub enum Clock {
     /// One clock for all processes: an operation that completed before another was invoked precedes
     /// it.
     Shared,
-    /// Only the order inside each process is known, as in dbcop's files and in textbook examples.
-    /// The times of different processes must not be compared.
+    /// Only the order inside each process is known, as in the files of the checker dbcop and in
+    /// textbook examples. The times of different processes must not be compared.
     PerProcess,
 }
 

@@ -6,6 +6,9 @@
 //!
 //! The structs in this file are the schema. Scripts depend on the names and the order of their
 //! fields, so what an [`Assessment`] adds to a report comes last, also in `levels`.
+//!
+//! A *report* has the verdicts on the consistency levels. An *assessment* adds the verdicts on the
+//! *guarantees* of a workload, such as a bank's constant total.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -160,7 +163,9 @@ struct OperationObject {
     process: String,
 }
 
-/// A step of a cycle. It names its two operations by their `id`.
+/// One constraint in a cycle of constraints that no order can satisfy: `before` must precede
+/// `after`. It names the two operations by their `id`. `why` is the name of a variant of `Why`,
+/// such as "RealTime".
 #[derive(Serialize)]
 struct EdgeObject {
     before: u64,
@@ -168,6 +173,7 @@ struct EdgeObject {
     why: String,
 }
 
+/// Why a verdict is unknown: the limit that was reached, and how far the check got.
 #[derive(Serialize)]
 struct UnknownObject<'a> {
     limit: &'static str,
@@ -190,6 +196,8 @@ struct WatchObject<'a> {
     reason: Option<&'a str>,
 }
 
+/// How many reads returned a current value, and how many an overwritten one. `oldest` is the
+/// largest age of a stale value, and `histogram` has pairs of an upper bound on ages and a count.
 #[derive(Serialize)]
 struct StalenessObject<'a> {
     fresh: u64,
@@ -243,6 +251,7 @@ fn to_line(object: &impl Serialize) -> String {
     serde_json::to_string(object).unwrap_or_default()
 }
 
+/// The JSON for an assumed initial value. The importers assume only 0 or nil.
 fn number_or_null(datum: &Datum) -> serde_json::Value {
     match datum {
         Datum::Int(number) => (*number).into(),

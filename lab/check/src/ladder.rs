@@ -33,6 +33,8 @@ use crate::{causal, eventual, reading, sequential, watch};
 
 /// Keys with more operations in all than this are judged for linearizability alone, not for every
 /// level. It bounds the time that the details on single keys add to the check of the whole history.
+/// The operations are counted over the listed keys, worst first; a key that no longer fits is
+/// skipped.
 const KEY_LEVELS_OPERATIONS_MAX: usize = 200_000;
 
 /// Checks every level of a history.
@@ -54,15 +56,18 @@ pub fn check(history: &History, budget: &Budget<'_>) -> Report {
     check_with_final_reads(history, &[], budget)
 }
 
-/// Like [`check`], for an input that marks its final reads. `marked` has their invocation times.
+/// Like [`check`], for an input that marks its *final reads*: those that a test makes after its
+/// last update, to see whether a set or a counter has converged. `marked` has their invocation
+/// times.
 pub(crate) fn check_with_final_reads(
     history: &History,
     marked: &[Time],
     budget: &Budget<'_>,
 ) -> Report {
     let begin = budget.watcher.now();
-    // Without a successful operation, unanswered ones leave every level unknown. But if every
-    // operation failed, nothing happened, and every level holds. Knossos says the same.
+    // If no operation succeeded and some got no answer, the history shows nothing, and every level
+    // is unknown. But if every operation failed, it is certain that nothing happened, and every
+    // level holds. Knossos, Jepsen's checker of linearizability, says the same.
     if let Some(unknown) = without_success(history)
         && reading::unanswered(history) > 0
     {
@@ -125,7 +130,8 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
         let (verdict, algorithm) = if level == Level::RepeatableRead
             && let Some(serializable) = ladder.finding(Level::Serializable)
         {
-            // Where there are no predicates the two forbid the same cycles.
+            // Repeatable read differs from serializability only for reads by a predicate, such as a
+            // `WHERE` clause. These transactions name their keys, so the two agree.
             (serializable.verdict.clone(), "as serializable".into())
         } else if let Some(judge) = &mut judge {
             let by_dependencies = judge.level(level);
@@ -135,8 +141,9 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
         };
         ladder.record(level, verdict, algorithm, since);
     }
-    // One order of all transactions that respects sessions also proves the levels of single
-    // operations that it implies, so a user may require those too.
+    // If the transactions are linearizable or sequential, one order of all of them respects the
+    // order within each process. That also proves the weaker levels of single operations, such as
+    // monotonic reads, so a user may require those too.
     let proves_total_order = |finding: &Finding| {
         finding.level <= Level::Sequential && finding.verdict.decided() == Some(true)
     };
@@ -151,8 +158,9 @@ fn of_transactions(history: &History, budget: &Budget<'_>) -> Report {
     report
 }
 
-/// Returns the verdict of the check of dependencies with its algorithm's name, unless it left
-/// linearizability unknown and the general search can try instead.
+/// Returns `by_dependencies`, the verdict from the dependencies between transactions, with its
+/// algorithm's name. If that verdict leaves linearizability unknown, the general search for an
+/// order may decide instead.
 fn or_search_for_linearization(
     history: &History,
     level: Level,
@@ -168,7 +176,8 @@ fn or_search_for_linearization(
 }
 
 /// Whether the search for a linearization may decide what the check of dependencies left unknown.
-/// The search does not need to know which write each read saw.
+/// The search does not need to know which write each read saw. It also counts its steps from zero.
+/// The other limits, such as the deadline or a missing clock, apply to the search as well.
 fn search_may_decide(history: &History, verdict: &Verdict) -> bool {
     let Verdict::Unknown(why) = verdict else { return false };
     matches!(why.limit, Limit::AmbiguousReads | Limit::Steps)
@@ -263,8 +272,9 @@ impl<'a, 'b> Ladder<'a, 'b> {
         }
     }
 
-    /// Judges the causal levels and the session guarantees, on `registers` if the history had to be
-    /// converted.
+    /// Judges the causal levels and the session guarantees. They are defined for plain registers,
+    /// so a history of etcd or of versioned registers is judged by its conversion, `registers`.
+    /// That is `None` for every other model.
     fn judge_causal(&mut self, history: &History, registers: Option<&Registers>) {
         let judged = registers.map_or(history, |registers| &registers.history);
         // One pass judges all these levels, so each verdict that it adds reports the whole time.
@@ -280,8 +290,9 @@ impl<'a, 'b> Ladder<'a, 'b> {
         }
     }
 
-    /// Judges sequential consistency, and names the algorithm. An etcd history is ordered by its
-    /// revisions if it has them, and is otherwise judged as `registers`.
+    /// Judges sequential consistency, and names the algorithm. A history that was converted to
+    /// `registers` is ordered by etcd's revisions if its replies have them, and is otherwise judged
+    /// by that conversion.
     fn sequential(&self, history: &History, registers: Option<&Registers>) -> (Verdict, String) {
         let Some(registers) = registers else { return sequential::check(history, self.budget) };
         let all = all_positions(history);
@@ -294,7 +305,8 @@ impl<'a, 'b> Ladder<'a, 'b> {
     }
 
     /// Judges eventual consistency, and returns the staleness of reads. The check runs even if the
-    /// level is implied, because it also measures the staleness.
+    /// level is implied, because it also measures the staleness. Sets and counters have no such
+    /// measure, so for them an implied level ends the work.
     fn judge_eventual(&mut self, history: &History, marked: &[Time]) -> Option<Staleness> {
         let is_implied = self.decided(Level::Eventual).is_some();
         let has_no_staleness = matches!(history.model, ModelKind::Set | ModelKind::Counter);
@@ -353,9 +365,12 @@ fn key_reports(
         let positions = &by_key[key.0 as usize];
         let mut ladder = Ladder::new(&Level::ALL, budget);
         if let Some(PartVerdict { verdict, algorithm, .. }) = linearizable {
+            // This verdict comes from the check of the whole history, so no time is charged here.
             let now = budget.watcher.now();
             ladder.record(Level::Linearizable, verdict, algorithm.to_string(), now);
         }
+        // Sequential consistency is decided already if the key is linearizable, and then so are all
+        // weaker levels.
         if positions.len() <= operations_left && ladder.decided(Level::Sequential).is_none() {
             operations_left -= positions.len();
             judge_one_key(&mut ladder, history, positions);
@@ -406,6 +421,7 @@ fn judge_one_key(ladder: &mut Ladder<'_, '_>, history: &History, positions: &[u3
 /// Turns a verdict on the registers of a converted history into a verdict on the history. A
 /// violation carries over. A level that holds does not, if the conversion lost information.
 fn translate_from_registers(verdict: &mut Verdict, registers: &Registers) {
+    // `cut` counts how often the conversion split an operation or left something out.
     if registers.cut > 0 && verdict.decided() == Some(true) {
         let progress = format!(
             "it holds key by key, but {} operations on several keys, or on none that is known, are not judged as a whole",

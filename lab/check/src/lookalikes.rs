@@ -64,6 +64,7 @@ fn first_alike_pair(names: &Table, to_plain: fn(&str) -> String) -> Option<(Stri
 fn plain_process(name: &str) -> String {
     let name = plain(name).replace("process", "p").replace([' ', '_', '-'], "");
     let mut letters = name.chars();
+    // The first character is the name's letter. Only the rest can be a mistyped number.
     let first = letters.next();
     let as_digit = |letter| match letter {
         'l' | 'i' => '1',
@@ -109,7 +110,8 @@ fn latin(letter: char) -> char {
     }
 }
 
-/// The single character for a letter with a combining mark, if the table has one.
+/// The single character for a letter with a combining mark, if the table has one. The table has
+/// only small letters, because `plain` has already converted the letter.
 fn precomposed(letter: char, mark: char) -> Option<char> {
     let column = COMBINING_MARKS.iter().position(|known| *known == mark)?;
     // A space stands for a combination that has no character.

@@ -3,8 +3,9 @@
 //!
 //! "A history is differentiated if each value is written at most once; then the reads-from relation
 //! is a function of the history" (Bouajjani, Enea, Guerraoui, Hamza, POPL'17, section 5). If only p
-//! writes 1 to x, and q reads 1 from x, then q's read *reads from* that write, its *source*.
-//! Those checkers need only this relation and the *program order* within each session.
+//! writes 1 to x, and q reads 1 from x, then q's read *reads from* that write, its *source*. Those
+//! checkers need only this relation and the *program order*: the order of the operations within
+//! each *session*, which is the sequence of one process's operations.
 //!
 //! A [`ReadsFrom`] holds both in a few flat arrays, and is built in linear time. It numbers the
 //! operations session by session, so an operation's position in its session is a subtraction. These
@@ -54,8 +55,8 @@ pub enum Source {
     Write(Op),
 }
 
-/// Why the reads-from relation of a history is ambiguous. Positions are those of the history's
-/// operations.
+/// Why the reads-from relation of a history cannot be determined. Positions are those of the
+/// history's operations.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Undecidable {
     /// A read returned a value that more than one write wrote.
@@ -254,6 +255,7 @@ impl ReadsFrom {
     /// by [`ReadsFrom::closed`]. A violation in the copy is a violation in the original.
     ///
     /// Operation `i` of the copy is the `i`-th kept one; its origin still points into the history.
+    /// The copy's `left_out` is 0, so a copy can only refute a level, not prove it.
     pub fn restricted(&self, keep: &[Op]) -> ReadsFrom {
         let kept = self.closed(keep);
         let renumbered: HashMap<Op, Op, foldhash::fast::FixedState> =
@@ -373,8 +375,8 @@ impl Writers {
         writers
     }
 
-    /// The encoded source of the operation at `position` of the history. `op_at` has the number
-    /// that each position got in the layout.
+    /// The encoded source of the operation at `position` of the history. `op_at` has the `Op` that
+    /// `Sessions::lay_out` gave to each position.
     fn source(&self, history: &History, position: u32, op_at: &[Op]) -> Result<u32, Undecidable> {
         let operation = &history.operations[position as usize];
         let Some(value) = read_value(operation) else { return Ok(NO_READ) };
@@ -382,6 +384,7 @@ impl Writers {
         let Some(&FirstTwo { first, second }) = self.by_value.get(&(operation.key, value)) else {
             return Ok(if is_initial { INITIAL } else { THIN_AIR });
         };
+        // Some write wrote the initial value again, so the read may have seen either.
         if is_initial {
             return Err(Undecidable::Ambiguous { read: position, one: None, other: first });
         }
@@ -394,7 +397,7 @@ impl Writers {
     }
 }
 
-/// Stands in for the [`Op`] of an operation that is not in the layout.
+/// Stands in for the [`Op`] of an operation that was dropped, and so got no number.
 const DROPPED: Op = Op::MAX;
 
 /// The operations that will be kept, before they are numbered.
@@ -424,8 +427,9 @@ impl Sessions {
     }
 
     /// Drops the writes of unknown outcome that nobody read. Each of the others gets a session of
-    /// its own, unless it ends its session anyway. Left in program order, a write that took effect
-    /// late would look like a violation.
+    /// its own: it may have taken effect after later operations of its process, which would look
+    /// like a violation if it stayed in program order. The last operation of a session has no later
+    /// ones, and so stays.
     fn settle_unknown_writes(&mut self, history: &History, writers: &Writers) {
         let was_read = unknown_writes(history, writers);
         if was_read.is_empty() {
@@ -498,6 +502,7 @@ fn unknown_writes(
         let operation = &history.operations[position as usize];
         let Some(value) = read_value(operation) else { continue };
         let Some(writes) = writers.by_value.get(&(operation.key, value)) else { continue };
+        // A third write of the value needs no mark: with two, the history is undecidable anyway.
         for write in std::iter::once(writes.first).chain(writes.second) {
             if let Some(is_marked) = was_read.get_mut(&write)
                 && !*is_marked

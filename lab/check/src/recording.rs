@@ -22,7 +22,8 @@ pub struct Recording {
     pub(crate) initial_declared: bool,
     /// The sum of a bank's balances, if the user declared it.
     pub(crate) total: Option<i64>,
-    /// The line of the first transaction whose reply has other steps than its call.
+    /// The line of the first transaction whose reply has other steps (reads and writes of single
+    /// keys) than its call.
     pub(crate) mismatched_reply: Option<u32>,
 }
 
@@ -47,6 +48,7 @@ impl From<History> for Recording {
             history,
             workload: Workload::Model,
             final_reads: Vec::new(),
+            // Whoever built the history has chosen its initial value.
             initial_declared: true,
             total: None,
             mismatched_reply: None,
@@ -77,7 +79,9 @@ impl Recording {
     }
 
     /// The reason why this recording cannot confirm any requirement, even one that it does not
-    /// violate; `None` if there is no such reason.
+    /// violate; `None` if there is no such reason. The checkers judge only a transaction's reply,
+    /// so they would miss a write that the reply dropped. And a store that refuses all reads or all
+    /// writes passes every check.
     pub(crate) fn doubt(&self) -> Option<String> {
         match self.mismatched_reply {
             Some(line) => Some(format!(

@@ -1,4 +1,5 @@
-//! The verdict on a single requirement.
+//! The verdict on a single *requirement*: a consistency level, or a guarantee of a workload, such
+//! as a bank's constant total.
 //!
 //! An [`Assessment`] judges every level, and may search for a long time for levels that nobody
 //! asked about. A test harness needs one answer, so a [`Ruling`] runs only the check that gives it.
@@ -89,10 +90,13 @@ impl Ruling {
     /// The ruling on a violated level, explained in the terms of the history's model.
     fn violated_level(history: &History, level: Level, title: &str, evidence: &Evidence) -> Ruling {
         let sentence = format!("not {title}: {}", explain::headline(history, level, evidence));
+        // Evidence against linearizability may be a long stretch of the history. Prefer a small
+        // piece that shows the violation by itself, if there is one.
         let operations = match explain::piece::narrowed(history, level, evidence) {
             Some(narrowed) => narrowed.operations,
             None => evidence.operations.clone(),
         };
+        // `explain` and the report take a finding. A ruling keeps neither algorithm nor duration.
         let finding = Finding {
             level,
             verdict: Verdict::Violated(evidence.clone()),
@@ -108,8 +112,8 @@ impl Ruling {
         }
     }
 
-    /// The ruling on a violated guarantee, or on a level of a workload without a model. The
-    /// evidence has its own sentence.
+    /// The ruling on a violated guarantee, or on a level of a workload without a model, such as a
+    /// Kafka-style log. The evidence has its own sentence.
     fn violated_rule(history: &History, title: &str, evidence: &Evidence) -> Ruling {
         Ruling {
             holds: Some(false),
@@ -155,7 +159,8 @@ fn check_level_alone(recording: &Recording, level: Level, budget: &Budget<'_>) -
         (_, ModelKind::ListAppend | ModelKind::TxnRegister)
             if Level::TRANSACTIONS.contains(&level) =>
         {
-            // Without predicates the two forbid the same cycles.
+            // Repeatable read differs from serializability only for reads by a predicate, such as a
+            // `WHERE` clause. These transactions name their keys, so the two agree.
             let level = if level == Level::RepeatableRead { Level::Serializable } else { level };
             match Judge::new(history, budget).level(level) {
                 // A stronger level that holds may still decide it.

@@ -22,7 +22,11 @@ use crate::history::{Key, ModelKind, Warning, is_transactional};
 /// Liskov and O'Neil (2000) and in Elle. Transactions here name the items that they access, so
 /// there are no predicates.
 ///
-/// Names such as G0, G1, G2 (anomalies) and PL-2, PL-3 (levels) are Adya's.
+/// Names such as G0, G1, G2 (anomalies) and PL-2, PL-3 (levels) are Adya's. An *item* is a key, and
+/// a *predicate* selects items by a condition, as a `WHERE` clause does. A transaction has a
+/// *dependency* on another if it read or overwrote the other's write, and an *anti-dependency* if
+/// it overwrote a value that the other had read. A *session* is the sequence of one process's
+/// operations.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum Level {
     /// One order of all operations explains every reply, and respects real time (Herlihy and Wing
@@ -42,8 +46,8 @@ pub enum Level {
     /// Without predicates this is what makes a history serializable as well, so the two have the
     /// same verdict; write skew breaks both.
     RepeatableRead,
-    /// Causal convergence: causal consistency, and all processes arbitrate concurrent writes alike
-    /// (CCv).
+    /// Causal convergence: causal consistency, and all processes put concurrent writes in the same
+    /// order (CCv).
     CausalConvergence,
     /// Causal memory: each process can explain everything it read by one order of its own (CM).
     CausalMemory,
@@ -70,7 +74,7 @@ pub enum Level {
     MonotonicWrites,
     /// A write that followed a read is ordered after the write that was read.
     WritesFollowReads,
-    /// After quiescence all replicas answer alike.
+    /// Once the writes have stopped, all replicas come to answer alike.
     Eventual,
 }
 
@@ -188,6 +192,7 @@ impl Level {
             // Only real time bounds when a write arrives, so no other level implies eventual.
             Sequential => weaker != Linearizable && weaker != Eventual,
             CausalMemory => Causal.implies(weaker) || Pram.implies(weaker),
+            // Unlike CC, it has one order for concurrent writes, so no read can go back in it.
             CausalConvergence => weaker == MonotonicReads || Causal.implies(weaker),
             // It does not imply causal, because its order may ignore the order of a session.
             Serializable => {
@@ -247,7 +252,7 @@ pub struct Witness {
 #[derive(Clone, Debug, Default)]
 pub struct Evidence {
     /// The positions of the operations that show the violation, ascending. They are few if the
-    /// algorithm can single them out, and at worst a whole window of the history.
+    /// algorithm can single them out, and at worst a long stretch of the history.
     pub operations: Vec<u32>,
     /// The constraints on the order of operations that contradict one another. It is empty if the
     /// violation is not about an order.
@@ -286,7 +291,7 @@ pub enum Why {
     WriteOrder,
     /// The store's own revision numbers say so.
     Revision,
-    /// It follows from the other steps.
+    /// It follows from the other constraints of the cycle.
     Causality,
 }
 

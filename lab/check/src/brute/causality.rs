@@ -1,9 +1,13 @@
 //! The three causal levels by their definitions (Bouajjani, Enea, Guerraoui and Hamza, POPL'17,
 //! section 3), for the brute-force checker in the parent module.
 //!
-//! Each definition asks for some *causal order* in which the past of a read explains it. Only the
-//! smallest one is tried, because a larger one demands more. It is the transitive closure of
-//! program order and of the edges from each write to its reads.
+//! Each definition asks for some *causal order* in which the *past* of each read, the operations
+//! that precede it, explains its result. Only the smallest causal order is tried, because a larger
+//! one demands more. It is the transitive closure of *program order*, the order within each
+//! process, and of the edges from each write to its reads.
+//!
+//! The levels are weak causal consistency (CC), causal memory (CM) and causal convergence (CCv). An
+//! operation is named by its index in `all`, which is in the order of invocation.
 
 use super::operations::{RegisterOperation, Set, in_program_order, sources};
 use super::replay::replays;

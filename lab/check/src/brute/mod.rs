@@ -45,7 +45,8 @@ pub fn holds(history: &History, level: Level) -> Option<bool> {
     }
 }
 
-/// Judges a level that depends only on program order and values. No operation may be optional.
+/// Judges a level that depends only on program order and values. No operation may be *optional*,
+/// that is, of unknown outcome: `settle_unknown` keeps or drops each of those first.
 fn holds_without_real_time(history: &History, all: &[RegisterOperation], level: Level) -> bool {
     let causal_order = || CausalOrder::of(history, all);
     match level {
@@ -67,8 +68,9 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
     Some(last_of_each_process_agree(&reads))
 }
 
-/// Every value that was read was written, and the processes' last reads of a key agree if they
-/// began after all its writes had completed. Without a shared clock, every read counts.
+/// Eventual consistency: every value that was read was written, and the processes' last reads of a
+/// key agree if they began after all its writes had completed. Without a shared clock that cannot
+/// be told, so the run is assumed to have ended idle, and every read counts.
 fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
     let reads_unwritten_value = sources(&settle_unknown(all), history.initial).is_none();
     if reads_unwritten_value {

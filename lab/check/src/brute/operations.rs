@@ -21,7 +21,7 @@ pub(super) struct RegisterOperation {
     pub(super) is_optional: bool,
 }
 
-/// A set of operations, with a bit for each index.
+/// A set of operations, with a bit for each index. `OPERATIONS_MAX` keeps the indexes below 32.
 #[derive(Clone, Copy, PartialEq, Eq, Hash)]
 pub(super) struct Set(u32);
 
@@ -75,6 +75,7 @@ pub(super) fn of_history(history: &History) -> Option<Vec<RegisterOperation>> {
     let mut all = Vec::new();
     for operation in &history.operations {
         let (read, write) = match (&operation.call, &operation.outcome) {
+            // A failed operation did not happen, and a read without a reply says nothing.
             (_, Outcome::Failed) | (Call::Read, Outcome::Unknown) => continue,
             (Call::Read, Outcome::Ok(Reply::Value(value))) => (Some(*value), None),
             (Call::Write(value), _) => (None, Some(*value)),
@@ -118,8 +119,9 @@ pub(super) fn settle_unknown(all: &[RegisterOperation]) -> Vec<RegisterOperation
     }
     let mut settled: Vec<RegisterOperation> = happened.iter().map(|index| all[index]).collect();
     for index in 0..settled.len() {
-        // The write may have taken effect after later operations of its process. A process of its
-        // own, with a number that no real one has, frees it from their program order.
+        // A write of unknown outcome may have taken effect after later operations of its process.
+        // So it moves to a process of its own, with a number that no real process has, and is then
+        // free of their program order.
         let process = settled[index].process;
         let has_successor = settled[index + 1..].iter().any(|later| later.process == process);
         if settled[index].is_optional && has_successor {

@@ -4,6 +4,9 @@
 //!
 //! The search is depth first. It remembers its dead ends, so it visits each combination of
 //! remaining operations and register values once. There are exponentially many of those.
+//!
+//! An operation is named by its index in `all`. *Program order* is the order within each process.
+//! An operation is *optional* if its outcome is unknown, so that it may not have happened.
 
 use hashbrown::HashSet;
 
@@ -25,8 +28,8 @@ pub(super) fn is_sequential(history: &History, all: &[RegisterOperation]) -> boo
     replays(history, all, everything, &program_order, everything)
 }
 
-/// PRAM: for each process, some order of its own operations and all writes respects program order,
-/// and explains that process's reads.
+/// Pipelined memory (PRAM): for each process, some order of its own operations and all writes
+/// respects program order, and explains that process's reads.
 pub(super) fn is_pipelined(history: &History, all: &[RegisterOperation]) -> bool {
     let writes = Set::of(all, |op| op.write.is_some());
     let program_order = |earlier, later| in_program_order(all, earlier, later);
@@ -65,6 +68,7 @@ struct Search<'a> {
 impl Search<'_> {
     /// Whether the `remaining` operations can follow those that are placed.
     fn can_place(&mut self, remaining: Set) -> bool {
+        // The optional operations that are left may never have happened.
         if remaining.iter().all(|index| self.all[index].is_optional) {
             return true;
         }

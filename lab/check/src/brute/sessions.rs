@@ -5,14 +5,18 @@
 //! *newer* than the read's *source*, which is the write that it returned. For example, a process
 //! writes 1 and then 2, and then reads 1: its own write of 2 is newer, so it does not read its
 //! writes. Every condition is evaluated by scanning the operations, in polynomial time.
+//!
+//! An operation is named by its index in `all`, which is in the order of invocation. So within one
+//! process, a smaller index is earlier in *program order*. A process has *seen* a write if it has
+//! read that write, or a later write of the same writer.
 
 use super::causality::CausalOrder;
 use super::operations::{RegisterOperation, in_program_order, sources};
 use crate::history::History;
 use crate::verdict::Level;
 
-/// Whether every read keeps the guarantee. Any `level` other than the first three is taken as
-/// writes follow reads.
+/// Whether every read keeps the guarantee. Any `level` other than read your writes, monotonic
+/// writes and monotonic reads is taken as writes follow reads.
 pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) -> bool {
     // A value that was never written violates every guarantee.
     let Some(sources) = sources(all, history.initial) else { return false };
@@ -30,6 +34,7 @@ pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) 
         }
         _ => match CausalOrder::of(history, all) {
             Some(causal) => reads.any(|read| read.misses_causal_write(&causal)),
+            // Causality has a cycle. That counts as a violation of this guarantee alone.
             None => true,
         },
     };
@@ -52,9 +57,10 @@ impl Read<'_> {
         own_write.is_some_and(|write| self.is_newer_than_source(write))
     }
 
-    /// Monotonic writes: the process has seen a write of another process, and so must have that
-    /// process's earlier writes, but one of those is newer than the source. If the process had read
-    /// that write itself, the violation is one of monotonic reads instead.
+    /// Monotonic writes: the process has seen a write of another process, and so must not miss that
+    /// writer's earlier writes. The read violates this if one of those is newer than its source. If
+    /// the process had read the missed write itself, the violation is one of monotonic reads
+    /// instead.
     fn misses_earlier_write_of_seen_process(&self) -> bool {
         for writer in self.processes().filter(|&writer| writer != self.process) {
             if let Some(write) = self.last_write_by(writer, |write| self.knows(write))
@@ -82,6 +88,7 @@ impl Read<'_> {
     /// Monotonic reads: the process read the source before, then another value of the key, and now
     /// the source again. No order of the two writes explains that.
     fn returns_to_earlier_value(&self) -> bool {
+        // A return to the initial value is found by `misses_write_read_before`.
         let Some(source) = self.sources[self.index] else { return false };
         let key = self.all[self.index].key;
         self.own_reads_before(self.index)

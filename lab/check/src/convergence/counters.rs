@@ -1,4 +1,5 @@
-//! Whether the final reads of a counter are possible. The parent module says what final reads are.
+//! Whether the final reads of a counter are possible. *Final* reads are those that a test makes
+//! after its last update, when the store should have converged.
 //!
 //! A final read must return the sum of the acknowledged increments, plus the sum of any subset of
 //! the increments of unknown outcome. With 10 acknowledged, and +1, +1 and +5 unknown, it may
@@ -6,8 +7,9 @@
 //! between two of them.
 //!
 //! That is the subset-sum problem. All sums are computed, one increment at a time, and kept as
-//! ranges. Small increments merge into a few ranges, but u large ones can give 2^u, so the number r
-//! of ranges is bounded. It takes O(u r log r) time, and O(r) for each final read.
+//! ranges. Small increments merge into a few ranges, but u increments of unknown outcome can give
+//! 2^u ranges if they are large, so the number r of ranges has a limit. It takes O(u r log r) time,
+//! and O(r) for each final read.
 
 use super::object::Object;
 use crate::evidence::{evidence, who};
@@ -31,6 +33,7 @@ pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict
         return None;
     }
     let history = counter.history;
+    // A history that declares no initial value has nil, and its counter starts at 0.
     let mut acknowledged = match history.value(history.initial) {
         Datum::Int(initial) => i128::from(*initial),
         _ => 0,
@@ -58,7 +61,8 @@ pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict
             return Some(wrong_read(counter, read, value, acknowledged, unknown.len()));
         }
     }
-    // A read within the bounds may still fall into a gap, so the bounds prove nothing.
+    // A read between the smallest and the largest sum may still equal no sum at all, so the bounds
+    // alone cannot prove that it is right.
     if exact_sums.is_none() {
         let progress =
             format!("{} adds of unknown outcome have too many different sums", unknown.len());

@@ -5,9 +5,9 @@
 //! reads must reflect every update that succeeded, and may reflect those of unknown outcome. For
 //! example, a counter gets +1 and +2, and a +4 times out: a final read may return 3 or 7.
 //!
-//! This is the verdict of Maelstrom's broadcast, g-set, g-counter and pn-counter workloads. Each
-//! key is judged alone. `object` defines which reads are final, and `sets` and `counters` have the
-//! rules and their costs.
+//! This is the verdict of the broadcast, g-set, g-counter and pn-counter workloads of Maelstrom,
+//! Jepsen's workbench for distributed systems. Each key is judged alone. `object` defines which
+//! reads are final, and `sets` and `counters` have the rules and their costs.
 
 mod counters;
 mod object;
@@ -39,7 +39,9 @@ pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
     })
 }
 
-/// An unknown verdict, if some set or counter has no final read.
+/// An unknown verdict, if some set or counter has no final read. The caller uses it to withdraw a
+/// "holds" that linearizability implied. Without a shared clock, linearizability is unknown, so
+/// there is nothing to withdraw.
 pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<Verdict> {
     let applies = matches!(history.model, ModelKind::Set | ModelKind::Counter)
         && history.clock == Clock::Shared;
@@ -55,11 +57,13 @@ pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<V
     }
 }
 
-/// Jepsen's `set-full`: the read that was invoked last has every element that was known by then.
-/// Unlike [`check`], it also applies if adds continue to the end of the test.
+/// Jepsen's `set-full`: the read that was invoked last has every element whose add was
+/// acknowledged, or that some read had returned, before that read began. Unlike [`check`], it also
+/// applies if adds continue to the end of the test.
 pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     const NO_READ: &str = "no read succeeded after an add";
-    // A linearizable set loses nothing. It remains to see that its last read shows anything.
+    // A linearizable set loses nothing. But an empty last read would not show that the set keeps
+    // anything, so that still makes the verdict unknown.
     if report.decided(Level::Linearizable) == Some(true) {
         return judge_each_key(history, NO_READ, sets::check_last_read_is_not_empty);
     }

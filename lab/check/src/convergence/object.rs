@@ -66,8 +66,9 @@ fn end_of_update(operation: &Operation) -> Option<Time> {
     match (&operation.call, &operation.outcome) {
         (Call::Read, _) | (_, Outcome::Failed) => None,
         (_, Outcome::Ok(_)) => Some(operation.completed),
-        // It never completes, so waiting for it would leave no final read after a single timeout.
-        // Instead, the checks accept a final read with or without its effect.
+        // An update of unknown outcome never completes, so waiting for it would leave no final read
+        // after a single timeout. Instead, the checks accept a final read with or without its
+        // effect.
         (_, Outcome::Unknown) => Some(operation.invoked),
     }
 }

@@ -1,4 +1,5 @@
-//! Whether a set has lost or invented elements. The parent module says what final reads are.
+//! Whether a set has lost or invented elements. *Final* reads are those that a test makes after its
+//! last update, when the store should have converged.
 //!
 //! An element is *known* from the moment at which an add of it was acknowledged, or a read returned
 //! it. So if the add of 7 times out but a read shows 7, the final reads must have it too. A set has
@@ -33,6 +34,7 @@ pub(super) fn check(set: &Object<'_>, final_reads: &[u32]) -> Option<Verdict> {
             return Some(Verdict::Violated(evidence));
         }
     }
+    // If any two final reads disagree, then two neighbours do.
     for pair in final_reads.windows(2) {
         if let Some(evidence) = elements.disagreement(pair[0], pair[1]) {
             return Some(Verdict::Violated(evidence));
@@ -41,8 +43,9 @@ pub(super) fn check(set: &Object<'_>, final_reads: &[u32]) -> Option<Verdict> {
     Some(Verdict::holds())
 }
 
-/// Judges whether a set's last read lacks a known element. It is `None` if that read has no added
-/// element either, because it then does not show that the set keeps anything.
+/// Judges whether a set's last read lacks a known element. It is `None` if there is no such read.
+/// It is also `None` if the read lacks nothing but contains no added element, because it then does
+/// not show that the set keeps anything.
 pub(super) fn check_last_read(set: &Object<'_>) -> Option<Verdict> {
     let last = last_read(set)?;
     let elements = Elements::of(set);
@@ -53,7 +56,8 @@ pub(super) fn check_last_read(set: &Object<'_>) -> Option<Verdict> {
     if shows_an_add { Some(Verdict::holds()) } else { None }
 }
 
-/// A shortcut for [`check_last_read`] on a linearizable set, whose reads are all correct.
+/// A shortcut for [`check_last_read`] on a linearizable set, whose reads are all correct. Its last
+/// read lacks nothing and has only added elements, so it need only not be empty.
 pub(super) fn check_last_read_is_not_empty(set: &Object<'_>) -> Option<Verdict> {
     let last = last_read(set)?;
     if members(set.at(last))?.is_empty() { None } else { Some(Verdict::holds()) }
@@ -144,9 +148,11 @@ struct Elements<'a> {
 impl<'a> Elements<'a> {
     fn of(set: &'a Object<'a>) -> Elements<'a> {
         let mut by_value: Map<Value, Element> = Map::default();
-        // Reads mostly repeat elements. This table has the earliest completion of a read of each
-        // value, which saves hashing the value again. It has no more slots than there are members
-        // to look up, or a history of many small sets would pay for all values with each set.
+        // Reads mostly repeat elements, and only the read that completes first matters for
+        // `known_by`. `first_read` has that completion, indexed by the value's number, so that
+        // later reads skip the hash map. It has no more slots than there are members to look up, or
+        // a history of many small sets would pay for all values with each set. A value without a
+        // slot always goes to the hash map.
         let members_read: usize = set.operations().filter_map(members).map(<[_]>::len).sum();
         let mut first_read = vec![NEVER; set.history.values.len().min(members_read)];
         for &position in &set.positions {
@@ -199,6 +205,7 @@ impl<'a> Elements<'a> {
         let mut missing_count = 0;
         let mut first_missing: Option<(u32, Value)> = None;
         for (&value, element) in &self.by_value {
+            // If an element was both added and removed, the store may let either update win.
             let should_stay = element.is_added && !element.is_removed;
             if !should_stay || present.contains(&value) {
                 continue;

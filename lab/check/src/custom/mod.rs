@@ -5,7 +5,8 @@
 //! - [`PowerSet`] turns a [`NondeterministicModel`], whose steps have several outcomes, into a
 //!   model.
 //!
-//! The algorithm is the [`search`], whose cost is exponential in the number of concurrent
+//! The algorithm is the [`search`] for a *linearization*: an order of the operations that respects
+//! real time and explains every reply. Its cost is exponential in the number of concurrent
 //! operations. So if you can, split a history into *partitions*, one for each object: a history is
 //! linearizable exactly when the operations of each object are (Herlihy and Wing, 1990).
 //!
@@ -150,11 +151,14 @@ impl<'a, M: Model> Checker<'a, M> {
                 members.iter().map(|&i| entry(&operations[i])).collect();
             let (linearizable, order) = match search(self.model, &entries, budget) {
                 Search::Linearization(order) => (Ok(true), indexes_of(&order, &members)),
-                // Shrinking takes many searches, so only the first failing partition is shrunk.
+                // Shrinking reduces a failing partition to a small counter-example. It takes many
+                // searches, so only the first failing partition is shrunk.
                 Search::None { longest, .. } if counter_example.is_some() => {
                     (Ok(false), indexes_of(&longest, &members))
                 }
                 Search::None { stuck, longest, .. } => {
+                    // No order gets past the completion of `stuck`, and `longest` is an order that
+                    // gets past all earlier completions.
                     let accused = members[stuck as usize];
                     let failure = Failure { accused, longest: indexes_of(&longest, &members) };
                     let (example, order) =

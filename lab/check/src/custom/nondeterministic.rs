@@ -1,9 +1,10 @@
 //! Models whose steps have several possible outcomes.
 //!
-//! The search needs one next state for each step. The *power set construction*, which also makes a
-//! finite automaton deterministic, provides it: the search's state is the set of all states that
-//! the object can be in. Take a counter that may drop an increment. An increment leads from {0} to
-//! {0, 1}, a read of 1 narrows that to {1}, and a read of 2 leaves no state, so it is impossible.
+//! The search for an order that explains all replies needs one next state for each step. The *power
+//! set construction*, which also makes a finite automaton deterministic, provides it: the search's
+//! state is the set of all states that the object can be in. Take a counter that may drop an
+//! increment. An increment leads from {0} to {0, 1}, a read of 1 narrows that to {1}, and a read of
+//! 2 leaves no state, so it is impossible.
 //!
 //! A step of the set costs one step of the model for each of its states.
 
@@ -69,7 +70,8 @@ pub trait NondeterministicModel: Sync {
 
 /// The [`Model`] of a [`NondeterministicModel`].
 ///
-/// No operation counts as read-only: a read narrows the set of states.
+/// No operation counts as read-only, because even a read narrows the set of states. So the search
+/// cannot use its shortcut for reads, and tries each read in every position.
 pub struct PowerSet<M>(pub M);
 
 /// The states that an object can be in. Equal sets hash alike, in whatever order they were built,
@@ -160,6 +162,8 @@ impl<M: NondeterministicModel> Model for PowerSet<M> {
     }
 
     fn held(state: &Self::State) -> usize {
+        // The heap bytes of the set, for the search's memory limit. Memory that the states
+        // themselves own is not counted, because a `NondeterministicModel` does not report it.
         size_of_val(&*state.states)
     }
 }

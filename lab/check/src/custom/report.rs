@@ -2,6 +2,10 @@
 //!
 //! Each *partition*, the operations of one object, has a verdict of its own. The *worst* partition
 //! decides the history: one violation suffices, even if the budget ran out on other partitions.
+//!
+//! A violation comes with a *counter-example*: a few operations that show it. Its *accused*
+//! operation has the first reply that no order explains. The page *shows* only a part of a long
+//! history, which always includes the operations that the counter-example *cites*.
 
 use std::fmt::Write as _;
 
@@ -65,7 +69,7 @@ impl<M: Model> Report<'_, M> {
     }
 
     /// A linearization of the whole history. If there is none, the longest order of the partition
-    /// that fails.
+    /// that fails. It is empty if the verdict is unknown.
     pub fn order(&self) -> Vec<usize> {
         if let Some(partition) = self.worst() {
             return partition.order.clone();
@@ -164,6 +168,7 @@ impl<M: Model> Report<'_, M> {
                 process: processes.partition_point(|process| *process < operation.process) as u32,
                 key: partition_of[i],
                 kind: if is_read { BarKind::Read } else { BarKind::Other },
+                // The user leaves out the calls that certainly had no effect.
                 failed: false,
                 label: (self.checker.describe_operation)(&operation.call, operation.reply()),
                 state: states.remove(&i),
@@ -183,6 +188,7 @@ impl<M: Model> Report<'_, M> {
         let model = self.checker.model;
         let mut states = HashMap::default();
         for partition in &self.partitions {
+            // `replay` begins with the initial state, which follows no operation.
             let after = replay(model, self.operations, model.initial(), &partition.order).skip(1);
             for (&i, state) in partition.order.iter().zip(after) {
                 if shown.has(i as u32) {

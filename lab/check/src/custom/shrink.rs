@@ -11,6 +11,10 @@
 //! For example, `write 1`, `write 2`, `read 1` keeps all three. Without `write 1`, the read would
 //! no longer be stale, but a read of a value that was never written.
 //!
+//! The *search* tries the orders of the operations that respect real time. An operation *meets* a
+//! state if some order tries it in that state, and its reply *fits* the state if the model allows
+//! it there. A *probe* is a search that records the states that the accused operation meets.
+//!
 //! The beginning of a long history is replaced by the state that it leads to. Each *trial* of a
 //! smaller history is a search of its own; two limits bound its steps, and the work of all trials.
 
@@ -62,8 +66,9 @@ pub(super) struct Failure {
 
 type States<S> = HashSet<S, foldhash::fast::FixedState>;
 
-/// Finds a counter-example among `members`, the operations of one partition by invocation. `first`
-/// is how their search failed. Also returns their longest order before the accused operation.
+/// Finds a counter-example among `members`, the operations of one partition (one object) by
+/// invocation. `first` is how their search failed. Also returns their longest order before the
+/// accused operation.
 pub(super) fn shrink<M: Model>(
     model: &M,
     all: &Operations<M>,
@@ -79,8 +84,9 @@ pub(super) fn shrink<M: Model>(
         return (unshrunk, first.longest);
     };
 
-    // Skip the order up to the last state that allowed the accused reply, because the operations
-    // after it are those that made the reply stale. If no state did, skip the whole order.
+    // Replace the beginning of the longest order by the state that it leads to. That beginning ends
+    // at the last state that allowed the accused reply, because the operations after it are those
+    // that made the reply stale. If no state allowed it, the whole order is replaced.
     let last_fit = case.last_fit(&model.initial(), &longest);
     let skipped = &longest[..last_fit.unwrap_or(longest.len())];
     let after_skipped =
@@ -98,8 +104,9 @@ pub(super) fn shrink<M: Model>(
     let mut operations = trials.smallest(&after_skipped, remaining);
     let mut start = None;
     if after_skipped != model.initial() {
-        // An operation is easier to follow than a state, and often the last change alone leads to
-        // that state, as a write does.
+        // For a reader, an operation is easier to follow than a starting state. So try to put the
+        // last skipped change in place of that state. Often that change alone leads to it, as a
+        // write does.
         let last_change = case.last_change(skipped, &after_skipped);
         let mut with_change: Vec<usize> =
             last_change.into_iter().chain(operations.iter().copied()).collect();
@@ -158,8 +165,9 @@ impl<M: Model> Case<'_, M> {
         if failure.accused == self.accused {
             return Some((failure, states));
         }
-        // The model's look-ahead stopped the first search before the impossible reply. So the probe
-        // recorded the states of an innocent operation, and must run again.
+        // A model may look ahead, and abandon a state from which a later reply cannot be reached.
+        // That stopped the first search before the impossible reply. So the probe recorded the
+        // states of an innocent operation, and must run again.
         self.accused = failure.accused;
         self.probe(&self.model.initial(), members, budget)
     }
@@ -201,7 +209,8 @@ impl<M: Model> Case<'_, M> {
         last_fit
     }
 
-    /// The last operation that changes the state, in an order from the initial state to `end`.
+    /// The last operation that changes the state, in an order from the initial state to `end`. It
+    /// is the last one that starts from a state other than `end`.
     fn last_change(&self, order: &[usize], end: &M::State) -> Option<usize> {
         let states_before = replay(self.model, self.all, self.model.initial(), order);
         let mut last_change = None;
@@ -240,7 +249,9 @@ impl<M: Model> Trials<'_, M> {
             && (!self.is_stale || self.case.last_fit(start, &failure.longest).is_some())
     }
 
-    /// Removes operations while the rest fails alike, until no single one can be removed.
+    /// Removes operations while the rest fails alike, until no single one can be removed. After one
+    /// removal another may become possible, so the passes repeat. Once `work` is used up, every
+    /// trial is rejected, which ends them too.
     fn smallest(&mut self, start: &M::State, mut kept: Vec<usize>) -> Vec<usize> {
         loop {
             let len_before = kept.len();

@@ -4,9 +4,10 @@
 //! grant or a keep-alive that succeeded. A lease must last for its time to live (TTL) from the
 //! invocation of its last renewal, because the store cannot have started the timer before that.
 //!
-//! No reply reports that a lease has expired. But its keys are deleted then, and a watch sees that.
-//! So if a lease with a TTL of 5 s is renewed at second 10, and a watch hears at second 12 that its
-//! key is gone although no request can have deleted it, the lease ended early.
+//! No reply reports that a lease has expired. But its keys are deleted then, and a *watch*, which
+//! streams the changes of keys to a client, sees that. So if a lease with a TTL of 5 s is renewed
+//! at second 10, and a watch hears at second 12 that its key is gone although no request can have
+//! deleted it, the lease ended early.
 //!
 //! An ID may be granted again once its lease has ended. So a renewal counts against a deletion only
 //! if it cannot belong to such a later lease.
@@ -107,12 +108,16 @@ fn leases(history: &History) -> BTreeMap<i64, Lease> {
 /// Evidence of a renewal that began after a revocation of the lease had succeeded.
 fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option<Evidence> {
     let at = |position: u32| &history.operations[position as usize];
-    // A revocation that did not find the lease may have overtaken a grant that timed out.
+    // Only a successful revocation counts. One that did not find the lease may have overtaken a
+    // grant that timed out, and the lease may then exist after it.
     let successful = lease.revocations.iter().copied().filter(|&position| succeeded(at(position)));
     let revocation = successful.min_by_key(|&position| at(position).completed)?;
     let renewal =
         lease.renewals.iter().copied().find(|&position| at(revocation).precedes(at(position)))?;
-    // An ID may be granted again after it was revoked, and may then be renewed.
+    // An ID may be granted again after it was revoked, and may then be renewed. A grant may have
+    // come after the revocation if its outcome is unknown, or if it completed after the revocation
+    // began. This is conservative: only the earliest revocation is examined, so a wrong renewal of
+    // a later lease with this ID is missed.
     let may_be_granted_again = lease
         .grants
         .iter()
@@ -130,7 +135,8 @@ fn renewed_after_revocation(history: &History, id: i64, lease: &Lease) -> Option
 
 /// Evidence that `deletion` was seen before the lease can have expired.
 fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) -> Option<Evidence> {
-    // A revocation may end a lease at any time.
+    // A revocation may end a lease at any time. This is conservative: even a revocation that was
+    // refused, or that came after the deletion, turns the check off for this ID.
     if !lease.revocations.is_empty() {
         return None;
     }
@@ -138,18 +144,24 @@ fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) ->
     let Deletion { key, revision, seen_at, .. } = deletion;
     let grants = || lease.grants.iter().map(|&(position, ttl)| (position, at(position), ttl));
 
-    // The lease that has ended is that of this grant, or that of one which took effect after it.
+    // `granted` is the last grant that certainly took effect before the deletion. The lease that
+    // has ended came from that grant, or from one that may have taken effect between it and the
+    // deletion. Only the shortest TTL among those is certain. If one of them is 0, it was not
+    // recorded, and nothing can be concluded.
     let (last_grant, granted, _) = grants().rfind(|(_, grant, _)| is_before(grant, deletion))?;
     let possible =
         grants().filter(|(_, grant, _)| !grant.precedes(granted) && grant.invoked <= seen_at);
     let ttl = possible.map(|(_, _, ttl)| ttl).min().filter(|&ttl| ttl > 0)?;
 
-    // A keep-alive that has not completed before the next grant may have renewed the next lease.
+    // `next_grant` is the first grant that may have started a later lease with this ID. A renewal
+    // that has not completed before that grant may have renewed the later lease, and so does not
+    // count.
     let next_grant =
         grants().find(|(_, grant, _)| !is_before(grant, deletion) && !grant.precedes(granted));
     let is_own = |renewal: &Operation| next_grant.is_none_or(|(_, next, _)| renewal.precedes(next));
     let last_own = lease.renewals.iter().copied().rfind(|&position| is_own(at(position)));
-    // Positions are in the order of invocation.
+    // Positions are in the order of invocation, so the larger one is the later renewal. The grant
+    // itself is a renewal, even if it overlaps `next_grant`.
     let last_renewal = last_own.map_or(last_grant, |renewal| renewal.max(last_grant));
 
     let renewed_at = at(last_renewal).invoked;
@@ -168,14 +180,17 @@ fn ended_early(history: &History, id: i64, lease: &Lease, deletion: Deletion) ->
 /// Whether a grant has certainly taken effect before a deletion.
 fn is_before(grant: &Operation, deletion: Deletion) -> bool {
     match grant.reply() {
+        // The reply has the store's revision, its counter of changes, at the time of the grant.
         Some(Reply::Etcd(reply)) if reply.revision > 0 => reply.revision < deletion.revision,
+        // The revision was not recorded. But a key can only be deleted after it was put.
         Some(_) => grant.completed <= deletion.first_put_at,
         None => false,
     }
 }
 
-/// By lease ID and revision, the first deletion that a watch saw among the keys that only this
-/// lease can remove. It handles all leases at once, because a long history has many.
+/// For each lease ID and revision, the deletion that a watch received first. It considers only the
+/// keys that nothing but the end of that lease can remove. An ID has several revisions if it was
+/// granted again. All leases are handled in one pass, because a long history has many.
 fn deletions_by_lease(history: &History) -> BTreeMap<(i64, i64), Deletion> {
     let mut deletions: BTreeMap<(i64, i64), Deletion> = BTreeMap::new();
     let Some(owners) = Owners::of(history) else { return deletions };

@@ -1,9 +1,9 @@
 //! The nine watch guarantees and lease timing, over recorded watch streams.
 //!
-//! A *watch* streams the changes of a range of keys to a client, as events with revisions. etcd
-//! promises that these events are ordered, unique, reliable, atomic, resumable and bookmarkable
-//! (etcd's "API guarantees"). Its robustness suite also checks the filter, the previous value and
-//! the creation flag.
+//! A *watch* streams the changes of a range of keys to a client, as events with revisions. The
+//! *revision* is etcd's counter of changes. etcd promises that these events are ordered, unique,
+//! reliable, atomic, resumable and bookmarkable (etcd's "API guarantees"). Its robustness suite
+//! also checks the filter, the previous value and the creation flag.
 //!
 //! - `record` collects every change that any stream or reply reported.
 //! - `streams` checks each stream by itself, and against that record. A missing event is only
@@ -19,8 +19,8 @@ use crate::history::History;
 pub use crate::verdict::WatchFinding;
 use crate::verdict::{Evidence, Verdict};
 
-/// The guarantees' names, in the order of the findings; `lease-timing` comes last, where leases
-/// were recorded.
+/// The guarantees' names, in the order of the findings. The function of the same name in `streams`
+/// states each guarantee. If leases were recorded, a finding on `lease-timing` follows these.
 pub const GUARANTEES: [&str; 9] = [
     "ordered",
     "unique",

@@ -1,5 +1,6 @@
 //! The *record*: every change of the store that a history proves, by revision and key. `streams`
-//! compares each watch stream with it.
+//! compares each watch stream with it. The *revision* is etcd's counter of changes; all changes of
+//! one request share a revision.
 //!
 //! The checker cannot see the store's log, so it rebuilds what it can from the events of all
 //! streams and the replies to all writes. The record may have *gaps*: a write that timed out, on a
@@ -25,7 +26,8 @@ pub(super) struct Record<'a> {
     runs: Vec<RangeInclusive<i64>>,
     /// A sentence about the first change of which two reports disagree.
     pub(super) conflict: Option<String>,
-    /// Whether a compaction may have taken effect.
+    /// Whether a compaction may have taken effect. It discards old values, so an event may then
+    /// lack its previous value.
     pub(super) may_be_compacted: bool,
 }
 
@@ -82,6 +84,8 @@ impl<'a> Record<'a> {
             return;
         }
         match (&**request, &reply.body) {
+            // A put always changes its key. A deletion does so only if its reply counts a removed
+            // key; otherwise the reply's revision is that of an earlier request.
             (Request::Put(put), ReplyBody::Nothing) => self.note_put(revision, put),
             (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(revision, range),
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
@@ -170,7 +174,9 @@ impl<'a> Record<'a> {
         changes[..earlier].last().copied()
     }
 
-    /// Whether some revision from `first` to `last` is not in the record.
+    /// Whether some revision from `first` to `last` is not in the record. A revision is in the
+    /// record as soon as one of its changes is, even if it changed further keys that nothing
+    /// reports.
     pub(super) fn has_gap(&self, first: i64, last: i64) -> bool {
         let index = self.runs.partition_point(|run| *run.end() < last);
         self.runs.get(index).is_none_or(|run| *run.start() > first)

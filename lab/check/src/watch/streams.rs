@@ -1,9 +1,14 @@
-//! The guarantees of one watch stream, with a function for each. The parent module names their
-//! sources.
+//! The guarantees of one watch stream, with a function for each. They are those of etcd's "API
+//! guarantees" and of its robustness suite. A *watch* streams the changes of a range of keys to a
+//! client, as events. Each has a *revision*, which is etcd's counter of changes.
 //!
 //! Each function states its guarantee, and returns a sentence about the first violation. Some
 //! compare the stream with the *record* of all known changes. For example, if a put was answered at
 //! revision 6 and a watch of its key delivers revisions 5 and 7, the watch is not reliable.
+//!
+//! A *gap* is a revision of which the record knows no change, such as that of a write that timed
+//! out on a key that nobody watched. Any key may have changed in a gap, so a check that a gap could
+//! explain reports nothing.
 //!
 //! A check makes a few passes over the stream's events, and at most one over the recorded changes
 //! in the revisions that the stream covers.
@@ -83,6 +88,7 @@ fn atomic(stream: &WatchStream) -> Option<String> {
 
 /// No change between the first and the last event is missing, and all reports of a change agree.
 fn reliable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
+    // The record does not know which report is wrong, so any stream gets the blame.
     if let Some(conflict) = &record.conflict {
         return Some(conflict.clone());
     }
@@ -103,6 +109,7 @@ fn reliable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
 fn resumable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     let start = requested_start(stream)?;
     let first = events(stream).next()?.revision;
+    // Nothing was delivered before the first event, so every watched change there is missing.
     let (revision, key) = record.first_missing(stream, start..=first - 1, |_, _| false)?;
     Some(format!(
         "it was to begin at revision {start}, but began with {first}: the change of {} at {revision} is missing",
@@ -133,6 +140,7 @@ fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
         }
         let progress = response.revision;
         let start = *start.get_or_insert(progress + 1);
+        // The revisions up to `promised` were checked at an earlier notification.
         let newly_promised = start.max(promised + 1)..=progress;
         let was_delivered = |revision, key| delivered.contains(&(revision, key));
         if let Some((revision, key)) = record.first_missing(stream, newly_promised, was_delivered) {
@@ -160,7 +168,8 @@ fn filter(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     None
 }
 
-/// If the watch asked for previous values, each event has the pair that its change replaced.
+/// If the watch asked for previous values, each event has the *pair* that its change replaced: the
+/// key with its old value, and the revision that wrote that value.
 fn previous(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     if stream.previous == Previous::NotWanted {
         return None;
@@ -168,11 +177,14 @@ fn previous(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
     events(stream).find_map(|event| wrong_previous(event, record))
 }
 
+/// How an event's previous pair contradicts the last recorded change of its key. It is `None` if
+/// they agree, and also if no earlier change of the key is recorded.
 fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
     let (changed_at, last_change) = record.change_before(event)?;
     let name = record.key_name(event.key);
     let revision = event.revision;
 
+    // An event whose previous pair was not recorded is treated as one that says there was none.
     let Some(Some(pair)) = &event.previous else {
         // A compaction may have discarded the previous pair, and a gap may hide a deletion.
         let must_have_one = matches!(last_change, Change::Put(_))
@@ -196,7 +208,7 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
             "the event of {name} at {revision} has a previous value, but the key was deleted at {changed_at}"
         ));
     };
-    // The input need not record the pair's revision.
+    // A revision that is not positive was not recorded in the input, and is not compared.
     let has_wrong_revision = modified > 0 && modified != changed_at;
     if pair.value != last_value || has_wrong_revision {
         return Some(format!(

@@ -21,15 +21,16 @@ use crate::builder::Builder;
 use crate::generate::Random;
 use crate::history::{Call, Datum, History, ModelKind, Operation, Outcome, Reply, Time};
 
-/// The longest delay of a request or a reply, in ticks.
+/// The longest delay of a request or a reply, in ticks, the simulation's unit of time. The number
+/// is arbitrary, but see `LONGEST_PAUSE`.
 const LONGEST_DELAY: usize = 20;
 
 /// The longest pause of a process between a reply and its next call, in ticks. It is shorter than
 /// the delays, so that most processes have a call in flight and operations overlap.
 const LONGEST_PAUSE: usize = 10;
 
-/// How many operations for each process a split brain lasts. The longer it is, the more certain it
-/// is that one half misses a write of the other.
+/// A split brain lasts for this number of operations times the number of processes. The longer it
+/// is, the more certain it is that one half misses a write of the other.
 const SPLIT_OPERATIONS_PER_PROCESS: usize = 40;
 
 /// The simulated store, which determines the level of the history.
@@ -59,8 +60,8 @@ pub enum Plant {
     /// For a while the processes are in two halves, each with a copy of the store of its own; then
     /// one copy is thrown away. It affects only [`Store::Linearizable`].
     SplitBrain,
-    /// A process sees a later write of another process, and after that still what was there before
-    /// an earlier one.
+    /// A process sees the writes of another one out of order. The writer sets x and then y; the
+    /// reader gets the new y, and after that the old x.
     ReorderedSession,
 }
 
@@ -188,6 +189,7 @@ impl Workload {
                 (Some(expected), Some(new)) => (Call::Cas { expected, new }, Reply::Flag(true)),
                 (Some(value), None) => (Call::Read, Reply::Value(value)),
                 (None, Some(value)) => (Call::Write(value), Reply::Done),
+                // This does not occur: every event reads or writes.
                 (None, None) => continue,
             };
             let id = builder.id(None);

@@ -36,7 +36,8 @@ pub(super) fn stale_read(events: &mut [Event]) {
 }
 
 /// If the event `at` is a read: a value of its key that its process had read earlier, before it
-/// read another one.
+/// read another one. The initial value, and the value that the event returned, are passed over.
+/// That is stricter than a violation needs, and at worst moves the plant to a later event.
 fn value_seen_replaced(events: &[Event], at: usize) -> Option<i64> {
     let Event { process, key, read: Some(current), write: None, .. } = events[at] else {
         return None;
@@ -53,7 +54,9 @@ fn value_seen_replaced(events: &[Event], at: usize) -> Option<i64> {
 }
 
 /// Turns two consecutive writes of a key, by different processes, into compare-and-sets that both
-/// succeed on the same value.
+/// succeed on the same value. That value is the one that the key's previous write wrote. No order
+/// allows both, because the first replaces the value that the second expects. Two processes are
+/// chosen because a lost update is a race between clients.
 pub(super) fn lost_update(events: &mut [Event]) {
     for first in events.len() / 2..events.len() {
         let Event { process, key, write: Some(_), .. } = events[first] else { continue };
@@ -91,6 +94,7 @@ fn value_before_seen_write(events: &[Event], at: usize) -> Option<i64> {
     };
     let source = events[..at].iter().rposition(|event| event.write == Some(value))?;
     let writer = events[source].process;
+    // To miss one's own write would violate read your writes instead.
     if writer == reader {
         return None;
     }

@@ -72,8 +72,8 @@ pub(super) struct LaggingLog {
     applied: Vec<usize>,
 }
 
-/// A replica lags by fewer log entries than this for each process. With a smaller lag, fewer reads
-/// are stale.
+/// A replica lags by fewer log entries than this number times the number of processes. The number
+/// is arbitrary; with a smaller lag, fewer reads are stale.
 const LAG_PER_PROCESS: usize = 3;
 
 impl LaggingLog {
@@ -121,8 +121,8 @@ pub(super) enum Winner {
     LastToArrive,
 }
 
-/// How often a replica fetches writes before an operation. With more gossip, fewer writes are
-/// concurrent.
+/// The percentage of operations before which a replica fetches writes. The number is arbitrary;
+/// with more gossip, fewer writes are concurrent.
 const GOSSIP_PERCENT: usize = 30;
 
 /// A Lamport timestamp, with the writer to break ties. Its order agrees with causality.
