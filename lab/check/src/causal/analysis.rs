@@ -1,5 +1,9 @@
 //! The indexes and the causal order of a history. The checks of all causal levels, and of
 //! sequential consistency, need them, so they are computed once.
+//!
+//! A *session* is the sequence of one process's operations. The *causal order* leads along each
+//! session (program order), and from each write to the reads of its value (reads-from). A *bad
+//! pattern* is a set of operations that a level forbids.
 
 use std::cell::OnceCell;
 use std::collections::BTreeMap;
@@ -38,7 +42,8 @@ impl<'a> Analysis<'a> {
         Ok(Analysis { reads_from, readers, key_writes, causal, session_violations })
     }
 
-    /// Prepares a saturation of this history. It allocates clocks of its own, so reuse it.
+    /// Prepares a *saturation* of this history, which adds to the causal order the edges that the
+    /// reads force. It allocates clocks of its own, so reuse it.
     pub(crate) fn saturation(&self, budget: &Budget) -> Result<Saturation<'_>, Exhausted> {
         Saturation::new(self.reads_from, &self.readers, &self.key_writes, budget)
     }

@@ -1,10 +1,12 @@
 //! Vector clocks for the operations of a history (Mattern and Fidge, 1988).
 //!
-//! If an operation is in the past of another, so are all earlier operations of its session. A past
-//! is therefore described by a *clock*: for each session, the length of the prefix that is in that
-//! past. For example, `[2, 0, 5]` holds the first two operations of session 0 and the first five of
-//! session 2. "Is a before b?" then takes one lookup, and joining two pasts takes `O(k)` for k
-//! sessions. [`order`](super::order) and [`saturate`](super::saturate) decide which are joined.
+//! A *session* is the sequence of one process's operations. The *past* of an operation is all that
+//! must come before it. If an operation is in the past of another, so are all earlier operations of
+//! its session. A past is therefore described by a *clock*: for each session, the length of the
+//! prefix that is in that past. For example, `[2, 0, 5]` holds the first two operations of session
+//! 0 and the first five of session 2. "Is a before b?" then takes one lookup, and joining two pasts
+//! takes `O(k)` for k sessions. [`order`](super::order) and [`saturate`](super::saturate) decide
+//! which are joined.
 //!
 //! A clock for each of n operations would take `4 n k` bytes. But most operations learn nothing
 //! beyond their predecessor in the session, except for their own position. So clocks are stored in
@@ -33,7 +35,7 @@ pub struct Clocks {
 }
 
 /// How many rows are allocated together. More rows mean fewer allocations, but waste more memory on
-/// the tiny histories that shrinking checks.
+/// tiny histories, many of which are checked while the evidence for a violation is shortened.
 const CHUNK_ROWS: usize = 1024;
 
 /// The row of all zeros, which every operation has at first.
@@ -136,6 +138,8 @@ impl Clocks {
         }
         let own_session = reads_from.session_of(op);
         let mut has_grown = false;
+        // If `op` knows nothing that its predecessor does not, it can share the predecessor's row.
+        // The entry for their own session is never read from a row, so it is not compared.
         let mut previous_knows_all = true;
         let entries = self.row_of(previous).iter().zip(self.row_of(op));
         for (session, (inherited, known)) in entries.enumerate() {

@@ -18,6 +18,11 @@
 //!
 //! The cost is one saturation for each session, `O(n k² log n)` in all for n operations of k
 //! sessions. A cheaper test first skips each session for which saturation would derive nothing.
+//!
+//! A *session* is the sequence of one process's operations. A read's *source* is the write that it
+//! saw. A *saturation* derives edges until no more follow: a write that comes before a read of its
+//! key must come before that read's source. *Weak causality* requires only that no read returns a
+//! value that was overwritten in its causal past.
 
 use crate::budget::Budget;
 use crate::causal::analysis::Analysis;
@@ -35,6 +40,7 @@ pub(super) fn causal_memory(
     budget: &Budget,
 ) -> Result<Option<BadPattern>, Exhausted> {
     let reads_from = analysis.reads_from;
+    // A cyclic causal order is a pattern of weak causality, which the caller has excluded.
     let Ok((clocks, _)) = &analysis.causal else { return Ok(None) };
     let names = [
         "CyclicHB: no order of its own explains what this process read",
@@ -110,7 +116,9 @@ pub(super) fn pipelined(
 }
 
 /// Whether program order and the session's own reads explain the session without any derived edge.
-/// If not, it may still be pipelined.
+/// They do if, at each read, the process has seen no write of the key except the source and the
+/// earlier writes of the source's session. If not, the session may still be pipelined, and a
+/// saturation decides.
 ///
 /// `seen` is scratch space: for each session, how many of its operations this session has seen.
 fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -> bool {
@@ -125,6 +133,7 @@ fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -
             }
             seen[writer] = seen[writer].max(reads_from.position(source) + 1);
         }
+        // A process has seen all its own earlier operations.
         seen[session] = reads_from.position(op);
         if reads_from.reads(op) && has_rival_write(analysis, op, seen) {
             return false;

@@ -42,7 +42,9 @@ pub(crate) use patterns::{convergence, weak_causal};
 pub(crate) use unfold::unfold;
 use violation::BadPattern;
 
-/// The levels that this module checks, strong to weak.
+/// The levels that this module checks, strong to weak. They are all levels of single operations
+/// except the three that the pattern below names. If `Level::ALL` no longer has that shape,
+/// compilation fails.
 pub const LEVELS: [Level; 8] = {
     let [Level::Linearizable, Level::Sequential, levels @ .., Level::Eventual] = Level::ALL else {
         panic!()
@@ -80,8 +82,8 @@ impl Analysis<'_> {
     }
 }
 
-/// Whether a history violates one of [`LEVELS`]. It prepares no evidence, so it suits tests and the
-/// many trials of shrinking.
+/// Whether a history violates one of [`LEVELS`]. It prepares no evidence, so it suits tests, and
+/// the many trials in which operations are removed from a violation to shorten its evidence.
 ///
 /// ```
 /// use synod_check::{budget::Budget, causal, generate::Script, verdict::Level};
@@ -150,8 +152,9 @@ fn all_unknown(reason: &Exhausted) -> Vec<(Level, Verdict, String)> {
     LEVELS.into_iter().map(unknown).collect()
 }
 
-/// The verdict for a level of which no violation was found. It is unknown if `reads_from` had to
-/// leave out failed comparisons, because one of them may violate the level.
+/// The verdict for a level of which no violation was found. A compare-and-set whose comparison
+/// failed does not say which value it read, so `reads_from` leaves it out. If there is one, the
+/// verdict is unknown, because it may violate the level.
 pub(crate) fn holds(reads_from: &ReadsFrom) -> Verdict {
     match reads_from.left_out() {
         0 => Verdict::holds(),

@@ -1,13 +1,14 @@
 //! The operations of a [`ReadsFrom`] as a graph: its topological order, its clocks and its cycles.
 //!
 //! The graph has three kinds of edges. *Program order* (`po`) leads to the next operation of a
-//! session. *Reads-from* (`rf`) leads from a write to its reads. [`Extra`] edges are derived by the
-//! rules of a level. A [`View`] selects the part of the graph that a level considers.
+//! *session*, the sequence of one process's operations. *Reads-from* (`rf`) leads from a write to
+//! its reads. [`Extra`] edges are derived by the rules of a level. A [`View`] selects the part of
+//! the graph that a level considers.
 //!
 //! "The causal order is the transitive closure of program order and reads-from, `co = (po ∪ rf)+`"
 //! (POPL'17, section 5; [`causal`](super) has the reference). If p writes x, and q reads that value
-//! and then writes y, then p's write is causally before q's. With extra edges, the closure is a
-//! happened-before order of causal memory, or the saturated order of sequential consistency.
+//! and then writes y, then p's write is causally before q's. With extra edges, the closure also has
+//! the orders that the reads force under causal memory or sequential consistency.
 //!
 //! A closure is never stored as a relation, but as vector [`clocks`](super::clocks), which are
 //! filled in topological order. Sorting takes linear time, and the clocks take `O(k)` for each edge
@@ -172,11 +173,13 @@ pub fn advance(
 /// of one session, only the first and the last are listed.
 pub fn cycle(reads_from: &ReadsFrom, extra: &Extra, view: View, placed: &[Op]) -> Vec<Op> {
     const NOT_ON_PATH: u32 = u32::MAX;
+    // An operation is stuck if it is in the view and could not be placed.
     let is_placed = flags(reads_from, placed);
     let is_stuck = |op: &Op| view.contains(reads_from, *op) && !is_placed[*op as usize];
     let Some(mut op) = reads_from.ops().find(is_stuck) else { return Vec::new() };
 
-    // Every stuck operation has a stuck predecessor, so a walk backwards must meet itself.
+    // Every stuck operation has a stuck predecessor, so a walk backwards must meet itself. Any
+    // stuck predecessor will do; the choice affects only which cycle is shown.
     let mut index_on_path = vec![NOT_ON_PATH; reads_from.len()];
     let mut path = Vec::new();
     while index_on_path[op as usize] == NOT_ON_PATH {

@@ -2,7 +2,9 @@
 //!
 //! The patterns are those of POPL'17, tables 2 and 3 ([`causal`](super) has the reference), for
 //! histories in which each value is written once. The *source* of a read is the write that it saw.
-//! The causal order `co` is the transitive closure of program order and reads-from.
+//! The causal order `co` is the transitive closure of program order, which is the order within a
+//! *session* (the operations of one process), and reads-from, which leads from a source to its
+//! reads.
 //!
 //! - *CyclicCO*: `co` has a cycle.
 //! - *ThinAirRead*: a read returns a value that was never written. The callers check this first.
@@ -28,7 +30,8 @@ use crate::reads_from::{Op, ReadsFrom, Source};
 use crate::verdict::Why;
 
 /// How many offending reads are compared to find the one that is shortest to explain. It trades
-/// time for a shorter explanation, and does not affect the verdict.
+/// time for a shorter explanation, and does not affect the verdict. It also limits how many writes
+/// are compared for one read of the initial value.
 const READS_COMPARED_MAX: usize = 64;
 
 /// How many conflict edges are tried in pairs to find a short cycle. That takes quadratic time, and
@@ -79,8 +82,9 @@ pub(super) fn overwritten<'a>(
     })
 }
 
-/// The newest write of a group that is causally before `read`. Returns `None` also if the clocks
-/// show at once that this write is causally before the read's source, and so cannot matter.
+/// The newest write that is causally before `read` in a *group*, the writes of one session to one
+/// key. Returns `None` also if the clocks show at once that this write is causally before the
+/// read's source, and so cannot matter.
 fn newest_before(
     reads_from: &ReadsFrom,
     key_writes: &KeyWrites,
@@ -90,7 +94,9 @@ fn newest_before(
 ) -> Option<Op> {
     let session = group.session as usize;
     let prefix = clocks.seen_before(reads_from, read, session);
-    // Save the binary search if the source had seen as much of that session as the read has.
+    // Save the binary search if the source had seen as much of that session as the read has. To
+    // exempt the source's own session is merely cautious: the search then finds the source or an
+    // earlier write, and the callers ignore both.
     if let Some(source) = reads_from.source_write(read)
         && prefix <= clocks.seen(reads_from, source, session)
         && session != reads_from.session_of(source)
@@ -168,6 +174,7 @@ pub(super) fn causal_path(reads_from: &ReadsFrom, clocks: &Clocks, from: Op, to:
         if first != at {
             steps.push(Step { before: first, after: at, why: Why::Session });
         }
+        // The two exits below are taken only if `from` is not in the past of `to` after all.
         let Some(source) = reads_from.source_write(first) else { break };
         if !clocks.at_or_before(reads_from, from, first) {
             break;
@@ -198,6 +205,7 @@ fn first_to_know(reads_from: &ReadsFrom, clocks: &Clocks, cause: Op, last: Op) -
 /// Searches for CyclicCF. The other four patterns must be absent.
 pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
     let reads_from = analysis.reads_from;
+    // A cyclic causal order is CyclicCO, which the caller has excluded.
     let Ok((clocks, _)) = &analysis.causal else { return None };
     let conflicts = conflict_edges(analysis, clocks);
     let mut placed = Vec::with_capacity(reads_from.len());

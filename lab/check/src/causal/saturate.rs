@@ -1,7 +1,10 @@
-//! Saturation: adds the edges that the reads force to the causal order, until no more follow.
+//! Saturation: adds the edges that the reads force to the causal order, until no more follow. The
+//! *causal order* leads from each write to the reads of its value, and along each *session*, which
+//! is one process's operations in *program order*.
 //!
-//! There are two rules for a read `r` of key `x` that saw the write `w`, its *source*. Without
-//! them, another write `v` of `x` could lie between `w` and `r`, and `r` would have seen `v`.
+//! There are two rules for a read `r` of key `x` that saw the write `w`, its *source*. Both say
+//! that no other write `v` of `x` may lie between `w` and `r`, because `r` would then have seen
+//! `v`.
 //!
 //! - *Earlier writes*: if `v` comes before `r`, then it comes before `w`.
 //! - *Later writes*: if `v` comes after `w`, then it comes after `r`.
@@ -10,7 +13,8 @@
 //! p's read puts 1 before 2, and q's read puts 2 before 1. No single order has both.
 //!
 //! The initial value counts as a write before all others. So a write before a read of the initial
-//! value is a cycle too, although it has no node for the initial value.
+//! value is a cycle too. The graph has no node for the initial value, so that case is detected and
+//! reported separately.
 //!
 //! Three levels use this, each with its own [`View`]:
 //! - Causal memory applies the first rule to one process's reads, over the causal past of its last
@@ -204,7 +208,8 @@ impl<'a> Saturation<'a> {
         None
     }
 
-    /// The first write of a group, if it is in the view and in this prefix of its session.
+    /// The first write of a group (the writes of one session to one key), if it is in the view and
+    /// among the first `prefix` operations of its session.
     fn first_within(&self, view: View, group: &Group, prefix: u32) -> Option<Op> {
         let first = *self.key_writes.of_group(group).first()?;
         let is_within =
@@ -238,6 +243,8 @@ impl<'a> Saturation<'a> {
     /// Adds an edge, unless the order has it already. Otherwise the passes would never end.
     fn derive(&mut self, edge: Derived) {
         let Derived { before, after, .. } = edge;
+        // The two ends are equal if, for example, a compare-and-set is both the read of a value and
+        // the write that overwrites it.
         if before == after || self.clocks.at_or_before(self.reads_from, before, after) {
             return;
         }

@@ -3,7 +3,8 @@
 //! Terry et al. define them for the databases of servers, which a history does not show. So the
 //! definitions here are our own: each names the reads that no server state could have returned.
 //!
-//! A process p *knows* the order that follows from the program order of all processes and from p's
+//! A *session* is the sequence of one process's operations, and their order is *program order*. A
+//! process p *knows* the order that follows from the program order of all processes and from p's
 //! own reads. The causal order also follows the reads of other processes. Let p read `x`. A write
 //! of `x` is *newer* if p knows that it comes after the read's *source*, the write that the read
 //! saw. Every write is newer than the initial value.
@@ -164,7 +165,8 @@ impl<'a> Process<'a> {
         }
     }
 
-    /// The first read that saw this write of another session, or a later write of that session.
+    /// The process's first read that returned this write of another session, or a later write of
+    /// that session.
     fn first_sighting(&self, write: Op) -> Option<Op> {
         let sightings = &self.sightings[self.reads_from.session_of(write)];
         let position = self.reads_from.position(write);
@@ -189,8 +191,9 @@ impl<'a> Process<'a> {
             return Some(vec![Step { before: source, after: write, why: Why::Session }]);
         }
 
-        // Only its own reads lead from one session into another. So the process must have made the
-        // write itself, after it had learned of the source.
+        // The source and `write` are in different sessions. In what the process knows, only its own
+        // reads lead from one session into another, and they all lead into its own session. So the
+        // process must have made `write` itself, after it had learned of the source.
         if writer != self.session {
             return None;
         }
@@ -204,6 +207,7 @@ impl<'a> Process<'a> {
             steps.push(Step { before: source, after: sighted, why: Why::Session });
         }
         steps.push(Step { before: sighted, after: sighting, why: Why::ReadsFrom });
+        // A compare-and-set can be both the read that saw the source and the write.
         if sighting != write {
             steps.push(Step { before: sighting, after: write, why: Why::Session });
         }
@@ -303,7 +307,8 @@ impl Process<'_> {
         let Ok((clocks, _)) = &self.analysis.causal else { return None };
         let key_writes = &self.analysis.key_writes;
         for StaleRead { newer, .. } in overwritten(reads_from, key_writes, clocks, read) {
-            // If the process itself knows better, one of the other three guarantees is violated.
+            // If the process itself knows that this write lies between the source and the read, one
+            // of the other three guarantees is violated instead.
             let known_prefix = self.known_prefix(reads_from.session_of(newer), read);
             let knows_write = reads_from.position(newer) < known_prefix;
             if knows_write && self.proof_of_newer(read, newer).is_some() {

@@ -1,4 +1,7 @@
-//! Unfolds the result of a [saturation](super::saturate) into the operations that force it.
+//! Unfolds the result of a [saturation](super::saturate) into the operations that force it. A
+//! saturation starts from *program order*, the order within each process or *session*, and from
+//! *reads-from*, which leads from a write to the reads of its value. It adds *derived* edges that
+//! the reads force, and may end in a cycle.
 //!
 //! A reader of the verdict cannot verify a derived edge by itself. For example, the edge `v -> w`
 //! between two writes holds because some read returned `w` although it had `v` in its past. The
@@ -20,11 +23,13 @@ use crate::reads_from::{Op, ReadsFrom};
 use crate::verdict::Why;
 
 /// The number of operations that all searches together may visit; beyond that the pattern is
-/// reported without its justification, and shrinking starts from the whole history.
+/// reported without its justification, and shrinking starts from the whole history. Shrinking is
+/// the later step that removes operations from the evidence while the violation remains.
 const VISITS_MAX: usize = 8_000_000;
 
 // The costs of edges favour paths that are short to explain. Program order is free, because any run
-// within a session becomes one step. A derived edge costs most, because it needs its own proof.
+// within a session becomes one step. A derived edge costs most, because it needs its own proof. The
+// exact numbers are a heuristic, and affect only which proof is shown.
 const READS_FROM_COST: u32 = 2;
 const DERIVED_COST: u32 = 5;
 
@@ -84,6 +89,7 @@ pub(crate) fn unfold(
             BadPattern::of(cycle_name, steps.collect())
         }
         &Ending::LateInitialRead { read, write } => {
+            // This path proves no derived edge, so it may use all of them.
             let all_edges = saturation.extra.edges().len();
             let mut steps = unfolding.path(write, read, all_edges).unwrap_or_default();
             steps.push(Step { before: read, after: write, why: Why::Overwrites });

@@ -19,11 +19,13 @@ pub(crate) struct Step {
 /// An occurrence of a bad pattern in a history.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct BadPattern {
-    /// What is wrong, in one sentence. It starts with the pattern's name, if the paper has one.
+    /// What is wrong, in one sentence. It starts with the pattern's name, if it has one in "On
+    /// verifying causal consistency" (POPL'17).
     pub(crate) pattern: &'static str,
     /// The steps of the contradiction. Empty if one operation is wrong by itself.
     pub(crate) steps: Vec<Step>,
-    /// Further steps, which prove those of `steps` that a rule derived.
+    /// Further steps, which prove the derived ones among `steps`. An order of two writes, for
+    /// example, is derived from a read that knew the first and returned the second.
     pub(crate) justification: Vec<Step>,
     /// All operations that take part, ascending and distinct.
     pub(crate) operations: Vec<Op>,

@@ -7,6 +7,9 @@
 //! A history does not record the intended total. Unless the user declares it, it is inferred from
 //! the reads. Any two different totals are a violation; the inference only decides which read is
 //! reported as the wrong one.
+//!
+//! Evidence is marked as `sufficient` if its operations alone show the violation. A read that
+//! differs from the declared total is not marked, because the history does not contain that total.
 
 use std::cmp::Reverse;
 
@@ -89,8 +92,10 @@ pub(crate) fn wrong_total(history: &History) -> Option<Evidence> {
 
 /// The first read of the total that the bank was most likely meant to have. `totals` is sorted.
 ///
-/// A lost update changes the total permanently, so most reads may have the wrong one. Reads before
-/// the first transfer therefore count first, then all reads, and then the earlier read wins.
+/// A lost update changes the total permanently, so most reads may have the wrong one. So the total
+/// with the most reads before the first transfer wins; only a shared clock can show which reads
+/// those are. A tie goes to the total with the most reads overall, and then to the total that was
+/// read first.
 fn inferred_total(history: &History, totals: &[Total]) -> Option<Total> {
     let first_transfer =
         history.operations.iter().find(|operation| matches!(operation.call, Call::Transfer(_)));

@@ -28,8 +28,8 @@ use crate::verdict::{Evidence, Exhausted, Finding, Level, Limit, Verdict};
 pub(crate) struct Log {
     records: Records,
     pub(crate) assignments: Vec<Assignment>,
-    /// Whether consumers subscribe, so that a rebalance may move them to another offset between any
-    /// two polls.
+    /// Whether consumers `subscribe`, which leaves the choice of their keys to the system. It may
+    /// then *rebalance*: move a consumer to another offset between any two polls.
     rebalances: bool,
 }
 
@@ -64,7 +64,8 @@ impl Log {
     }
 
     /// Whether every acknowledged message was polled. A test may simply have stopped too early, so
-    /// only a final poll that finds nothing more can refute that.
+    /// an unpolled message alone gives an unknown verdict. It is a violation only if a consumer's
+    /// last poll, after all sends, found nothing more for that key.
     pub(crate) fn delivered(&self, history: &History) -> Verdict {
         let Ok(index) = self.index(history) else {
             return unknown(Limit::Unsupported, "the offsets are ambiguous");
@@ -113,7 +114,8 @@ fn unknown(limit: Limit, progress: impl Into<String>) -> Verdict {
 }
 
 /// Whether some operation combines a send with another access. It would have to take effect at one
-/// instant on all its keys, but the rules look at each key alone.
+/// instant on all its keys, but the rules look at each key alone. A poll of several keys needs no
+/// such instant, because it need not return the newest messages.
 fn has_transactions(history: &History) -> bool {
     (0..history.operations.len() as u32).any(|position| {
         let accesses = history.accesses(position);

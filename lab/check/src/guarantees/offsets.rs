@@ -1,4 +1,7 @@
-//! Checks the rules of Kafka-style logs, which `log` lists.
+//! Checks the rules of Kafka-style logs, which `log` lists. Each key is a log. A *send* appends a
+//! message and returns its offset, and a *poll* returns a consumer's next messages. In an
+//! *assignment* a consumer chooses the keys that it polls, and may start at any offset. In a
+//! *rebalance* the system moves a consumer without being asked.
 //!
 //! No search is needed, because the replies state the order: each names the offsets of its
 //! messages. An *observation* is one such statement. All observations are merged into one sorted
@@ -145,6 +148,7 @@ impl<'a> OffsetIndex<'a> {
             let (first, sends_left) = messages
                 .entry((seen.key, seen.message))
                 .or_insert_with(|| (seen, self.possible_sends(seen).count()));
+            // If no send is left even for the message's first offset, it was never sent.
             if *sends_left > 0 {
                 *sends_left -= 1;
             } else if first.offset != seen.offset {
@@ -180,6 +184,8 @@ impl<'a> OffsetIndex<'a> {
         let mut last: Map<(Process, Key, bool), (Observation, usize)> = Map::default();
         for (access_number, (position, access)) in answered_accesses(self.history).enumerate() {
             let process = self.operation(position).process;
+            // Rebalances are not recorded, so if they can occur, each access is an epoch of its
+            // own. Otherwise the epoch is the number of moves that the process may have made.
             let epoch = if self.rebalances {
                 access_number
             } else {
@@ -190,6 +196,7 @@ impl<'a> OffsetIndex<'a> {
             for seen in self.records.observations(position, access) {
                 let replaced = last.insert((process, seen.key, seen.is_send), (seen, epoch));
                 let Some((previous, previous_epoch)) = replaced else { continue };
+                // Moving a consumer does not affect sends, so they are compared across epochs.
                 if seen.is_send || previous_epoch == epoch {
                     self.check_follows(previous, seen)?;
                 }
@@ -223,10 +230,13 @@ impl<'a> OffsetIndex<'a> {
         Err(evidence([previous.operation, seen.operation, skipped.source.operation], reason))
     }
 
-    /// No acknowledged message is missing from all polls although a consumer got past it. At the
-    /// end of a log, messages may just not have been polled yet.
+    /// An acknowledged message is lost if no poll returned it, but some poll returned a later
+    /// message of its key. Messages at the end of a log are not lost: they may just not have been
+    /// polled yet.
     pub(super) fn check_no_message_was_passed(&self) -> Result<(), Evidence> {
         for slots in &self.slots {
+            // An offset that no poll returned is known from its acknowledged send. The lowest such
+            // offset suffices: a poll beyond any other is beyond this one too.
             let Some(unpolled) = slots.values().find(|slot| slot.first_poll.is_none()) else {
                 continue;
             };
@@ -245,7 +255,8 @@ impl<'a> OffsetIndex<'a> {
     }
 
     /// The keys that were read to their end, each with the poll that shows it. That poll is the
-    /// last operation of a consumer, and returned nothing for the key.
+    /// last operation of a consumer that was assigned the key after all sends, and it returned
+    /// nothing for the key.
     pub(super) fn final_empty_polls(&self) -> Map<Key, u32> {
         let mut final_polls = Map::default();
         // Without real time, no poll is known to come after all sends.
@@ -285,8 +296,9 @@ impl<'a> OffsetIndex<'a> {
     /// linearizable log, all of those sends have taken effect by then.
     pub(super) fn check_real_time(&self) -> Result<(), Evidence> {
         for slots in &self.slots {
-            // Of the offsets so far, the send that was invoked last, and its offset's source.
-            // Positions are in the order of invocation.
+            // Among the sends of the offsets so far, the one that was invoked last, with the
+            // observation of its offset. Positions are in the order of invocation, so that send has
+            // the highest position.
             let mut latest: Option<(u32, Observation)> = None;
             for slot in slots.values() {
                 if let Some(send) = self.send_of(slot)

@@ -1,4 +1,6 @@
-//! How the operations on a Kafka-style log are stored in a history. `log` has the guarantees.
+//! How the operations on a Kafka-style log are stored in a history. Each key is a log: a *send*
+//! appends a message and returns its offset, and a *poll* returns the next messages. `log` has the
+//! guarantees.
 //!
 //! A history knows lists, but not offsets. So a message together with its offset is interned as one
 //! value, a *record*. A send is a transaction whose call appends the message, and whose reply

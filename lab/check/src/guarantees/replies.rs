@@ -3,6 +3,10 @@
 //!
 //! A history has no calls of their own for these. Generating an ID is stored as adding it to a set.
 //! An echo request is stored as a write, whose reply is the value that came back.
+//!
+//! Evidence is marked as `sufficient` if its operations alone show the violation. A missing echo is
+//! not marked: a history in which no operation succeeded gets an unknown verdict, because nothing
+//! was tested.
 
 use std::time::Duration;
 

@@ -154,8 +154,8 @@ pub(super) struct Step {
     pub(super) why: Why,
     /// The key that both transactions access. It is `None` for a step of real time or a session.
     pub(super) key: Option<Key>,
-    /// Whether it is an order of writes that follows from the level's rules, not from reads or real
-    /// time.
+    /// Whether the step orders two writes only because the level's rules require it. Neither a read
+    /// nor real time shows that order.
     pub(super) inferred: bool,
 }
 
@@ -172,20 +172,25 @@ pub(super) fn count_steps(cycle: &[Step], why: Why) -> usize {
 
 /// Classifies a cycle by the kinds of its steps.
 pub(super) fn of_cycle(cycle: &[Step]) -> Anomaly {
-    // Adya's cycles consist of dependencies alone. His names would accuse a store of a weaker
-    // isolation than it has, if the cycle closes only through a session or real time.
+    // Adya's cycles consist of dependencies alone. A cycle that closes only through real time or a
+    // session (the order within one process) gets another name, because Adya's names would accuse
+    // the store of a weaker isolation than it has.
     if count_steps(cycle, Why::Session) > 0 {
         return Anomaly::Session;
     }
     let anti_dependencies = count_steps(cycle, Why::Overwrites);
     let reads = count_steps(cycle, Why::ReadsFrom);
     if count_steps(cycle, Why::RealTime) > 0 {
+        // Name what contradicts real time: an order of writes, a read of a later write, or a read
+        // that missed an earlier write.
         return match (anti_dependencies, reads) {
             (0, 0) => Anomaly::TwoOrders,
             (0, _) => Anomaly::FutureRead,
             _ => Anomaly::StaleRead,
         };
     }
+    // Adya counts the anti-dependencies: none is G0 or G1c, one is G-single, and more are G2-item.
+    // Three common shapes of G2-item have names of their own.
     match (anti_dependencies, cycle) {
         (0, _) if reads == 0 => Anomaly::DirtyWrite,
         (0, _) => Anomaly::CircularFlow,

@@ -8,6 +8,9 @@
 //!
 //! For each reader, every writer that it saw is compared with its reads. The cost is linear in
 //! the number of transactions, but at least quadratic in the number of reads of one transaction.
+//!
+//! A *register* is a key that holds the last value written, and a *list* a key to which values are
+//! appended. To see a list is to see the writers of all its elements.
 
 use super::edges::RequiredEdges;
 use super::facts::{Facts, INITIAL, Read};
@@ -39,8 +42,9 @@ struct Sighting {
     lists: u64,
 }
 
-/// The bit that stands for a reader's list read with this index. Only the first 64 have one; for
-/// later ones the result is 0, and their elements have to be scanned.
+/// The bit that stands for a reader's list read with this index. The bits spare a scan of each list
+/// for each writer. Only the first 64 reads have a bit; for later ones the result is 0, and their
+/// elements have to be scanned.
 fn list_bit(index: usize) -> u64 {
     if index < u64::BITS as usize { 1 << index } else { 0 }
 }
@@ -140,6 +144,7 @@ impl Reader<'_> {
 
     /// Applies the rule to each register that `writer` wrote and this reader read from elsewhere.
     fn order_registers(&self, writer: u32, edges: &mut RequiredEdges) -> Result<(), SearchOutcome> {
+        // Each read of a list has one entry in both slices, so any further read is of a register.
         let reads_only_lists = self.lists.len() == self.reads.len();
         if reads_only_lists {
             return Ok(());

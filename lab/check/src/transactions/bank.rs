@@ -19,7 +19,8 @@ use crate::model::{Model, bank_of};
 use crate::verdict::{Exhausted, Level, Limit, Verdict, Witness};
 
 /// Above so many operations nothing is searched without real time, which is what keeps that search
-/// short.
+/// short. Without real time any operation may come next, so the orders to try grow much faster. A
+/// higher limit would spend more time on histories that probably stay unknown.
 const OPERATIONS_MAX: usize = 500;
 
 /// With more timed-out transfers than this, the general search rarely ends, and gets a part of the
@@ -29,14 +30,15 @@ const TIMEOUTS_SEARCHED_MAX: usize = 12;
 /// That part is the budget's steps divided by this, so that a likely unknown verdict comes soon.
 const BUDGET_DIVISOR: u64 = 40;
 
-/// The steps that the general search gets before the algorithms for timeouts are tried. They decide
-/// most small histories.
+/// The steps that the general search gets before the algorithms for timeouts are tried. That many
+/// steps decide most small histories.
 const FIRST_STEPS: u64 = 20_000;
 
 /// The verdict on one of [`Level::TRANSACTIONS`], and the name of the algorithm that gave it.
 pub(crate) fn judge(history: &History, level: Level, budget: &Budget<'_>) -> (Verdict, String) {
     // The weak levels allow lost updates, which change the total.
     let keeps_total = !matches!(level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
+    // Building the model of the bank fails if two reads have different totals.
     if keeps_total && let Err(evidence) = bank_of(history) {
         return (Verdict::Violated(evidence), "totals".into());
     }
@@ -62,6 +64,7 @@ fn all_concurrent(history: &History) -> History {
     concurrent.clock = Clock::Shared;
     for operation in &mut concurrent.operations {
         operation.invoked = 0;
+        // An operation of unknown outcome keeps the completion time that marks it as such.
         if operation.completed != NEVER {
             operation.completed = 0;
         }
@@ -128,6 +131,7 @@ fn is_linearization(history: &History, order: &[u32]) -> bool {
     for &position in order {
         let operation = &history.operations[position as usize];
         latest_invocation = latest_invocation.max(operation.invoked);
+        // An operation must not be placed after one that was invoked only after it had completed.
         let is_too_late = operation.completed < latest_invocation;
         if is_too_late || is_placed[position as usize] {
             return false;

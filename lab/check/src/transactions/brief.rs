@@ -14,8 +14,9 @@ pub fn next(report: &Report) -> Option<&Finding> {
 }
 
 fn is_weakest_violated(report: &Report, level: Level) -> bool {
-    // Repeatable read fails with serializability and for the same reason. It would always hide that
-    // better known level.
+    // Repeatable read is violated exactly when serializability is, and for the same reason. As the
+    // weaker of the two it would always be chosen, so it is ignored in favour of the better known
+    // level.
     let is_violated =
         |level: Level| level != Level::RepeatableRead && report.decided(level) == Some(false);
     let mut weaker =

@@ -28,13 +28,15 @@ use crate::history::History;
 const NODES_PER_BUDGET_CHECK: usize = 1024;
 
 /// So many entries of a vector clock count as one step of the budget, because merging an entry is
-/// much cheaper than a step of a search.
+/// much cheaper than a step of a search. The ratio is an estimate, and affects only when the budget
+/// runs out.
 const CLOCK_ENTRIES_PER_STEP: usize = 16;
 
 /// No node.
 const NONE: u32 = u32::MAX;
 
-/// A read of a list, with the helper node that knows exactly the transactions in what was read.
+/// A read of a list. Its *helper* is an extra node of the graph, which knows the writers of the
+/// elements that were read, and all that those writers know.
 #[derive(Clone, Copy, Default)]
 pub(super) struct PrefixRead {
     pub(super) key: u32,
@@ -119,7 +121,9 @@ impl<'a> CausalOrder<'a> {
         edges: &mut RequiredEdges,
     ) -> Result<(), SearchOutcome> {
         for read in self.facts.reads.row(reader) {
-            // A writer that the source of the value knows precedes it already, and needs no edge.
+            // If the writer of the value that was read knows another writer, it follows that writer
+            // already, and no edge is needed. A list has many writers, so its helper stands for
+            // them all. The initial value knows nobody.
             let source_clock = match prefixes.iter().find(|prefix| prefix.key == read.key) {
                 Some(prefix) => clocks.of(prefix.helper),
                 None if read.from == INITIAL => &[],

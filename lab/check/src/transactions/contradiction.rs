@@ -32,6 +32,7 @@ pub(super) fn describe(history: &History, found: &Contradiction) -> String {
         Anomaly::FutureRead => case.future(),
         Anomaly::Unrepeatable => case.unrepeatable(),
         Anomaly::Duplicate => case.duplicate(),
+        // `Anomaly::TwoOrders` is the only other anomaly that needs no cycle.
         _ => case.two_orders(),
     };
     let story = story.unwrap_or_else(|| sentence::no_order(history, &found.operations));
@@ -51,8 +52,9 @@ struct Case<'a> {
 }
 
 impl Case<'_> {
-    /// The first value that `is_wrong` in a read of other transactions' writes. Returns the phrase
-    /// "process 1 read x=1", and the value.
+    /// Finds the first value for which `is_wrong` holds. It skips a read of a register that follows
+    /// the reader's own write, because that read shows nothing of other transactions. Returns the
+    /// phrase "process 1 read x=1", and the value.
     fn find_read(&self, is_wrong: impl Fn(&KeyRead<'_>, Value) -> bool) -> Option<(String, Value)> {
         for read in self.reads.iter().filter(|read| read.is_external()) {
             if let Some(at) = read.values.iter().position(|&value| is_wrong(read, value)) {
@@ -103,6 +105,7 @@ impl Case<'_> {
     /// "process 1 read x=1, which no transaction wrote".
     fn never_written(&self) -> Option<String> {
         let history = self.phrases.history;
+        // Failed writes count too: a read of one of those is an aborted read instead.
         let written = self.all_written(|_| true);
         let (read, value) = self.find_read(|read, value| {
             // A register has its initial value without any write, but a list starts empty.

@@ -1,5 +1,5 @@
-//! Counts the steps and the memory of the search in `ledger`, which spans several modules, against
-//! one budget.
+//! Counts steps and memory against one budget, for the search that orders a bank's transfers. That
+//! search spans the modules `ledger`, `gap` and `timeouts`, which share this counter.
 
 use crate::budget::{Budget, STEPS_BETWEEN_LOOKS};
 

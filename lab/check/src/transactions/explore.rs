@@ -1,9 +1,10 @@
-//! Judges one level, with every explanation of the reads that matters.
+//! Judges one isolation level, also if some reads can have seen more than one write.
 //!
-//! If two transactions wrote x=1, a read of x=1 may have seen either: it is *ambiguous*. The facts
-//! assume one writer, and a contradiction may be the fault of that assumption. So if a reader in
-//! the contradiction has an ambiguous read, the level is judged again with each possible writer. It
-//! holds if it holds with any of them, and is violated only if it is violated with all.
+//! If two transactions wrote x=1, a read of x=1 may have seen either: it is *ambiguous*. The
+//! *facts*, which say whose write each read saw, assume one writer, and a contradiction may be the
+//! fault of that assumption. So if a reader in the contradiction has an ambiguous read, the level
+//! is judged again with each possible writer. It holds if it holds with any of them, and is
+//! violated only if it is violated with all.
 //!
 //! This is plain backtracking. It is exponential in the number of ambiguous reads, so the number of
 //! attempts is limited. A history whose written values are unique needs only one.
@@ -26,8 +27,10 @@ const EXPLANATIONS_MAX: usize = 2_000;
 /// processes the whole history, so a long history gets fewer attempts.
 const EXPLAINED_OPERATIONS_MAX: usize = 20_000_000;
 
-/// Search steps for each trial with a piece. A piece is a small part of a history, and shrinking
-/// one takes many trials, so a trial that is hard is given up.
+/// Search steps for each trial with a piece. A piece is a small part of a violating history. To
+/// shorten the evidence, transactions are removed from it, and a trial judges the rest after each
+/// removal. That takes many trials, so a hard one is given up. A higher limit may give shorter
+/// evidence.
 const PIECE_STEPS_MAX: u64 = 100_000;
 
 /// The result for one level. Transactions are named by their positions in the history.
@@ -44,7 +47,8 @@ pub(super) fn violates(history: &History, level: Level) -> bool {
     violates_with(history, level, Snapshots::AnyAge)
 }
 
-/// Like [`violates`], with a rule for the age of snapshots.
+/// Like [`violates`]. `snapshots` says whether a snapshot must contain the earlier transactions of
+/// its process.
 pub(super) fn violates_with(history: &History, level: Level, snapshots: Snapshots) -> bool {
     let facts = match facts_of(history, &ChosenWriters::default()) {
         Ok(facts) => Facts { snapshots, ..facts },
@@ -100,10 +104,12 @@ impl Explorer<'_, '_> {
                     format!("{steps} steps into an order of {} transactions", facts.len());
                 return Outcome::Unknown(Exhausted { limit, progress });
             }
+            // The proof also needs the writers that these transactions read from.
             SearchOutcome::Contradiction(transactions) => with_sources(facts, transactions),
         };
 
-        // Another writer for a read outside the proof would leave the proof intact.
+        // Another writer for a read outside the proof would leave the proof intact. A read whose
+        // writer is chosen already has its other writers tried further up in the recursion.
         let may_be_to_blame = |ambiguous: &&AmbiguousRead| {
             proof.binary_search(&ambiguous.read.reader).is_ok()
                 && !self.chosen.contains_key(&ambiguous.read)
@@ -135,6 +141,8 @@ impl Explorer<'_, '_> {
             self.chosen.insert(ambiguous.read, writer);
             let outcome = match facts_of(self.history, &self.chosen) {
                 Ok(facts) => self.judge(&Facts { snapshots, ..facts }),
+                // This is not expected: the facts were derived once already, and whether that
+                // succeeds does not depend on the chosen writers.
                 Err(_) => Outcome::Violated(Vec::new()),
             };
             self.chosen.remove(&ambiguous.read);

@@ -1,4 +1,6 @@
-//! Derives the [`Facts`] of a history, by matching each read with the write of its value.
+//! Derives the [`Facts`] of a history, by matching each read with the write of its value. The facts
+//! say which transactions took effect, and whose write each read saw. A key is a *register*, which
+//! holds the last value written, or a *list* of appended elements.
 //!
 //! - A successful transaction took effect, and a failed one did not. One of unknown outcome counts
 //!   exactly if one of its writes was read. Nothing proves that the others took effect, and every
@@ -41,6 +43,7 @@ pub(super) fn facts_of(history: &History, chosen: &ChosenWriters) -> Result<Fact
         ambiguous: Vec::new(),
         index,
     };
+    // Only a successful transaction has a reply that says what it read.
     for (position, operation) in (0u32..).zip(&history.operations) {
         if operation.is_ok() {
             extractor.add_transaction(position)?;
@@ -108,6 +111,7 @@ impl<'a> Extractor<'a> {
                     own.writes += 1;
                 }
                 AccessKind::Append(_) => own.writes += 1,
+                // A read without a recorded result shows nothing.
                 AccessKind::Read(None) | AccessKind::ReadList(None) => {}
                 AccessKind::Read(Some(value)) if !is_list => {
                     self.add_register_read(transaction, key, *value)?;
@@ -157,9 +161,11 @@ impl<'a> Extractor<'a> {
     /// The transactions whose write a read of a register may have seen. Fails if there is none.
     fn possible_writers(&self, read: ReadId) -> Result<PossibleWriters, Contradiction> {
         let ReadId { reader, key, value } = read;
+        // Nil means that the key was never written, whatever the history's initial value is.
         let is_initial = value == self.history.initial || value == Value::NIL;
         let mut possible = if is_initial { Some(PossibleWriters::One(INITIAL)) } else { None };
-        // The anomaly and the writer to report if no write explains the read.
+        // The anomaly and the writer to report if no write explains the read. If several apply, the
+        // choice among them affects only the report, because each violates every level.
         let mut forbidden = None;
         for Write { writer, status, .. } in self.index.writes_of(key, value) {
             if writer == reader {
@@ -184,7 +190,8 @@ impl<'a> Extractor<'a> {
     }
 
     /// The latest writer that was invoked before the reader completed, because most stores return
-    /// recent values. A wrong guess costs only time: `explore` then tries the other writers.
+    /// recent values. If there is no such writer, any will do. A wrong guess costs only time:
+    /// `explore` then tries the other writers.
     fn likeliest_writer(&self, reader: u32, writers: &[u32]) -> u32 {
         let operations = &self.history.operations;
         let completed = operations[reader as usize].completed;
@@ -193,13 +200,16 @@ impl<'a> Extractor<'a> {
         writers.iter().copied().filter(was_invoked).max().unwrap_or(writers[0])
     }
 
+    /// Notes that `reader` saw the write of `from`. A repetition of its first read of the key adds
+    /// nothing, and a read from another writer is a non-repeatable read.
     fn record_read(&mut self, reader: u32, key: u32, from: u32) {
         match self.own[key as usize].first_seen {
             None => self.own[key as usize].first_seen = Some(from),
             Some(first) if first == from => return,
             // This is not an error, because read committed allows it and must still be judged.
             Some(first) if self.unrepeatable.is_none() => {
-                // The initial value has no operation to show, and a repeated position is dropped.
+                // The initial value has no operation to show. The reader stands in for it, and
+                // `Contradiction::new` then drops the repeated position.
                 let shown = |writer: u32| if writer == INITIAL { reader } else { writer };
                 let operations = [reader, shown(first), shown(from)];
                 self.unrepeatable =
@@ -248,6 +258,7 @@ impl<'a> Extractor<'a> {
         };
         let read = ListRead { reader, length: of_others.len() as u32 };
         let reads = &mut self.lists[key as usize].reads;
+        // A transaction that repeats a read needs only one entry.
         if reads.last() != Some(&read) {
             reads.push(read);
         }

@@ -5,6 +5,9 @@
 //! A transaction has two numbers. Its *position* is its index in the history. Its *transaction
 //! number* counts only the transactions that took effect, in the same order, so that it can index
 //! the nodes of a graph. Numbers here are transaction numbers, unless they are called positions.
+//!
+//! A key is a *register*, which holds the last value written, or a *list*, to which values are
+//! appended.
 
 use hashbrown::HashMap;
 
@@ -76,7 +79,7 @@ pub(super) enum Snapshots {
     FollowSession,
 }
 
-/// The facts of one history, under one assumption about each ambiguous read.
+/// The facts of one history, with one assumed writer for each `AmbiguousRead`.
 #[derive(Debug)]
 pub(super) struct Facts {
     /// The position of each transaction.
@@ -134,7 +137,8 @@ impl Facts {
         }
     }
 
-    /// A non-repeatable read, if there is one and `level` forbids it. Only read committed does not.
+    /// A non-repeatable read, if there is one and `level` forbids it. Only read committed allows
+    /// such a read.
     pub(super) fn unrepeatable_read_at(&self, level: Level) -> Option<&Contradiction> {
         if level == Level::ReadCommitted { None } else { self.unrepeatable.as_ref() }
     }

@@ -1,4 +1,7 @@
 //! Extends a partial linearization of a bank by one read. This is a step of the search in `ledger`.
+//! A *bank* is a history of transfers between accounts and of reads of all balances. The partial
+//! linearization is called a *prefix*. A successful operation is *open* if it is not in the prefix
+//! yet, but is a candidate for being placed next.
 //!
 //! The *gap* is the set of transfers between the previous read and the new one. Their sum must be
 //! the difference between the two reads. An account's *residual* is the part of its difference that
@@ -18,7 +21,8 @@ use super::timeouts::{Pool, Query, Usage};
 use crate::history::{Call, History, Key, NEVER, Operation, Reply, Time};
 
 /// How many transfers may be concurrent with one read; beyond that the search gives up. Stage 2
-/// recurses once for each, so this also bounds the stack.
+/// recurses once for each, so this also bounds the stack. Only the extension by that read is given
+/// up; other open reads are still tried.
 const CONCURRENT_MAX: usize = 512;
 
 /// The steps that building a prefix counts as, besides copying its open operations. They stand for
@@ -45,7 +49,8 @@ pub(super) struct Prefix {
     pub(super) usage: Rc<Usage>,
     /// The number of those transfers.
     pub(super) cost: usize,
-    /// The last gap and the last read, in order, until `ledger` moves them to its trail.
+    /// The last gap and the last read, in order, until `ledger` moves them to its *trail*, the
+    /// table in which prefixes share their beginnings.
     pub(super) segment: Vec<u32>,
     /// The index in that trail of the operations before `segment`.
     pub(super) parent: Option<usize>,
@@ -145,7 +150,8 @@ impl<'a, 'b> Extender<'a, 'b> {
         longer: &mut Vec<Prefix>,
     ) {
         // Placing a read of the current balances rules out no order of the rest, so no other
-        // extension need be tried. A higher allowance would only find the same one again.
+        // extension need be tried. The caller tries each allowance from 0 upwards, so this
+        // extension is added only at 0, and not again for the higher ones.
         if let Some(read) = self.read_of_current_balances(prefix) {
             if allowance == 0 {
                 longer.push(self.extended(prefix, read, &[], &[]));
@@ -186,7 +192,8 @@ impl<'a, 'b> Extender<'a, 'b> {
         })
     }
 
-    /// By how much each account changed from one read to the next.
+    /// By how much each account changed from one read to the next. Without a previous read, the
+    /// result is just the balances, which the search does not have to explain.
     fn difference(&self, previous: Option<u32>, read: u32) -> Vec<i64> {
         let mut difference = vec![0; self.history.keys.len()];
         if let Some(previous) = previous {
@@ -299,14 +306,17 @@ impl<'a, 'b> Extender<'a, 'b> {
         self.undo_last_choice(gap);
     }
 
-    /// Stage 3: completes the gap with timed-out transfers that were invoked by `invoked_by`.
+    /// Stage 3: completes the gap with timed-out transfers that were invoked by `invoked_by`. A
+    /// transfer that was invoked later must follow an operation that is still open, or the read
+    /// itself.
     fn close(&mut self, gap: &Gap<'_>, invoked_by: Time, longer: &mut Vec<Prefix>) {
         // Without an allowance, stage 2 has let through only gaps that need nothing more.
         if gap.allowance == 0 {
             longer.push(self.extended(gap.prefix, gap.read, &gap.chosen, &[]));
             return;
         }
-        // The first read has no difference to explain.
+        // The first read has no difference to explain, so it needs no timed-out transfer. Its
+        // extensions were added with the allowance 0.
         if gap.prefix.last_read.is_none() {
             return;
         }
@@ -322,7 +332,8 @@ impl<'a, 'b> Extender<'a, 'b> {
     }
 
     /// The prefix, followed by the `chosen` transfers, one timed-out transfer for each entry of
-    /// `classes`, and the read.
+    /// `classes`, and the read. A *class* is a set of timed-out transfers with the same accounts
+    /// and amount.
     fn extended(
         &mut self,
         prefix: &Prefix,

@@ -1,10 +1,12 @@
-//! Finds a linearization of a bank whose transfers time out.
+//! Finds a linearization of a bank whose transfers time out. A *bank* is a history of transfers
+//! between accounts and of reads of all balances. A *linearization* is an order of them that
+//! respects real time and explains every read.
 //!
-//! A transfer that timed out may take effect at any later time, so the general search grows
-//! exponentially with their number. This search, which is our own, orders only the reads. The
-//! difference between two consecutive reads must be the sum of the transfers between them. If the
-//! balances go from a=10, b=0 to a=2, b=8, and a completed transfer moved 5 from a to b, then
-//! timed-out transfers must have moved the other 3.
+//! A transfer that timed out may take effect at any later time, so the general search, which orders
+//! all operations, grows exponentially with their number. This search, which is our own, orders
+//! only the reads. The difference between two consecutive reads must be the sum of the transfers
+//! between them. If the balances go from a=10, b=0 to a=2, b=8, and a completed transfer moved 5
+//! from a to b, then timed-out transfers must have moved the other 3.
 //!
 //! A *prefix* is a partial linearization that ends with a read, and its *cost* is the number of
 //! timed-out transfers in it. Cheap prefixes are the most promising, because they leave more
@@ -13,7 +15,9 @@
 //! beam, and passes that place again with a wider beam.
 //!
 //! A beam search discards prefixes, so it can prove that an order exists, but not that none does.
-//! Its steps are limited to a number that is linear in the length of the history.
+//! Its steps are limited to a number that is linear in the length of the history. Its constants are
+//! heuristic: they trade time and memory for the chance of finding an order, and cannot make an
+//! order wrong.
 
 use super::effort::Effort;
 use super::gap::{Extender, Prefix, balances};
@@ -24,7 +28,8 @@ use crate::history::{Call, History, Operation};
 struct BeamLimits {
     /// How many prefixes the beam keeps.
     width: usize,
-    /// How many checkpoints before the last one the search restarts, when it adopts these limits.
+    /// When the search adopts these limits, it restarts from a checkpoint. This is how many
+    /// checkpoints it goes back from the last one.
     rewind: usize,
     /// By how much the cost may rise from one read to the next.
     depth: usize,
@@ -185,7 +190,9 @@ impl<'a> Search<'a, '_> {
         Some(longer)
     }
 
-    /// Opens all operations that may come before the prefix's next read, or be that read.
+    /// Opens all operations that may come before the prefix's next read, or be that read. An *open*
+    /// operation is a successful one that is a candidate for being placed. The *horizon* is the
+    /// first completion of an open read: whatever is invoked later must follow that read.
     fn open_candidates(&self, prefix: &mut Prefix) {
         let mut horizon = prefix.horizon(self.history);
         while let Some(&next) = self.successful.get(prefix.opened) {
@@ -228,8 +235,10 @@ impl<'a> Search<'a, '_> {
 
     /// The best `width` of the candidates, sorted, and without duplicates.
     fn select(&mut self, mut candidates: Vec<Prefix>, width: usize) -> Vec<Prefix> {
-        // Of equally cheap prefixes, one that placed fewer transfers is less likely to have skipped
-        // a read. Of two equal transfers, the one that completes later is better left open.
+        // The cheapest prefixes come first. Among those, prefer the one that placed fewer
+        // transfers, which is less likely to have skipped a read. Then prefer the one whose open
+        // operations complete later: of two equal transfers, the later one can still explain more
+        // reads.
         candidates.sort_by_cached_key(|prefix| {
             let placed = prefix.opened - prefix.open.len();
             let completions = prefix.open.iter().map(|&i| i128::from(self.operation(i).completed));
@@ -268,7 +277,8 @@ impl<'a> Search<'a, '_> {
 }
 
 /// Whether a candidate deserves a place beside its *twins*, the kept prefixes that placed the same
-/// successful operations. It must differ from each in its timed-out transfers.
+/// successful operations. It must differ from each in its timed-out transfers, and twins may take
+/// only a part of the beam. A candidate without a twin is always accepted.
 fn adds_variety(kept: &[Prefix], candidate: &Prefix, width: usize) -> bool {
     let mut twins = 0;
     for other in kept {

@@ -12,12 +12,13 @@
 //!
 //! [`Judge`] takes these steps:
 //! 1. `extract` (with `written`) derives the `facts`: which write each read saw.
-//! 2. `explore` judges one level, with each possible source of an ambiguous read:
+//! 2. `explore` judges one level, with each possible writer of a value that was read and that
+//!    several transactions wrote:
 //!    - `weak` (with `atomic` and `causes`) decides read committed, read atomic and causal
 //!      consistency without a search;
 //!    - `search` (with `timely`, `precedence`, `schedule` and `order`) decides snapshot isolation,
 //!      serializability and the stronger levels.
-//! 3. `piece` reduces a violation to a few transactions that still violate the level.
+//! 3. `piece` reduces a violation to a *piece*: a few transactions that still violate the level.
 //! 4. `relations` and `telling_cycle` find the cycle among those, and `anomaly` names it.
 //! 5. `words`, `contradiction` and `phrases` write the sentence, and `brief` the summary.
 //!
@@ -104,6 +105,7 @@ pub(crate) fn session_snapshot_isolation(history: &History, budget: &Budget<'_>)
 pub struct Judge<'a, 'b> {
     history: &'a History,
     budget: Budget<'b>,
+    /// The write that each read saw, or the reason why that cannot be determined.
     facts: Result<Facts, FactsError>,
     /// Small parts of the history that violated the levels judged so far.
     pieces: Vec<Piece>,
@@ -118,6 +120,7 @@ impl<'a, 'b> Judge<'a, 'b> {
 
     /// The verdict on one of [`Level::TRANSACTIONS`].
     pub fn level(&mut self, level: Level) -> Verdict {
+        // Of the levels of transactions, only this one depends on real time.
         if level == Level::Linearizable && self.history.clock == Clock::PerProcess {
             let progress =
                 "the history records no real time, only the order inside each process".to_string();
@@ -160,8 +163,8 @@ impl<'a, 'b> Judge<'a, 'b> {
         Evidence { operations, cycle: Vec::new(), reason, key: Some(found.key), sufficient: true }
     }
 
-    /// Shrinks the piece in which a violation was found, explains it, and keeps it for later
-    /// levels.
+    /// Removes from a piece the transactions that its violation does not need, explains the rest,
+    /// and keeps it for later levels.
     fn evidence_of_piece(&mut self, piece: Piece, level: Level) -> Evidence {
         let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
         let mut violates_level = |part: &History| violates_with(part, level, snapshots);
@@ -202,8 +205,8 @@ impl<'a, 'b> Judge<'a, 'b> {
         telling_cycle::describe(piece, self.history, &facts, level)
     }
 
-    /// Describes a contradiction within a piece by the operations of the whole history, because the
-    /// piece has lost some of the values that were read.
+    /// Describes a contradiction within a piece by the operations of the whole history, because a
+    /// piece omits from its reads the values whose writers it does not contain.
     fn describe_in_whole(&self, piece: &Piece, found: &Contradiction) -> String {
         let in_whole = Contradiction {
             anomaly: found.anomaly,

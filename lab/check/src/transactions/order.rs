@@ -99,8 +99,8 @@ pub(super) struct BlockingPath {
 
 impl Order {
     /// Starts with the fixed `edges`. `schedule` gets the successors and the predecessors of each
-    /// node, and returns its first place, or [`UNPLACED`] if a cycle prevents that. The error has
-    /// the nodes on and between cycles.
+    /// node, and returns its first place, or [`UNPLACED`] if a cycle prevents that. If the edges
+    /// have a cycle, the error has the nodes that lie on a cycle or between two cycles.
     pub(super) fn new(
         nodes: u32,
         edges: &[(u32, u32)],

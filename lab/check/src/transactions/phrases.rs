@@ -106,6 +106,8 @@ impl<'a> Phrases<'a> {
     /// Like [`Phrases::read`], but the shown part of a long list includes the element at `index`
     /// and the one after it.
     pub(super) fn read_around(&self, read: &KeyRead<'_>, index: usize) -> String {
+        // The end is exclusive, hence the 2. Near the start of a list, more of what follows is
+        // shown.
         let end = (index + 2).max(ELEMENTS_MAX).min(read.values.len());
         let start = end.saturating_sub(ELEMENTS_MAX);
         let mut shown = Vec::new();

@@ -28,11 +28,12 @@ const WORK_MAX: usize = 2_000_000;
 const WORK_PER_TRANSACTION: usize = 4;
 
 /// How often others are looked for who wrote the same values as those in a piece. Each round scans
-/// the whole history, and the writers that it adds bring reads of their own.
+/// the whole history, and the writers that it adds bring reads of their own. After the last round,
+/// reads whose writers are still missing are erased, so the piece may fail to show the violation.
 const ROUNDS_MAX: usize = 4;
 
-/// A piece of this size is not reduced a second time. The longest of the common anomalies, the long
-/// fork, has four transactions.
+/// A piece of this size is not reduced a second time. The longest of the common anomalies has four
+/// transactions: the long fork, in which two readers see two writes in different orders.
 const SMALL_ENOUGH: usize = 4;
 
 /// The end of the history at which a reduction begins to remove transactions.
@@ -57,7 +58,8 @@ pub(super) struct Piece {
 
 impl Piece {
     /// The transactions at the ascending positions `keep`, and the other possible writers of their
-    /// ambiguous reads. Without those writers the reads would be erased, and the violation too.
+    /// *ambiguous* reads, which are reads of a value that has several sources. Without those
+    /// writers the reads would be erased, and the violation too.
     pub(super) fn of(history: &History, keep: &[u32]) -> Piece {
         let mut keep = keep.to_vec();
         for _ in 0..ROUNDS_MAX {
@@ -100,6 +102,8 @@ impl Piece {
                 }
             }
         }
+        // An outside writer is needed only if the piece also has a source of the value: one of its
+        // own writes, or the initial value. A value that was written only outside is erased.
         let mut other_writers = Vec::new();
         for (position, key, value) in written_outside {
             let is_initial = value == history.initial || value == Value::NIL;
@@ -116,6 +120,7 @@ impl Piece {
     /// This piece without its operations `from..to`.
     fn without(&self, from: usize, to: usize) -> Piece {
         let operations = &self.history.operations;
+        // Copy everything but the operations.
         let mut history = self.history.restricted(&[]);
         history.operations = [&operations[..from], &operations[to..]].concat();
         erase_orphaned_values(&mut history.operations, &count_writes(operations));
@@ -214,7 +219,8 @@ fn count_writes(operations: &[Operation]) -> WriteCounts {
     counts
 }
 
-/// Erases from all replies the values that `operations` write less often than `before` says.
+/// Erases from all replies the values that have lost a writer. `before` counts the writes of each
+/// value before transactions were removed, and `operations` are the transactions that remain.
 fn erase_orphaned_values(operations: &mut [Operation], before: &WriteCounts) {
     let remaining = count_writes(operations);
     let mut orphaned: HashSet<(Key, Value), foldhash::fast::FixedState> = HashSet::default();
@@ -274,7 +280,7 @@ fn renumber_keys(piece: &mut History) -> Vec<Key> {
 type TransactionSet = HashSet<u32, foldhash::fast::FixedState>;
 
 /// The ascending positions of the transactions in a contradiction, and of the others that a piece
-/// needs to show the same contradiction.
+/// needs to show the same contradiction. `transactions` are numbers in `facts`, not positions.
 pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
     let mut needed: TransactionSet = transactions.iter().copied().collect();
     let mut positions: Vec<u32> = Vec::new();

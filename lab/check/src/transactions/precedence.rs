@@ -59,8 +59,8 @@ pub(super) fn register_reads(facts: &Facts) -> Rows<RegisterRead> {
 }
 
 impl PrecedenceGraph {
-    /// Builds the graph for a level. Real time orders the transactions that are marked in `timely`.
-    /// `reads` and `writers` have a row for each key.
+    /// Builds the graph for a level. Real time orders the transactions that are marked in `timely`,
+    /// and none if that is `None`. `reads` and `writers` have a row for each key.
     pub(super) fn of(
         history: &History,
         facts: &Facts,
@@ -97,6 +97,9 @@ impl PrecedenceGraph {
             }
         }
 
+        // A session is the sequence of one process's transactions. Sequential consistency and the
+        // session variant of snapshot isolation require that order. Linearizability has real time
+        // instead.
         let has_sessions =
             level == Level::Sequential || facts.snapshots == Snapshots::FollowSession;
         if has_sessions {
@@ -189,6 +192,8 @@ impl PrecedenceGraph {
     }
 
     /// Puts the readers of one version of a register before the writers that certainly replaced it.
+    /// A *version* is the value that one transaction wrote, or the initial value. `reads` are all
+    /// reads of that version, and there is at least one.
     fn add_register_version(
         &mut self,
         facts: &Facts,
@@ -204,13 +209,16 @@ impl PrecedenceGraph {
             self.add_all_anti_dependencies(&readers, writers, &is_writer);
             return;
         }
-        // A transaction that read this version and wrote the key has replaced this version.
+        // A transaction that read this version and wrote the key has replaced it directly, because
+        // these levels allow no other write of the key in between.
         let mut replacers = readers.clone().filter(|&reader| is_writer(reader));
         let Some(first) = replacers.next() else { return };
         for reader in readers {
             self.add_anti_dependency(reader, first);
         }
-        // Two of those are a lost update. One pair proves it, so a third needs no edges.
+        // Two such transactions are a lost update. With one node each, this edge closes a cycle.
+        // With two nodes each, it makes them overlap, which `search` refutes. One pair proves the
+        // violation, so a third transaction needs no edges.
         if let Some(second) = replacers.next() {
             self.add_anti_dependency(first, second);
         }
@@ -230,13 +238,16 @@ impl PrecedenceGraph {
         let helper = self.add_helper();
         let mut direct_readers = 0;
         for &reader in readers {
-            // The helper would lead such a reader back to its own node: a false cycle.
+            // If a reader is also a writer and has only one node, the helper would lead it back to
+            // that node: a false cycle. With two nodes, the helper only leads from its start to its
+            // commit.
             let needs_direct_edges = self.shape == Shape::Serial && is_writer(reader);
             if !needs_direct_edges {
                 self.edges.push((self.start(reader), helper));
                 continue;
             }
-            // Two such readers form a true cycle. More would only make the graph quadratic.
+            // Two such readers each missed the other's write, which is a true cycle. Edges for more
+            // of them would only make the graph quadratic.
             direct_readers += 1;
             if direct_readers <= 2 {
                 for &writer in writers {
@@ -258,6 +269,7 @@ impl PrecedenceGraph {
         let mut completions: Vec<(Time, u32)> = Vec::new();
         for transaction in transactions.clone() {
             let completed = facts.operation(history, transaction).completed;
+            // A transaction of unknown outcome never completes, so it precedes nothing.
             if completed != NEVER {
                 completions.push((completed, transaction));
             }

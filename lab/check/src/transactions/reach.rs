@@ -1,4 +1,5 @@
-//! Refutes the linearizability of a bank by the range of balances that each account can reach.
+//! Refutes the linearizability of a bank by the range of balances that each account can reach. A
+//! *bank* is a history of transfers between accounts, and of reads of all balances.
 //!
 //! At a read, an account has certainly had the transfers that completed before the read began. It
 //! may also have had any transfer that was invoked before the read ended, and did not fail. So each
@@ -25,7 +26,8 @@ enum Event {
     Completion,
 }
 
-/// The sums of some transfers into and out of one account. They are too wide to overflow.
+/// The sums of some transfers into and out of one account. Amounts have 64 bits, so these sums
+/// cannot overflow.
 #[derive(Clone, Copy, Default)]
 struct Flow {
     incoming: i128,
@@ -55,7 +57,8 @@ impl Interval {
         high: Bound { initial: i128::MAX, read: 0, balance: 0 },
     };
 
-    /// The interval for one read. `possible` includes the transfers of `certain`.
+    /// The interval for one read. `certain` has the transfers that the read must include, and
+    /// `possible` has those and the ones that it may include.
     fn of_read(read: u32, balance: i128, certain: Flow, possible: Flow) -> Interval {
         let largest_gain = possible.incoming - certain.outgoing;
         let smallest_gain = certain.incoming - possible.outgoing;
@@ -65,8 +68,9 @@ impl Interval {
         }
     }
 
-    /// Narrows this interval to its overlap with another. If they have none, fails with the bound
-    /// that the other lies beyond.
+    /// Narrows this interval to its overlap with another. If they have none, fails with the end of
+    /// this interval that the other one lies beyond. That bound names the earlier read of the
+    /// contradiction.
     fn intersect(&mut self, other: Interval) -> Result<(), Bound> {
         if other.low.initial > self.high.initial {
             return Err(self.high);

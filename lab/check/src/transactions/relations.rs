@@ -13,7 +13,7 @@
 //! For example, T1 and T2 both read x=0 from T0 and write x. By step 1 both writes are newer than
 //! T0's, so each missed the other's: two anti-dependencies, which form a lost update.
 //!
-//! All pairs of transactions are compared, several times, so this suits only small pieces.
+//! All pairs of transactions are compared, several times, so this suits only a few transactions.
 
 use super::anomaly::Step;
 use super::facts::{AppendOrder, Facts, INITIAL, ListRead, Read, Snapshots};
@@ -28,7 +28,8 @@ pub(super) struct Relations<'a> {
     level: Level,
     /// The number of transactions.
     pub(super) count: u32,
-    /// For each ordered pair of transactions, the steps between them, at most one of each kind.
+    /// For each ordered pair of transactions, the *steps* between them: the reasons why the first
+    /// precedes the second, at most one of each kind.
     steps: Vec<Vec<Step>>,
     /// Every anti-dependency. Unlike `steps`, this has one for each key.
     pub(super) anti_dependencies: Vec<Step>,
@@ -51,8 +52,8 @@ fn commit(transaction: u32) -> u32 {
 }
 
 impl<'a> Relations<'a> {
-    /// The dependencies that the replies state, and the order of sessions or real time if the level
-    /// requires it.
+    /// The dependencies that the replies state, and the order of real time or of sessions if the
+    /// level requires it. A session is the sequence of one process's transactions.
     pub(super) fn of(history: &'a History, facts: &'a Facts, level: Level) -> Relations<'a> {
         let count = facts.len();
         let is_list = facts.list_keys();
@@ -200,6 +201,7 @@ impl<'a> Relations<'a> {
         let committed = |one: u32| committed_by[self.facts.position[one as usize] as usize];
         let pairs = match self.history.clock {
             Clock::Shared => self.real_time_pairs(committed),
+            // Without a shared clock, only the order within each process is known.
             Clock::PerProcess => self.session_pairs(),
         };
         for (before, after) in pairs {
@@ -234,6 +236,9 @@ impl<'a> Relations<'a> {
     /// Orders one more pair of writes, and returns the level whose rules require that order. Weaker
     /// rules come first, because they are easier to follow. Returns `None` if no rule applies.
     pub(super) fn infer_version_order(&mut self) -> Option<Level> {
+        // Only rules that the judged level implies may be used. Causal consistency includes
+        // sessions, so neither snapshot isolation nor serializability implies it. A level that does
+        // require sessions has their steps already.
         let weakest_first: &[Level] = match self.level {
             Level::ReadCommitted => &[],
             Level::ReadAtomic => &[Level::ReadAtomic],
@@ -245,6 +250,7 @@ impl<'a> Relations<'a> {
             let mut pairs = self.required_version_pairs(rules);
             pairs.retain(|&(one, other)| self.are_unordered(one, other));
             // If both orders of a pair follow, the order of invocation is the more likely one.
+            // Transactions are numbered in that order.
             let in_invocation_order = pairs.iter().find(|(older, newer)| older < newer);
             let Some(&(older, newer)) = in_invocation_order.or(pairs.first()) else { continue };
             self.is_older.link(older, newer);
@@ -295,7 +301,9 @@ impl<'a> Relations<'a> {
         }
         for &Step { before, after, why, .. } in self.steps.iter().flatten() {
             match (rules, why) {
-                // Under read atomic only a direct read makes a writer visible: `set`, not `link`.
+                // Under read atomic only a direct read makes a writer visible. So this uses `set`,
+                // which adds one pair, and not `link`, which also adds all that follows by
+                // transitivity.
                 (Level::ReadAtomic, Why::ReadsFrom) => order.set(commit(before), start(after)),
                 (Level::Causal, Why::ReadsFrom | Why::Session) => {
                     order.link(commit(before), start(after));

@@ -1,7 +1,9 @@
 //! Guesses a first order that explains most reads, so that `search` has little to repair.
 //!
-//! This heuristic is our own. It sorts the precedence graph topologically, earliest node first, and
-//! simulates the store while it does so. A node is *blocked* at a key, and waits, if
+//! This heuristic is our own. The *precedence graph* has the edges that every order must respect. A
+//! transaction is one node in it, or under snapshot isolation two: its start and its commit.
+//! *Helper* nodes only bundle edges. The heuristic sorts this graph topologically, earliest node
+//! first, and simulates the store while it does so. A node is *blocked* at a key, and waits, if
 //! - it would read a register that does not hold the value that it really read;
 //! - it would replace a value that another transaction has yet to read; or
 //! - under snapshot isolation, it would start while another writer of the key has not committed.
@@ -132,7 +134,8 @@ impl<'a> Scheduler<'a> {
     }
 
     /// A node's entry in a queue. Most stores take the snapshot soon after the invocation, and
-    /// commit just before the reply. A helper node does nothing, so it goes first.
+    /// commit just before the reply. A transaction without a reply has only the time of its
+    /// invocation. A helper node does nothing, so it goes first.
     fn entry(&self, node: u32) -> Reverse<(Time, u32)> {
         let Some((transaction, phase)) = self.phase(node) else {
             return Reverse((Time::MIN, node));
@@ -165,7 +168,7 @@ impl<'a> Scheduler<'a> {
         None
     }
 
-    /// A key at which placing the node now would cause a fault.
+    /// A key at which the node is blocked, for one of the three reasons at the top of this file.
     fn blocking_key(&self, node: u32) -> Option<u32> {
         let (transaction, phase) = self.phase(node)?;
         let reads = self.facts.reads.row(transaction);
@@ -220,6 +223,8 @@ impl<'a> Scheduler<'a> {
         let facts = self.facts;
         for read in facts.reads.row(transaction) {
             let state = &mut self.keys[read.key as usize];
+            // Only reads of a register's current value are counted. A node that was placed although
+            // it was blocked may have read another value.
             if self.is_list[read.key as usize] || state.writer != read.from {
                 continue;
             }

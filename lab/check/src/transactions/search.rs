@@ -10,6 +10,8 @@
 //! - Under snapshot isolation, if two writers of one key overlap, either must commit before the
 //!   other starts.
 //!
+//! Either situation is a *fault*. Under snapshot isolation a transaction has two nodes in the
+//! graph: its *start*, at which it reads, and its *commit*. At the other levels these are one node.
 //! Each repair adds one of two edges to the graph, and `order` moves the nodes accordingly. Taking
 //! the first edge is a *choice*. If that edge would close a cycle, the second is *forced*. If the
 //! second would too, the search undoes the latest choice that the cycles depend on, and forces its
@@ -80,7 +82,7 @@ struct Search<'a, 'b> {
 }
 
 /// Looks for an order that satisfies the level, and real time among the transactions that are
-/// marked in `timely`.
+/// marked in `timely`. With `None`, real time orders no transactions.
 pub(super) fn search(
     history: &History,
     facts: &Facts,
@@ -110,7 +112,8 @@ pub(super) fn search(
         next_budget_check: STEPS_BETWEEN_LOOKS,
     };
     match search.run() {
-        // Snapshots overlap, so there is no single order of transactions to show.
+        // Under snapshot isolation transactions overlap, so there is no single order of
+        // transactions to show.
         Ok(()) if graph.shape == Shape::Snapshot => SearchOutcome::Order(Vec::new()),
         Ok(()) => {
             let mut order: Vec<u32> = (0..facts.len() as u32).collect();
@@ -208,6 +211,8 @@ impl Search<'_, '_> {
             if from == INITIAL {
                 continue;
             }
+            // If any writer lies between the write and the read, the next one does. The reader's
+            // own write does not count, because it follows the read.
             let later_writers = &writers[writer_index[from as usize] as usize + 1..];
             if let Some(&next) = later_writers.iter().find(|&&writer| writer != reader) {
                 self.clear_read(from, next, reader)?;
@@ -225,6 +230,8 @@ impl Search<'_, '_> {
         }
         let in_commit_order = (graph.commit(first), graph.start(second));
         let reversed = (graph.commit(second), graph.start(first));
+        // Keeping the order of the commits is tried first. This fault has only two transactions, so
+        // one is repeated to fill the array.
         self.add_either(in_commit_order, reversed, [first, second, first])
     }
 
@@ -239,6 +246,8 @@ impl Search<'_, '_> {
         if !lies_between {
             return Ok(());
         }
+        // `other` must commit before `from` even starts, because writers of one key must not
+        // overlap.
         let before_write = (graph.commit(other), graph.start(from));
         let after_read = (graph.start(reader), graph.commit(other));
         let transactions = [from, other, reader];
@@ -334,6 +343,7 @@ impl Search<'_, '_> {
             return Ok(());
         }
         self.next_budget_check = self.order.steps + STEPS_BETWEEN_LOOKS;
+        // The 0 is the memory in use, which this search does not count.
         match self.budget.over(self.order.steps, 0) {
             Some(limit) => Err(Stop::Exhausted(limit)),
             None => Ok(()),

@@ -16,8 +16,8 @@ use super::rows::Rows;
 /// starts may find a shorter cycle; the verdict is the same.
 const STARTS_MAX: usize = 1000;
 
-/// How many moments all the searches together may look at. Helpers for real time reach all later
-/// nodes, so a single search can cover most of the graph.
+/// How many moments all the searches together may look at. If the graph includes real time, each
+/// node leads to all later ones, so a single search can cover most of the graph.
 const LOOKS_MAX: usize = 10_000_000;
 
 /// The shortest cycle that was found among the nodes `candidates`, in the order of its edges and
@@ -38,6 +38,7 @@ pub(super) fn shortest(
         }
         // The limit on work applies only once there is a cycle to show.
         let Some(cycle) = &best else { continue };
+        // No transaction precedes itself, so no cycle is shorter than this.
         let is_minimal = cycle.length <= 2;
         if is_minimal || search.looks > LOOKS_MAX {
             break;

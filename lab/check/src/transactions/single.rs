@@ -3,9 +3,10 @@
 //! Importers store such transactions as plain reads and writes of registers, because more checkers
 //! and faster ones apply to those. This module adds the levels that only transactions have.
 //!
-//! These levels ignore sessions and real time, so each read can be placed right after the write
-//! that it saw, and no cycle can form. Only a read of a value that no committed transaction wrote
-//! violates them, and it violates them all. So one check of read committed decides every level.
+//! These levels ignore real time and the order within each process, so each read can be placed
+//! right after the write that it saw, and no cycle can form. Only a read of a value that no
+//! committed transaction wrote violates them, and it violates them all. So one check of read
+//! committed decides every level.
 
 use std::time::Duration;
 
@@ -47,14 +48,17 @@ pub(crate) fn judge(
 
 /// The verdict on all levels and the name of its algorithm, if no check is needed.
 fn known_verdict(history: &History, report: &Report) -> Option<(Verdict, &'static str)> {
+    // One order that explains all reads is a serial order of these transactions.
     if report.decided(Level::Sequential) == Some(true) {
         return Some((Verdict::holds(), "implied by sequential"));
     }
+    // If no operation succeeded, nothing was tested, and the verdict is unknown.
     let unknown = without_success(history)?;
     Some((unknown, "none"))
 }
 
-/// A finding with this verdict for each level that only transactions have.
+/// A finding with this verdict for each level that only transactions have. The others are in
+/// `Level::ALL`, and the history was judged by them as registers.
 fn same_for_all_levels(verdict: &Verdict, algorithm: &str) -> Vec<Finding> {
     let levels = Level::TRANSACTIONS.into_iter().filter(|level| !Level::ALL.contains(level));
     let finding = |level| Finding {

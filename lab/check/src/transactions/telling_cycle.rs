@@ -4,12 +4,17 @@
 //! The method is our own. `relations` builds up the *version order*, the order of the writes of
 //! each key, one inference at a time. After each, all paths of length 2, 3 and so on are tried. The
 //! search stops at the first cycle that the level forbids, because anything at all could be
-//! inferred from that contradiction. Trying all paths is exponential, so the steps are limited.
+//! inferred from that contradiction. Trying all paths is exponential, so the work is limited.
 //!
 //! The name of a cycle must not claim too much. "Read skew", for example, says that snapshot
 //! isolation is violated. If the transactions satisfy it with another version order, the cycle does
 //! not *deserve* its name. It is used only if no other is found, and the sentence then says that it
 //! assumes the versions in the order in which they were written.
+//!
+//! A *piece* is the few transactions of the violation, as a history of their own. A *step* of a
+//! cycle says why one transaction precedes another. In an *anti-dependency* (`Why::Overwrites`),
+//! the first read a key and missed the second's write of it. A *session* is the sequence of one
+//! process's transactions.
 
 use std::cell::OnceCell;
 
@@ -56,7 +61,8 @@ enum Names {
 /// A cycle that the level forbids.
 struct Cycle {
     steps: Vec<Step>,
-    /// Whether another version order, against real time or sessions, avoids its anomaly.
+    /// Whether the cycle does not deserve its name, so that the sentence must say that it assumes
+    /// the versions in the order in which they were written.
     needs_time: bool,
 }
 
@@ -82,6 +88,7 @@ pub(super) fn describe(
         violates_snapshot_isolation: OnceCell::new(),
         violates_serializable: OnceCell::new(),
     };
+    // A person expects the versions in the order in which they were written, so try that first.
     let cycle = finder.find(Versions::AsWritten).or_else(|| finder.find(Versions::AsRequired))?;
 
     let mut steps = cycle.steps;
@@ -159,7 +166,8 @@ impl Finder<'_> {
     /// Builds up the version order until a cycle appears.
     fn find(&mut self, versions: Versions) -> Option<Cycle> {
         let mut relations = Relations::of(self.history, self.facts, self.level);
-        // Every write would be older than every other on such a cycle, so nothing is inferred.
+        // The replies may form a cycle without any anti-dependency. Every write on it would be
+        // older than every other, so no version order is built from that.
         if relations.has_cyclic_version_order() {
             return self.best(&relations, Names::Any);
         }
@@ -172,8 +180,10 @@ impl Finder<'_> {
             if let Some(cycle) = self.best(&relations, fallback) {
                 return Some(cycle);
             }
-            // An undeserved name may from here on be due to this inference. The note that blames
-            // the order of writing would then be false.
+            // The rules of serializability can order writes in a way that snapshot isolation does
+            // not require. A cycle may then owe an undeserved name to that inference, while its
+            // sentence would blame the order of writing. So from here on only deserved names are
+            // accepted.
             if relations.infer_version_order()? == Level::Serializable {
                 fallback = Names::Deserved;
             }
@@ -215,8 +225,9 @@ impl Finder<'_> {
     }
 
     /// Two transactions that each missed the other's write of one key. The search through paths
-    /// would not find it reliably: that knows one key for each pair, and does not see snapshot
-    /// isolation's rule against two concurrent writers.
+    /// would not find this reliably, for two reasons. It keeps only one key for each pair of
+    /// transactions. And under snapshot isolation it allows two anti-dependencies in a row,
+    /// although that level forbids two concurrent writers of one key.
     fn lost_update(&self, relations: &Relations<'_>, names: Names) -> Option<Vec<Step>> {
         let is_allowed =
             matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
@@ -303,13 +314,15 @@ fn forbids(level: Level, cycle: &[Step]) -> bool {
     match (level, count_steps(cycle, Why::Overwrites)) {
         // Adya's G0 and G1c.
         (_, 0) => true,
-        // It allows a cycle with two anti-dependencies in a row (Cerone and Gotsman 2016).
+        // Snapshot isolation allows a cycle with two anti-dependencies in a row (Cerone and Gotsman
+        // 2016).
         (Level::SnapshotIsolation, _) => {
             !(0..cycle.len()).any(|at| is_anti_dependency(at) && is_anti_dependency(at + 1))
         }
         // A reader missed a write of a transaction that it read from.
         (Level::ReadAtomic, 1) => cycle.len() == 2 && count_steps(cycle, Why::ReadsFrom) == 1,
-        // A reader missed a write in its causal past, to which overwriting adds nothing.
+        // A reader missed a write in its causal past. Only reads and sessions lead into that past:
+        // a transaction can overwrite a value without having seen it.
         (Level::Causal, 1) => count_steps(cycle, Why::WriteOrder) == 0,
         (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
         _ => true,

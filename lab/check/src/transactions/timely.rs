@@ -1,4 +1,5 @@
-//! Speeds up `search` by assuming real time, for levels that do not require it.
+//! Speeds up the `search` for an order of transactions by assuming real time, for levels that do
+//! not require it. Real time puts a transaction after all that completed before it was invoked.
 //!
 //! An order that also respects real time satisfies the level, and is found much sooner: most stores
 //! commit in the order of time, and only concurrent transactions are left to order. A transaction
@@ -20,7 +21,7 @@ use crate::history::{Clock, History, Time};
 use crate::verdict::Level;
 
 /// Fewer transactions are searched without real time, because repeated tries would cost more than
-/// they save.
+/// they save. The exact number affects only how the time is spent.
 const TRANSACTIONS_MIN: usize = 32;
 
 /// How often transactions are let off. More tries help a history with many stale reads, and delay
@@ -34,8 +35,8 @@ const WORK_MAX: usize = 8_000_000;
 /// Each try gets the budget's steps divided by this. A try that needs more is no shortcut.
 const TRY_BUDGET_DIVISOR: u64 = 16;
 
-/// Strict serializability gets the budget's steps divided by this. If they do not suffice, the
-/// caller turns to the general search for a linearization.
+/// Strict serializability, which is `Level::Linearizable`, gets the budget's steps divided by this.
+/// If they do not suffice, the caller turns to the general search for a linearization.
 const STRICT_BUDGET_DIVISOR: u64 = 4;
 
 /// Looks for an order that satisfies a level, with real time where that is required or helps.
@@ -52,7 +53,8 @@ pub(super) fn find(
         let share = Budget { steps_max: budget.steps_max / STRICT_BUDGET_DIVISOR, ..*budget };
         return search(history, facts, level, Some(&vec![true; facts.len()]), &share);
     }
-    // Lists show the order of their appends, so hardly anything is left to search.
+    // Real time cannot help without a shared clock. Nor is it needed if only lists are read: they
+    // show the order of their appends, so hardly anything is left to search.
     let time_helps = facts.len() >= TRANSACTIONS_MIN
         && history.clock == Clock::Shared
         && !facts.reads_only_lists();
@@ -61,6 +63,7 @@ pub(super) fn find(
     }
 
     let mut timely = without_stale_reads(history, facts);
+    // Even the longest history gets a second try, after some transactions were let off.
     let tries = (WORK_MAX / facts.len()).clamp(2, TRIES_MAX);
     let share = Budget { steps_max: budget.steps_max / TRY_BUDGET_DIVISOR, ..*budget };
     for _ in 0..tries {
@@ -69,7 +72,9 @@ pub(super) fn find(
             found @ SearchOutcome::Order(_) => return found,
             SearchOutcome::Exhausted(..) => break,
         };
-        // A contradiction that is only due to the assumed real time would be a false violation.
+        // A contradiction that is only due to the assumed real time would be a false violation. It
+        // is real if none of its transactions is timely, or if they violate the level as a history
+        // of their own (a *piece*), together with the writers that they read from.
         let may_need_time = transactions.iter().any(|&one| timely[one as usize]);
         let piece = Piece::of(history, &with_sources(facts, transactions.clone()));
         if !may_need_time || violates(&piece.history, level) {
@@ -97,6 +102,8 @@ fn without_stale_reads(history: &History, facts: &Facts) -> Vec<bool> {
             INITIAL => Time::MIN,
             from => facts.operation(history, from).completed,
         };
+        // Of the writes that completed before the read, was any invoked after the write that the
+        // read saw had completed?
         completed_before > 0 && timeline[completed_before - 1].latest_invocation > written
     };
     let is_fresh = |reader: u32| !facts.reads.row(reader).iter().any(|read| is_stale(reader, read));

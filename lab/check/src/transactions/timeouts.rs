@@ -1,8 +1,9 @@
 //! Finds a few timed-out transfers of a bank that explain a change of balances. This is a step of
 //! the search in `ledger`.
 //!
-//! An account's *residual* is the part of its change that is not explained yet. The residuals a=-5,
-//! b=+2, c=+3, for example, are explained by a transfer of 5 from a to b and one of 3 from b to c.
+//! An account's *residual* is the part of its change that is not explained yet. It is positive if
+//! the account must still receive money. The residuals a=-5, b=+2, c=+3, for example, are explained
+//! by a transfer of 5 from a to b and one of 3 from b to c.
 //!
 //! Transfers with the same accounts and amount form a *class*. They are interchangeable, so the
 //! search chooses classes, and of each class the transfer that was invoked first is used first.
@@ -17,7 +18,7 @@ use super::effort::Effort;
 use crate::history::{Call, History, Time, Transfer};
 
 /// The search steps for each explanation that is wanted. Proving that none exists can take far
-/// more, and is not worth it: `ledger` has other prefixes to try.
+/// more, and is not worth it: `ledger` has other partial orders of the history to try.
 const STEPS_PER_EXPLANATION: u64 = 20_000;
 
 /// For each class, how many of its transfers are used. It is empty while none is.
@@ -194,9 +195,10 @@ impl Search<'_> {
         self.query.allowance - self.chosen.len()
     }
 
-    /// A lower bound: each transfer pays into one account and out of one, at most the largest
-    /// amount.
+    /// A lower bound on the number of transfers that can clear all residuals. Each transfer pays
+    /// into one account and out of one account, and moves at most the largest amount.
     fn fewest_transfers_needed(&self) -> u64 {
+        // The largest amount of an empty pool is 0, which must not be the divisor.
         let largest_amount = self.pool.largest_amount.max(1) as u64;
         let mut incoming = 0;
         let mut outgoing = 0;
@@ -211,7 +213,8 @@ impl Search<'_> {
         incoming.max(outgoing)
     }
 
-    /// The classes to try next, each after its [`Search::growth`], the most promising first.
+    /// The classes to try next, each as a pair of its [`Search::growth`] and its index, the most
+    /// promising first.
     fn ranked_candidates(&self, effort: &mut Effort<'_>) -> Vec<(i64, usize)> {
         // Every explanation has a transfer that moves this account in the right direction.
         let largest = self.residual.iter().enumerate().max_by_key(|(_, residual)| residual.abs());
@@ -220,8 +223,8 @@ impl Search<'_> {
         let candidates = if residual < 0 { &classes.outgoing } else { &classes.incoming };
         effort.spend(candidates.len());
 
-        // The last transfer must leave no residual, which is cheaper to test here than a level
-        // down.
+        // The last transfer must leave no residual, which is cheaper to test here than in the
+        // recursive call.
         let is_last = self.allowance_left() <= 1;
         let mut ranked = Vec::new();
         for &class in candidates {

@@ -1,11 +1,11 @@
 //! Read uncommitted: the writes of committed transactions form no cycle (Adya's PL-1, which forbids
 //! the dirty write, G0).
 //!
-//! At this level reads may return uncommitted and intermediate values, so the facts on which the
-//! other levels are judged may not exist. Reads still reveal the order of writes: a list has the
-//! order of its appends, and a transaction that reads a register and then writes it overwrites what
-//! it read. For example, the reads x=[1 2] and y=[4 3] are a dirty write if one transaction
-//! appended 1 and 3, and another 2 and 4.
+//! At this level reads may return uncommitted and intermediate values, so this check cannot share
+//! the other levels' matching of reads with writes, which fails at such a read. Reads still reveal
+//! the order of writes: a list has the order of its appends, and a transaction that reads a
+//! register and then writes it overwrites what it read. For example, the reads x=[1 2] and y=[4 3]
+//! are a dirty write if one transaction appended 1 and 3, and another 2 and 4.
 //!
 //! A read of a value that nobody wrote, or of an element twice, violates this level like every
 //! other. The check is one pass over the history and a topological sort, so it is about linear.
@@ -89,8 +89,9 @@ fn check(history: &History) -> Result<(), Evidence> {
         graph.add_registers(reader)?;
         for Access { key, kind } in history.accesses(reader) {
             let AccessKind::ReadList(Some(list)) = kind else { continue };
-            // A prefix of the longest read adds no edge to it. A read that diverges is no violation
-            // by itself: it may contain appends that were rolled back.
+            // The longest read of each list is added at the end, and its prefixes have no further
+            // edges. A read that diverges from it is added at once. That is no violation by itself,
+            // because the read may contain appends that were rolled back.
             let longest = &mut longest_reads[key.0 as usize];
             if list.len() > longest.list.len() && list.starts_with(longest.list) {
                 *longest = LongestRead { list, reader };
@@ -114,6 +115,9 @@ fn index_writes(history: &History) -> Map<(Key, Value), Writes> {
     for (writer, operation) in (0u32..).zip(&history.operations) {
         // Backwards, so that the first write met of each key is the final one.
         for Access { key, kind } in history.accesses(writer).iter().rev() {
+            // A transaction's write of a register is a version only if it is its last of the key. A
+            // write of the initial value is not used either, because a read of that value may not
+            // have seen the write. Every append stays in its list.
             let (value, is_version) = match *kind {
                 AccessKind::Write(value) => {
                     let is_final = last_writer[key.0 as usize] != writer;
@@ -171,7 +175,8 @@ impl Graph<'_> {
                 }
                 _ => continue,
             };
-            // Many stores return 0 for a missing key, which is not an invented value.
+            // Many stores return 0 for a missing key. So a 0 that nobody wrote is not reported as
+            // an invented value, even if the history has another initial value.
             let is_default_zero =
                 *history.value(value) == Datum::Int(0) && !self.writes.contains_key(&(key, value));
             if is_default_zero || is_initial(history, value) {

@@ -14,7 +14,9 @@
 //! y=1. Read committed holds. Under read atomic R saw W2, so the y=1 that it read must be newer
 //! than y=2. That edge W2→W1 closes a cycle with W1→W2.
 //!
-//! The nodes are the transaction numbers, followed by *helpers* that stand for prefixes of lists.
+//! A *session* is the sequence of one process's transactions. A transaction's *causal past* is all
+//! that leads to it through sessions and reads. The nodes of the graph are the numbers of the
+//! transactions, followed by *helpers* that stand for prefixes of lists.
 
 use super::causes::{self, CausalOrder, PrefixRead};
 use super::edges::RequiredEdges;
@@ -68,8 +70,9 @@ pub(super) fn check(
     SearchOutcome::Contradiction(proof(facts, nodes, &edges, causal_edges, &cyclic))
 }
 
-/// The transactions of a short cycle among the nodes `cyclic`, with those that justify its inferred
-/// edges. The first `causal_edges` edges are those along which a transaction learns of another.
+/// The transactions of a short cycle among the nodes `cyclic`, with those that justify its
+/// *inferred* edges, which order two writers because of what a third transaction read. The first
+/// `causal_edges` edges are those along which a transaction learns of another.
 fn proof(
     facts: &Facts,
     nodes: u32,
@@ -85,8 +88,10 @@ fn proof(
         let Some(reader) = edges.reader_behind((earlier, later)) else { continue };
         let predecessors = topological::predecessors(nodes, &edges.all()[..causal_edges]);
         proof.extend(causes::causal_path(&predecessors, earlier, reader));
-        // Under read atomic no path leads from the middle of a list to its reader. Without that
-        // reader, `explore` would not try the other writers of its ambiguous reads.
+        // The path can lack the reader: read atomic has no helpers, so no edge leads to a reader
+        // from a writer in the middle of its list. The reader must still be in the proof. If it
+        // read a value that was written twice, `explore` tries the other writer only for a reader
+        // in the proof.
         proof.push(reader);
     }
     proof.retain(|&node| is_transaction(node));

@@ -13,7 +13,8 @@ use super::phrases::{KeyRead, Phrases};
 use crate::history::{Access, AccessKind, Clock, History, Key, Value};
 use crate::verdict::{Edge, Why};
 
-/// What a sentence adds if another order of versions would give another anomaly.
+/// What a sentence adds if the anomaly's name assumes that the writes of each key took effect in
+/// the order in which they were made. Another order would give another anomaly.
 pub(super) const AS_WRITTEN: &str = " (with versions in the order in which they were written)";
 
 /// What a sentence adds if a read in the cycle can have seen several writes.
@@ -56,7 +57,8 @@ fn last_write_by(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
 fn old_read(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
     let missed = last_write(phrases, step)?;
     let reads = phrases.external_reads(step.before, step.key?);
-    // If the missed write repeats an older value, every read may contain that value.
+    // Prefer a read that lacks the missed value. If the missed write repeats an older value, every
+    // read may contain that value, and the first read is used.
     let read = reads.iter().find(|read| !read.values.contains(&missed)).or(reads.first())?;
     Some(phrases.read(read))
 }
@@ -181,6 +183,7 @@ fn clause(phrases: &Phrases<'_>, step: &Step) -> Option<String> {
         }
         Why::RealTime => format!("{first} had completed before {second} was called"),
         Why::Session => format!("{second} followed {first} in its session"),
+        // The checks of transactions never give these reasons.
         Why::Revision | Why::Causality => return None,
     };
     Some(clause)
@@ -295,8 +298,9 @@ fn visibly_precedes(phrases: &Phrases<'_>, before: u32, after: u32) -> bool {
     })
 }
 
-/// Whether `older` comes first, in the first read of a list that has one of the two elements.
-/// Returns `None` if no read has either.
+/// How the first read of a list that has one of the two elements supports `older` coming first. A
+/// list only grows, so if it has just one of them, that one was appended first. Returns `None` if
+/// no read has either.
 fn order_in_lists(history: &History, key: Key, older: Value, newer: Value) -> Option<Support> {
     let accesses = (0..history.operations.len() as u32).flat_map(|i| history.accesses(i));
     for access in accesses.filter(|access| access.key == key) {

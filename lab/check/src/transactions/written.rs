@@ -1,8 +1,11 @@
 //! An index from each key and value to the transactions that wrote it.
 //!
 //! `extract` looks up every read here, to find the write that it saw. Writes that nobody may see,
-//! because their transaction failed or overwrote them, are indexed too: they give a wrong read its
-//! name. An append to a list counts as a write of the appended element.
+//! because their transaction failed or overwrote them, are indexed too, so that a read of one is
+//! reported as an aborted or an intermediate read, and not as a value that was never written. An
+//! append to a list counts as a write of the appended element.
+//!
+//! A key is a *register*, which holds the last value written, or a *list* of appended elements.
 
 use hashbrown::HashMap;
 use hashbrown::hash_map::Entry;
@@ -120,6 +123,8 @@ impl WriteIndex {
             Entry::Occupied(mut head) => {
                 // If a transaction writes one value to a register twice, only the later write
                 // matters, and that was inserted first. In a list, both elements remain.
+                // Transactions are indexed one after the other, so only the head of the linked list
+                // can be by the same writer.
                 let is_repeated = self.writes[*head.get() as usize].writer == writer;
                 if is_repeated && !self.is_list[key as usize] {
                     return;
