@@ -1,5 +1,6 @@
 //! The flags that all subjects of `synod test` share: the load, the faults, the seeds and the
-//! output. As in Jepsen, the *nemesis* is the part of a test that injects faults.
+//! output. A *subject* is what is tested: a program, a server, or the members of a cluster. As in
+//! Jepsen, the *nemesis* is the part of a test that injects faults.
 //!
 //! The doc comments of the fields of [`Common`] are the text of `--help`. A flag is an `Option` if
 //! its default depends on the subject or on other flags.

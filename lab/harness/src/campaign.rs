@@ -1,8 +1,11 @@
-//! A *campaign* is all runs of one `synod test` command. This module runs a subject with one or
-//! many seeds, stores and prints the results, and shrinks a failure.
+//! A *campaign* is all runs of one `synod test` command. This module runs a *subject*, the system
+//! under test, with one or many seeds, and stores and prints the results. On request it *shrinks* a
+//! failure: it looks for a smaller *schedule*, or list of faults, that still fails. A *trial* holds
+//! the parameters of one run.
 //!
-//! Each run gets a line in the terminal, and a directory in the store. One run, the *reported* one,
-//! also gets a full report and decides the exit status.
+//! Each run gets a line in the terminal, and a directory below `--store`. That directory has the
+//! run's *page*, `run.html`. One run, the *reported* one, also gets a full report and decides the
+//! exit status.
 //!
 //! A seed fixes the faults and the random choices of the clients. It cannot fix the timers and
 //! threads of a real program, so a failure may not recur. Replay and shrinking therefore run a
@@ -139,8 +142,8 @@ pub(crate) fn run(args: &Common, subject: &dyn Subject) -> anyhow::Result<u8> {
         command_line: std::env::args_os().map(|word| word.to_string_lossy().into_owned()).collect(),
         assignments: report::assignments(&subject.variables()),
     };
-    // Write an empty report first. A wrong path then fails before the runs, and CI cannot take the
-    // report of an earlier test for that of this one.
+    // Write an empty JUnit report first. A wrong path then fails before the runs. And if this test
+    // is killed, CI does not find the report of an earlier test in its place.
     campaign.write_junit(&[])?;
     let mut cases = Vec::new();
     let reported = campaign.run_seeds(&kinds, &mut cases);
@@ -194,6 +197,8 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
         None => &[],
     };
     for &kind in kinds {
+        // The aims of these faults are not drawn yet. Every subject supports a random target, so
+        // this checks only the kind.
         check_available(kind, &Aim::Random, subject)?;
     }
     for fault in scheduled {
@@ -219,7 +224,8 @@ fn check_faults(kinds: &[FaultKind], args: &Common, subject: &dyn Subject) -> an
 
 fn check_available(kind: FaultKind, aim: &Aim, subject: &dyn Subject) -> anyhow::Result<()> {
     let supported = subject.fault_kinds();
-    // Every unknown word was parsed as the name of a fault in the server file, even a misspelling.
+    // The flags were parsed before the server file was read. So every word that is not a built-in
+    // kind became a `Command`, a fault that this file may define, even if it is only a misspelling.
     if matches!(kind, FaultKind::Command(_)) && !supported.contains(&kind) {
         bail!(FaultKind::unknown(kind.name(), supported));
     }
@@ -429,6 +435,7 @@ impl Campaign<'_> {
             return Ok(());
         }
         if !has_faults {
+            // The user still learns how often the failure recurs, as at the end of shrinking.
             self.say("\nThe run has no faults, so there is nothing to shrink.");
             return self.count_recurrence(&failure);
         }
@@ -470,8 +477,10 @@ impl Campaign<'_> {
         Ok(())
     }
 
-    /// Runs candidates until one fails with this `validity`: a failure of another class may be
-    /// another bug. Of several such failures it returns the smallest, and discards all other runs.
+    /// Runs candidates until one fails with this `validity`, which includes the class of the
+    /// failure, such as `crash`. A failure of another class may be another bug, and does not count.
+    /// If several runs fail in the same way, it returns the smallest. The files of all other runs
+    /// are deleted.
     fn find_failure(
         &self,
         candidates: Vec<Trial>,
@@ -486,7 +495,8 @@ impl Campaign<'_> {
             }
             if failed.is_empty() { ControlFlow::Continue(()) } else { ControlFlow::Break(()) }
         })?;
-        // Runs that were in progress at the first failure may have failed too.
+        // Runs that were in progress at the first failure may have failed too. The smallest has the
+        // fewest faults, and then the shortest time limit. It is sorted to the end.
         failed.sort_by_key(|run| {
             std::cmp::Reverse((run.trial.schedule.0.len(), run.trial.time_limit))
         });
@@ -525,7 +535,8 @@ fn discard(run: &FinishedRun) {
     _ = std::fs::remove_dir_all(&run.trial.directory);
 }
 
-/// A seed that is short enough to type. Tests that start at the same time differ by their process.
+/// A seed that is short enough to type. The process ID is mixed in, so that tests that start at the
+/// same time get different seeds.
 fn random_seed() -> u64 {
     let now = SystemTime::UNIX_EPOCH.elapsed().unwrap_or_default();
     Rng::new(now.as_nanos() as u64 ^ u64::from(std::process::id())).below(1_000_000)

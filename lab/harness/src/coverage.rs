@@ -5,8 +5,12 @@
 //! got during a fault, and lists the fault's *shortcomings*: it had no effect, a running node got
 //! no request, or no other node took over from an isolated one. They never change the verdict.
 //!
-//! The test does not know the protocol, so it judges a *failover* by what the clients saw: a write
-//! that another node acknowledged in the second half of the fault.
+//! In a *failover* another node takes over from the leader. The test does not know the protocol, so
+//! it judges that by what the clients saw: a write that another node acknowledged in the second
+//! half of the fault.
+//!
+//! An *exchange* is a client's request with its result. A fault's *row* is the number of the node
+//! that it hit, or `None` if it did not hit exactly one.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -16,10 +20,12 @@ use crate::outcome::{InjectedFault, NodeRequests, counted};
 use crate::schedule::FaultKind;
 
 /// A running node that gets no request for this long was not tested. It is longer than the default
-/// timeout of a server's client.
+/// timeout of a server's client, so a client that merely waits for its timeout does not cause a
+/// warning.
 const LONG_SILENCE: Duration = Duration::from_secs(4);
 
-/// In a fault of at least this duration, every running node should get a request.
+/// In a fault of at least this duration, every running node should get a request. A shorter fault
+/// can fall between two requests by chance.
 const BRIEF_FAULT: Duration = Duration::from_secs(1);
 
 /// A `leader` fault that moves to another node is recorded as two faults, of which one ends when
@@ -110,7 +116,7 @@ pub(crate) fn few_successes(events: &EventLog) -> Option<String> {
         let requests = events.exchanges.iter().filter(|exchange| exchange.is_write == is_write);
         let all = requests.clone().count();
         let succeeded = requests.filter(|exchange| exchange.answer == Answer::Ok).count();
-        // If none succeeded, the verdict itself reports that.
+        // If none succeeded, the verdict itself reports that. The bound of a tenth is arbitrary.
         if succeeded > 0 && succeeded * 10 <= all {
             return Some(format!(
                 "nearly all {what} failed: only {succeeded} of {all} succeeded; use fewer faults, or set --availability to fail such a run"
@@ -167,6 +173,7 @@ fn remedy(fault: &InjectedFault) -> &'static str {
     match fault.planned.kind {
         FaultKind::Command(_) => "check its command and its log in node-logs/",
         FaultKind::Clock => "the server must read the wall clock through the C library",
+        // A single node has no traffic with other nodes that the fault could affect.
         kind if kind.is_of_network() && fault.nodes.len() == 1 => "raise --node-count",
         kind if kind.is_of_disk() => {
             "the node must write to its directory meanwhile, so raise --rate or --nemesis-interval"
@@ -182,6 +189,8 @@ fn unasked_node(
     all_faults: &[InjectedFault],
 ) -> Option<String> {
     let silences = longest_silences(fault, during);
+    // A node counts as unasked if it was silent for the whole fault, or for `LONG_SILENCE` of a
+    // longer fault. In a fault shorter than `BRIEF_FAULT`, no silence reaches the limit.
     let limit = duration(fault).clamp(BRIEF_FAULT, LONG_SILENCE);
     // A node that is down or paused cannot give a wrong answer, so nothing is lost by not asking.
     let was_running = |node: usize| !fault.nodes[node].down && !was_paused(node, fault, all_faults);
@@ -215,6 +224,7 @@ fn longest_silences(fault: &InjectedFault, during: &[&Exchange]) -> Vec<Duration
 /// Whether a node was paused at some time during `fault`.
 fn was_paused(node: usize, fault: &InjectedFault, all_faults: &[InjectedFault]) -> bool {
     all_faults.iter().any(|other| {
+        // A pause without a row is taken to have hit all nodes.
         let hits_node = other.row.is_none() || other.row == Some(node);
         other.planned.kind == FaultKind::Pause && hits_node && overlaps(fault, other.from, other.to)
     })
@@ -233,13 +243,16 @@ fn missing_failover(
         FaultKind::Pause => true,
         // A `leader` fault moves only when another node has taken over, which is proof enough.
         FaultKind::Leader => !has_moved(fault, all_faults),
+        // After a partial partition the leader may still reach a majority, and rightly stay. Of the
+        // other faults, no failover is demanded.
         _ => fault.planned.is_complete_partition(),
     };
     if !has_other_nodes || !needs_proof {
         return None;
     }
 
-    // The old leader may still have acknowledged the first writes, so those show nothing.
+    // Early in the fault, a write may still have been committed by the old leader, so only the
+    // second half counts.
     let second_half = fault.from + duration(fault) / 2..=fault.to;
     let mut target_acknowledged = false;
     let mut other_node_acknowledged = false;
@@ -256,8 +269,10 @@ fn missing_failover(
             "no other node than {name} acknowledged a write in its second half, so no failover was tested; {ADVICE_ON_FAILOVER}"
         ));
     }
-    // Partitions spare the clients' packets. So clients that follow the primary still reach it, and
-    // their writes succeed in the name of every node, without any failover.
+    // A write through another node is not always proof. A partition cuts only the links between
+    // nodes, and a server's client may send all its requests to the primary, whichever node it was
+    // started for. Its writes then count for its own node, although the cut-off primary has served
+    // them. This is suspected if the target has acknowledged writes too, and no request has failed.
     let all_succeeded = during.iter().all(|exchange| exchange.answer == Answer::Ok);
     if target_acknowledged && all_succeeded {
         return Some(format!(

@@ -112,7 +112,7 @@ impl EventLog {
         self.push(Event { at, kind, row, to: None, took: Duration::ZERO, text: excerpt(text) });
     }
 
-    /// Records that the node of a row was down. Call it in the order of time.
+    /// Records that the node of a row was down. Call it in the order of the periods' starts.
     pub fn down(&mut self, row: usize, from: Duration, to: Duration) {
         self.downtimes.push((row, from, to));
     }

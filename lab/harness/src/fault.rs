@@ -17,8 +17,9 @@ use synod_sim::partition::Shape;
 
 use crate::parse::seconds;
 
-/// How many random placements of a partition are compared. More make it likelier that the target
-/// gets the worst place.
+/// How many random placements of a partition are compared. A *placement* assigns the nodes to the
+/// positions of the partition's shape. More make it likelier that the target gets the worst
+/// position. The number is arbitrary, but another one would change the cuts of recorded seeds.
 const PLACEMENTS_TRIED: usize = 12;
 
 /// A kind of fault.
@@ -97,7 +98,8 @@ impl FaultKind {
         if let Some(position) = FaultKind::NAMES.iter().position(|(kind, _)| *kind == self) {
             return position as u64;
         }
-        // The standard library's hash may change between Rust versions, and the schedules with it.
+        // A kind from a server file has no position, so its name is hashed. The standard library's
+        // hash is not used: it may change between Rust versions, and the schedules with it.
         let mut hash = 0;
         for byte in self.name().bytes() {
             hash = Rng::new(hash ^ u64::from(byte)).next_u64();
@@ -221,9 +223,13 @@ impl Fault {
     /// The generator for this fault's random choices in the run with this seed.
     ///
     /// It depends on the fault's start and kind, but not on its position in the schedule. So when
-    /// shrinking removes a fault, the others still make the same choices.
+    /// `--shrink` removes a fault from a failing schedule, the others still make the same choices.
     pub fn rng(&self, seed: u64) -> Rng {
         let of_run = Rng::new(seed).next_u64();
+        // The shift keeps the start clear of the lowest three bits, in which the salts of the first
+        // eight kinds differ. A later kind can get the same generator as another fault with a
+        // nearby start, which is harmless. A wider shift would change the choices of recorded
+        // seeds.
         let of_start = (self.at.as_millis() as u64) << 3;
         Rng::new(of_run ^ of_start ^ self.kind.salt())
     }
@@ -231,8 +237,9 @@ impl Fault {
     /// The directed links (from, to) that this fault cuts in a cluster of `nodes` nodes. The result
     /// is empty unless the kind is `partition` or `leader`.
     ///
-    /// A [`Shape`] places the nodes at random, and may leave `target` well connected. So this draws
-    /// several placements, and takes the one that hits `target` hardest.
+    /// A `leader` fault cuts all links of `target`. For a partition, a [`Shape`] places the nodes
+    /// at random, and may leave `target` well connected. So this draws several placements, and
+    /// takes the one that hits `target` hardest.
     pub fn cuts(&self, nodes: usize, target: usize, rng: &mut Rng) -> Vec<(usize, usize)> {
         if self.kind == FaultKind::Leader {
             let others = (0..nodes).filter(|other| *other != target);
@@ -261,17 +268,24 @@ impl Fault {
     }
 }
 
-/// Rates how hard one placement of a partition hits `target`. Higher is harder.
+/// Rates how hard one placement of a partition hits `target`. Higher is harder, and only ratings of
+/// the same shape can be compared. For most shapes the rating is the target's *share*: how many of
+/// every 1000 cut links start or end at the target.
 fn harm(shape: Shape, cuts: &[(NodeId, NodeId)], nodes: usize, target: NodeId) -> usize {
     let cuts_of_target = cuts.iter().filter(|(from, to)| *from == target || *to == target).count();
     let share_per_mille = cuts_of_target * 1000 / cuts.len().max(1);
     if !matches!(shape, Shape::Halves | Shape::OneWay) {
         return share_per_mille;
     }
-    // These shapes have two groups of random sizes. The greatest share would always leave the
-    // target alone, so it only counts whether the target is in the smaller group. There its share
-    // is at least the average, which is 2000 / `nodes` because a link has two ends. The bound is a
-    // little lower, since the share was rounded down.
+    // These two shapes have two groups of random sizes. The share is greatest if the target is
+    // alone in its group, so rating by share would nearly always isolate it. Instead, all
+    // placements with the target in the smaller group get 1, and the others 0.
+    //
+    // Each cut link has two ends, so the shares of all nodes add up to 2000, and their average is
+    // 2000 / `nodes`. Both groups have half of the ends, so a node is at or above the average
+    // exactly if its group is not the larger one. The bound is 1990 instead of 2000 because the
+    // share was rounded down. That is exact for up to ten nodes. With more, groups of nearly equal
+    // size may be misjudged, which only selects another placement.
     let is_in_smaller_group = share_per_mille * nodes >= 1990;
     usize::from(is_in_smaller_group)
 }
@@ -317,9 +331,11 @@ impl FromStr for Fault {
         };
         let cuts_links = matches!(kind, FaultKind::Partition | FaultKind::Leader);
         let aim = match aim {
+            // The test cannot ask which node is the leader, but that is usually the busiest one.
             None if kind == FaultKind::Leader => Aim::Busiest,
             None => Aim::Random,
             Some("") => return Err(malformed()),
+            // The links to cut are chosen around a single target.
             Some("all") if cuts_links => {
                 return Err(format!("`{text}`: a partition is aimed at one node"));
             }

@@ -2,7 +2,8 @@
 //! operations in one run.
 //!
 //! The checker's search can take exponential time, so it gets a budget, and the verdict is unknown
-//! if that runs out. The checker's answer is then translated for the report and the page.
+//! if that runs out. The checker's answer, a *ruling*, is then translated for the report and for
+//! the run's page, `run.html`. A verdict *cites* the operations that prove a violation.
 
 use std::fs::File;
 use std::io::BufReader;
@@ -54,6 +55,8 @@ pub fn read(reader: &Reader, file: &Path) -> anyhow::Result<Recording> {
     let context = || format!("cannot read the history {}", file.display());
     let opened = File::open(file).with_context(context)?;
     let input = BufReader::with_capacity(READ_BUFFER_BYTES, opened);
+    // Some formats can hold several histories, but a run writes only one. "history" is the name
+    // that it gets in the checker.
     let mut recordings = reader.read_all(input, "history").with_context(context)?;
     recordings.pop().with_context(context)
 }
@@ -100,6 +103,8 @@ pub fn judge(
     }
     // A violation has happened once the last of its operations has completed.
     let at = operations.iter().map(|operation| operation.completed).max();
+    // Of too many operations, the last ones in the checker's list are kept. That limits only the
+    // links on the page, and does not shorten the evidence.
     let excess = operations.len().saturating_sub(CITED_OPERATIONS_MAX);
     operations.drain(..excess);
     Ok(TrialVerdict { validity, sentence: ruling.sentence, evidence, at, operations })
@@ -138,6 +143,7 @@ fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {
     match &operation.call {
         Call::Add(element) => writes.push(vec![history.value(*element).to_string()]),
         Call::Write(new) | Call::Cas { new, .. } => {
+            // A compare-and-set that has found another value replies `false`, and writes nothing.
             let has_failed_comparison = operation.reply() == Some(&Reply::Flag(false));
             if !has_failed_comparison {
                 writes.push(pair(operation.key, *new));

@@ -9,7 +9,8 @@
 //!   `workloads` decides what its clients send, and `message` parses the protocol.
 //! - [`cluster`] tests real members of Synod or etcd through the etcd API.
 //!
-//! Everything around a run is shared:
+//! A *seed* fixes the random choices of a run. *Shrinking* repeats a failing run with fewer faults,
+//! to find those that the failure needs. Everything around a run is shared by both subjects:
 //!
 //! | module | contents |
 //! |---|---|
@@ -105,6 +106,7 @@ impl Args {
 /// Runs `synod test`. It handles Ctrl-C and stops all children of this process, so call it once,
 /// from `main`.
 pub fn run(args: &Args) -> ExitCode {
+    // The supervisor lives until the closure returns. Dropping it kills the remaining children.
     let status = synod_rig::Supervisor::install().and_then(|_supervisor| {
         let subject = args.subject()?;
         campaign::run(&args.common, &*subject)

@@ -130,7 +130,9 @@ pub(crate) fn client_number(name: &str) -> Option<u64> {
     digits.parse().ok()
 }
 
-/// The `type` near the start of a body. It only labels arrows on the page, so a guess will do.
+/// The `type` near the start of a body, or "message" if none is found. The body is not parsed, so
+/// this may be the `type` of a nested object. A guess will do: it only labels arrows on the page of
+/// the run, and helps to guess which node is the leader.
 pub(crate) fn label(body: &str) -> &str {
     let start = &body[..body.floor_char_boundary(LABEL_SEARCH_BYTES)];
     let Some((_, after_name)) = start.split_once("\"type\"") else { return "message" };
@@ -174,6 +176,7 @@ mod tests {
             assert_eq!(Object::parse(&text).and_then(fields), expected, "{text}");
             accepted += usize::from(expected.is_some());
         }
+        // The mutations must yield many valid and many invalid texts, or one half is untested.
         assert!((5_000..15_000).contains(&accepted), "{accepted}");
         assert!(Object::parse("{}").is_some() && Object::parse(r#"{"a":1,}"#).is_none());
     }

@@ -1,8 +1,9 @@
 //! The result of one run of `synod test`: the verdict, what the faults did, and the *figures*,
 //! which are measurements such as the latency.
 //!
-//! A subject returns an [`Outcome`], and `report` and `page` format it. All times count from the
-//! start of the run, as in the [`EventLog`].
+//! A *subject*, which is the system under test with its clients, returns an [`Outcome`]. `report`
+//! formats it for the terminal, and `page` as the run's *page*, `run.html`. All times count from
+//! the start of the run, as in the [`EventLog`].
 
 use std::time::Duration;
 
@@ -20,8 +21,8 @@ pub enum Validity {
     Valid,
     /// The run shows too little, or the checker reached a limit.
     Unknown,
-    /// The subject misbehaved. The word names the class of failure, such as `crash`; shrinking
-    /// keeps to that class.
+    /// The subject misbehaved. The word names the class of failure, such as `crash`. `--shrink`
+    /// accepts a run with fewer faults only if it fails with the same class.
     Invalid(&'static str),
 }
 
@@ -174,7 +175,7 @@ impl Latencies {
 
     /// Adds a duration.
     pub fn record(&mut self, latency: Duration) {
-        // The histogram grows as needed.
+        // The histogram grows as needed, so no duration of a run is refused as too large.
         _ = self.0.record(latency.as_micros() as u64);
     }
 

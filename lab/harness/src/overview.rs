@@ -2,7 +2,8 @@
 //! the faults.
 //!
 //! A run has too many requests to draw each one. So both charts divide its time into equal
-//! *intervals*, and draw a summary of the requests in each interval.
+//! *intervals*, and draw a summary of the requests in each interval. An *exchange* is a request
+//! with its result and its times.
 
 use std::fmt::Write as _;
 use std::ops::Range;
@@ -116,6 +117,7 @@ impl<'a> Timeline<'a> {
     }
 
     fn time_axis(&self) -> Axis {
+        // The ticks are at round numbers of seconds, and divide the axis into at most 12 steps.
         Axis::linear(0.0..self.seconds).round_ticks(12)
     }
 
@@ -128,7 +130,8 @@ impl<'a> Timeline<'a> {
     }
 
     /// A chart with a row for the faults, and then for each node a row of reads and a row of
-    /// writes. If there are too many nodes, they are merged into one pair of rows.
+    /// writes. If there are too many nodes, they are merged into one pair of rows. All bars are
+    /// opaque: the `1.0` in each call is the opacity.
     fn outage_chart(&self) -> Chart {
         let exchanges = &self.events.exchanges;
         let nodes = exchanges.iter().map(|exchange| exchange.node + 1).max().unwrap_or(0);
@@ -182,6 +185,8 @@ impl<'a> Timeline<'a> {
             for color in colors.iter_mut().take(last).skip(first + 1) {
                 mix(color, Color::Red);
             }
+            // A success counts where its reply came, because only then has the node served. A
+            // failure counts where it was sent, because its timeout may come after the outage.
             if exchange.answer == Answer::Ok {
                 mix(&mut colors[last], Color::Teal);
             } else {
@@ -203,7 +208,9 @@ impl<'a> Timeline<'a> {
             }
         }
 
-        // The axis reaches at least 100 ms, so that the noise of a fast run does not fill it.
+        // The axis reaches at least 100 ms, so that the noise of a fast run does not fill it. It
+        // leaves some room above the highest bar, and starts at 0.1 ms because a logarithmic axis
+        // cannot start at 0.
         let highest = by_interval.iter().flatten().copied().fold(100.0, f64::max);
         let top = highest * 1.5;
         let y_range = 0.1..top;
@@ -216,6 +223,7 @@ impl<'a> Timeline<'a> {
         let size = (CHART_WIDTH, LATENCY_CHART_HEIGHT);
         let mut chart = Chart::new("latency over time", size, x_axis, y_axis);
 
+        // The faults are a pale background over the whole height.
         self.draw_faults(&mut chart, 0.15, y_range);
         for (interval, latencies) in by_interval.iter_mut().enumerate() {
             latencies.sort_by(f64::total_cmp);

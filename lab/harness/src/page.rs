@@ -2,7 +2,8 @@
 //!
 //! Its frame is the simulator's space-time diagram (`synod_sim::diagram`), which shows the verdict,
 //! a list of notes that it calls the *story*, and the events in a row for each node. This module
-//! fills that in, and inserts the charts of `overview` and the links of `trail` into the HTML.
+//! fills that in, and inserts two parts into the HTML: the *overview*, which has charts of outages
+//! and latency, and the *trails*, which link each operation in the verdict to related events.
 
 use std::time::Duration;
 
@@ -23,6 +24,7 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     }
     let violation_time = if verdict.is_invalid() { verdict.at } else { None };
     if let Some(at) = violation_time {
+        // With `None` as its row, the mark belongs to the whole cluster.
         events.mark(Kind::Violation, None, at, &verdict.sentence);
     }
     let mut shown = events.take();
@@ -56,8 +58,8 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     page
 }
 
-/// The notes below the verdict: the figures and the warnings. A note could link to a period of the
-/// diagram, but none of these does.
+/// The notes below the verdict: the figures (measurements such as the latency) and the warnings. A
+/// note could link to a period of the diagram, but none of these does, so each has `None`.
 fn story(outcome: &Outcome) -> Vec<(String, Option<(Duration, Duration)>)> {
     let mut notes = Vec::new();
     for figure in &outcome.figures {

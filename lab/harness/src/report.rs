@@ -1,5 +1,6 @@
 //! Formats the outcome of a run: as text for the terminal, and as JSON for `results.json` and
-//! `--json`. It also builds the *replay command*, a shell command that repeats the run.
+//! `--json`. It also builds the *replay command*, a shell command that repeats the run. A *figure*
+//! is a measurement of the run, such as the latency, and a *trial* holds the run's parameters.
 
 use std::fmt::Write as _;
 
@@ -31,7 +32,8 @@ const RUN_FLAGS_WITH_VALUE: [&str; 9] = [
 /// The flags without a value that the replay command drops.
 const RUN_FLAGS_WITHOUT_VALUE: [&str; 2] = ["--keep-going", "--shrink"];
 
-/// A variable whose name contains one of these probably holds a secret.
+/// A variable whose name contains one of these probably holds a secret. This is a guess that errs
+/// on the safe side: a harmless variable that matches only loses its value in the replay command.
 const SECRET_WORDS: [&str; 7] = ["PASS", "PWD", "SECRET", "TOKEN", "KEY", "CREDENTIAL", "AUTH"];
 
 /// The label of a figure in the report: "stable_latency" becomes "Stable latency".
@@ -219,7 +221,8 @@ pub(crate) fn quoted(word: &str) -> String {
     if !word.is_empty() && word.chars().all(is_plain) {
         return word.to_owned();
     }
-    // Nothing can be escaped within single quotes, so a quote in the word goes between two pairs.
+    // Nothing can be escaped within single quotes. So for a quote in the word, the quoting is
+    // closed, an escaped quote follows, and the quoting is opened again: `a'b` becomes `'a'\''b'`.
     format!("'{}'", word.replace('\'', r"'\''"))
 }
 

@@ -2,7 +2,9 @@
 //!
 //! A schedule is drawn from a seed, or given as text in `--schedule`, such as
 //! `partition:halves@2+5:n1,kill@8+1:ack`. Every schedule can be printed in that form, so a failing
-//! run can be replayed and shrunk. `fault` defines a single fault and its text.
+//! run can be replayed, also with fewer faults. `fault` defines a single fault and its text. A
+//! fault's *aim* is the rule that chooses its target, and a partition's *shape* says which links it
+//! cuts.
 //!
 //! The order of the random draws here is fixed: users record seeds, and a seed must keep its
 //! schedule in later releases.
@@ -49,8 +51,8 @@ impl Schedule {
         Schedule::sorted(faults)
     }
 
-    /// Like [`Schedule::draw`], but the kinds take turns, and a fault overlaps at most the next
-    /// one.
+    /// Like [`Schedule::draw`], but the kinds take turns, so that at most two faults are active at
+    /// once.
     ///
     /// Real servers need seconds to recover. Under many kinds at once they would never serve, and a
     /// run would show nothing.
@@ -62,7 +64,8 @@ impl Schedule {
     ) -> Schedule {
         let mut rng = Rng::new(seed);
         // A turn is the time for one fault and a pause, and a round has a turn for each kind. Turns
-        // are shortened if the first round would not fit into the time limit.
+        // are shortened if the first round would not fit into the time limit. One spare turn is
+        // left, because the round's last fault may last into the next turn.
         let turn = (interval * 2).min(time_limit / (kinds.len() as u32 + 1));
         // A duration is at most 1.5 times its mean, so no fault lasts longer than a turn.
         let mean_duration = turn * 2 / 3;
@@ -71,8 +74,8 @@ impl Schedule {
         for &kind in kinds {
             let place_in_round =
                 free_places.swap_remove(rng.below(free_places.len() as u64) as usize);
-            // These faults keep their durations, shapes and aims, but get new starts. Twice the
-            // time limit gives enough of them for all rounds.
+            // Only the durations, shapes and aims of these faults are used; they get new starts
+            // below. Drawing them for twice the time limit gives enough of them for all rounds.
             let of_kind = draw_kind(seed, kind, mean_duration, time_limit * 2);
             for (round, mut fault) in of_kind.into_iter().enumerate() {
                 let turns_before = round * kinds.len() + place_in_round;
@@ -98,14 +101,17 @@ impl Schedule {
 fn draw_kind(seed: u64, kind: FaultKind, interval: Duration, time_limit: Duration) -> Vec<Fault> {
     // Each kind has its own generator, so adding a kind to `--nemesis` does not change the others.
     let mut rng = Rng::new(Rng::new(seed).next_u64() ^ kind.salt());
-    // The first fault comes within the time limit, however long the interval is.
+    // The mean of the first start is at most a quarter of the time limit, so every kind occurs
+    // however long the interval is.
     let mut at = draw_around(interval.min(time_limit / 4), &mut rng);
     let first_partial_shape = rng.below(PARTIAL_SHAPES.len() as u64) as usize;
     let mut faults = Vec::new();
     while at < time_limit && faults.len() < FAULTS_PER_KIND_MAX {
         let number = faults.len();
         let full_duration = draw_around(interval, &mut rng);
-        // A node that is back at once finds other bugs than one that stays away.
+        // A node that is back at once finds other bugs than one that stays away. So half of the
+        // kills and power losses last only about a twentieth of the usual time. The next fault does
+        // not come sooner for that.
         let restarts_at_once =
             matches!(kind, FaultKind::Kill | FaultKind::Power) && rng.chance(0.5);
         let duration = if restarts_at_once {
@@ -146,8 +152,9 @@ fn draw_shape(number: usize, first_partial_shape: usize, rng: &mut Rng) -> Shape
 
 /// Draws the aim of the fault with this number among those of its kind.
 ///
-/// An aim that is listed twice is twice as likely. The lists favor the likely leader, and the
-/// moment after an acknowledgement, when a write may not be replicated or synced yet.
+/// An aim that is listed twice is twice as likely. The lists favor the likely leader (`Busiest`),
+/// and the moment after an acknowledgement (`Ack`), when a write may not be replicated or synced
+/// yet. The exact weights are a matter of judgment.
 fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
     let aims: &[Aim] = match kind {
         FaultKind::Partition | FaultKind::Pause => {
@@ -159,7 +166,8 @@ fn draw_aim(kind: FaultKind, number: usize, rng: &mut Rng) -> Aim {
         }
         FaultKind::Members | FaultKind::SlowDisk => &[Aim::Busiest, Aim::Random],
         FaultKind::Leader => &[Aim::MidWrite, Aim::Busiest],
-        // Replication hides a missing sync unless all copies are lost at once.
+        // Replication hides a missing sync unless all copies are lost at once. So every other power
+        // loss, starting with the first, hits all nodes.
         FaultKind::Power if number.is_multiple_of(2) => &[Aim::All],
         FaultKind::Power => &[Aim::MidWrite, Aim::MidWrite, Aim::Ack, Aim::NewLeader],
         FaultKind::DiskError | FaultKind::DiskFull => &[Aim::Busiest, Aim::Random, Aim::All],
@@ -234,7 +242,9 @@ mod tests {
         );
     }
 
-    /// A long run has partitions of all eight shapes, and each of them cuts links of its target.
+    /// A long run has partitions of all eight shapes, and each of them cuts links of its target. An
+    /// isolated target loses all 8 of its directed links to the four other nodes, and with any
+    /// other shape at least 3.
     #[test]
     fn partitions_have_all_shapes_and_hit_their_target() {
         let schedule = drawn(3, 1, 100);

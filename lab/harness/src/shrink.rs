@@ -1,5 +1,6 @@
 //! Reduces a failing schedule to the fewest faults, by delta debugging (Zeller and Hildebrandt,
-//! "Simplifying and Isolating Failure-Inducing Input", 2002, section 3).
+//! "Simplifying and Isolating Failure-Inducing Input", 2002, section 3). A *schedule* is the list
+//! of a run's faults, and a *trial* is a schedule with the other parameters of the run.
 //!
 //! The faults are split into parts. The *candidates* are each part alone, and the schedule without
 //! each part. If a candidate still fails, it replaces the schedule, and the search starts again.
@@ -93,8 +94,9 @@ impl<F: FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>> BatchRunner<F> {
     }
 }
 
-/// A time limit that ends soon after the last fault, or after a quarter of the load if there is no
-/// fault.
+/// A time limit that ends soon after the last fault. If there is no fault, nothing shows when the
+/// failure happens, and a quarter of the load is an arbitrary guess. A wrong guess costs only its
+/// runs, because the shorter limit is kept only if the trial still fails.
 fn shortened_time_limit(trial: &Trial) -> Duration {
     let end_of_faults = trial.schedule.0.iter().map(|fault| fault.at + fault.duration).max();
     let needed = end_of_faults.unwrap_or(trial.time_limit / 4);
@@ -113,12 +115,14 @@ fn smaller_schedules(schedule: &Schedule, parts: usize) -> Vec<Schedule> {
         let mut complement = faults.clone();
         let part: Vec<Fault> = complement.drain(start..end).collect();
         for mut subset in [part, complement] {
-            // The first batch has the empty schedule, and the whole one would be no progress.
+            // The empty schedule is already tried in the first batch, and the whole schedule would
+            // be no progress.
             if subset.is_empty() || subset.len() == faults.len() {
                 continue;
             }
             subset.sort_by_key(|fault| fault.at);
-            // Of two parts, each is the complement of the other.
+            // If there are only two parts, each is the complement of the other, and would be listed
+            // twice.
             let is_repeated = candidates.iter().any(|known| known.0 == subset);
             if !is_repeated {
                 candidates.push(Schedule(subset));

@@ -2,6 +2,10 @@
 //!
 //! A *subject* is a system under test together with its clients. It knows how to execute one run,
 //! whose parameters are a *trial*. `campaign` decides which trials to run, and reports the results.
+//!
+//! A *schedule* lists the faults of a run. Each fault has a kind, such as a partition, and an
+//! *aim*, which is the rule that chooses its target. *Shrinking* repeats a failing run with fewer
+//! faults.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -57,6 +57,8 @@ fn trail(
     events: &[Event],
     faults: &[InjectedFault],
 ) -> Value {
+    // The operation's own event was recorded at the time of its completion, and has no other link
+    // to it. None is found if the page omits the event, or if the outcome is unknown.
     let own_event = events
         .iter()
         .position(|event| event.kind == Kind::Operation && event.at == operation.completed);
@@ -73,8 +75,8 @@ fn trail(
     })
 }
 
-/// What makes messages alike. A trail has only the first of each class, because later ones are
-/// mostly retransmissions and heartbeats.
+/// The properties by which messages are grouped into classes. A trail has only the first message of
+/// each class, because later ones are mostly retransmissions and heartbeats.
 #[derive(PartialEq, Eq, Hash)]
 struct MessageClass<'a> {
     sender: Option<usize>,
@@ -123,7 +125,8 @@ fn carries(message: &str, write: &[String]) -> bool {
 
 /// Whether a message has a word as data of its own: 6 is in `[6,7]`, but not in `16` or `"term":6`.
 fn mentions(message: &str, word: &str) -> bool {
-    // Next to one of these marks, a number is part of an address, a decimal or a length.
+    // Next to one of these marks, a number is part of something else: an address or a decimal, as
+    // in `10.0.0.6/24`, or a length in Redis's protocol, as in `$6` and `*6`.
     let joins = |letter: char| letter.is_alphanumeric() || ".$*/".contains(letter);
     for (at, _) in message.match_indices(word) {
         let before = &message[..at];
@@ -159,7 +162,9 @@ fn fault_events(
             continue;
         }
         let is_during_operation = fault.from <= operation.completed;
-        // A write can also be lost after its acknowledgement, as in the next power loss.
+        // A write can also be lost after its acknowledgement, as in the next power loss. So its
+        // trail also has later faults, but only the first of each kind, to stay short. A title is
+        // the kind, perhaps followed by a colon and the shape of a partition.
         let kind = fault.title.split(':').next();
         let is_first_of_kind = kinds_seen.insert(kind);
         if is_during_operation || (is_write && is_first_of_kind) {
@@ -173,7 +178,8 @@ fn fault_events(
     positions
 }
 
-/// The positions of the fault events in the time and on the row of a fault.
+/// The positions of the events that a fault may have caused: those of the kind `Fault` during it,
+/// on the row of the node that it hit. If it did not hit exactly one node, all rows count.
 fn events_of(fault: &InjectedFault, events: &[Event]) -> impl Iterator<Item = usize> {
     let start = events.partition_point(|event| event.at < fault.from);
     let end = events.partition_point(|event| event.at <= fault.to);

@@ -71,7 +71,7 @@ impl From<CallError> for Failure {
 pub(super) struct Client {
     /// The connection of the last call, if that call has succeeded.
     connection: Option<Connection>,
-    /// It runs only during a call, on the caller's thread.
+    /// The runtime has no threads of its own. It runs only during a call, on the caller's thread.
     runtime: Runtime,
 }
 

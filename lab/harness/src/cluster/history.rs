@@ -21,8 +21,8 @@ use super::client::Failure;
 use crate::events::{Answer, EventLog, Exchange, Kind};
 use crate::outcome::Latencies;
 
-/// The processes of single operations have numbers above this one. Clients are numbered from 0, and
-/// there are far fewer of them.
+/// An operation that gets a process of its own has a process number above this one. Clients are
+/// numbered from 0, and there are far fewer of them, so the numbers cannot collide.
 const SINGLE_PROCESSES_ABOVE: usize = 1000;
 
 /// How an operation ended.
@@ -40,6 +40,8 @@ impl Completion {
     ///
     /// Most errors, such as a timeout in the server, leave open whether the write will be
     /// committed. If it counted as failed, a later read of its value would be a false violation.
+    /// Only two failures are certain: without a connection the request was never sent, and a write
+    /// that names a missing lease is rejected.
     pub(super) fn of_write(failure: &Failure) -> Completion {
         let had_no_effect = *failure == Failure::Unreachable || failure.is_missing_lease();
         if had_no_effect { Completion::Failed } else { Completion::Unknown }
@@ -127,6 +129,8 @@ impl History {
             Completion::Failed => Answer::Refused,
             Completion::Unknown => Answer::Unknown,
         };
+        // Only a plain read has the field `range`. Everything else counts as a write, even a
+        // transaction whose comparison has failed. This affects only the report, not the verdict.
         let is_write = request.get("range").is_none();
         let mut events = self.events.lock();
         events.mark(Kind::Operation, Some(member), time.end, &text);

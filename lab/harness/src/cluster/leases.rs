@@ -5,6 +5,9 @@
 //! sent, even across a change of the leader. A watcher sees the deletion of the key, and the
 //! checker compares its time with the renewals in the history. The lock workload uses [`Lease`]
 //! too.
+//!
+//! A *watcher* is a client that receives all changes of the store. A *round* of a lease client is
+//! the whole life of one lease.
 
 use std::time::Duration;
 
@@ -68,9 +71,9 @@ impl Lease {
     /// Records the grant of a lease whose key may have been deleted by a request of unknown
     /// outcome. The caller leaves that request out of the history.
     ///
-    /// Without its time to live the lease may expire at any time, which explains the deletion as
-    /// well as the request would. With both explanations for each such deletion, the checker's
-    /// search would double each time.
+    /// A TTL of 0 tells the checker that the lease may expire at any time, which explains the
+    /// deletion as well as the request would. If the request were recorded too, each such deletion
+    /// would have two explanations, and would double the checker's search.
     pub(super) fn record_grant_without_ttl(self, session: &mut Session<'_>) {
         Lease { ttl: 0, ..self }.record_grant(session);
     }
@@ -93,6 +96,7 @@ fn use_lease(session: &mut Session<'_>, lease: Lease) {
         lease.record_grant(session);
         return;
     }
+    // The round counts as successful once the key is attached, whatever happens to the renewals.
     session.complete_round();
 
     let renewals = session.rng.between(0, MOST_RENEWALS);
@@ -120,8 +124,9 @@ fn renew(session: &mut Session<'_>, id: i64, key: &str) {
     let is_renewed = renewal.result.as_ref().is_ok_and(|response| response.ttl > 0);
     if is_renewed && let Ok(response) = &read.result {
         // The checker needs a linearizable revision, but a renewal reports its member's own, which
-        // may be stale. So the recorded renewal spans both calls, and has the read's revision. It
-        // overlaps the read, and so cannot belong to this client's process.
+        // may be stale. That is why the key is read: the recorded renewal spans both calls, and has
+        // the read's revision. It then overlaps the read, but a process in the history has only one
+        // operation at a time. `None` gives the renewal a process of its own.
         let request = json!({ "keep_alive": { "id": id } });
         let reply = Completion::Ok(json!({ "revision": revision(&response.header) }));
         session.load.history.record(None, renewal.member, renewal.start..read.end, request, reply);

@@ -7,7 +7,7 @@
 //! transaction: if an older key is still there, the lock was granted too early.
 //!
 //! The checker's model has no locks. In the history, Lock is the put of the contender's key, and
-//! Unlock is its deletion.
+//! Unlock is its deletion. A *round* of a client is one attempt to take the lock, with a new lease.
 
 use std::time::Duration;
 
@@ -33,13 +33,17 @@ const CRASH_CHANCE: f64 = 0.02;
 pub(super) fn run(session: &mut Session<'_>) {
     while session.next_round() {
         let acts_as_crashed = session.rng.chance(CRASH_CHANCE);
+        // The others must wait for the expiry of a crashed holder's lease, so that one is shorter.
         let ttl = if acts_as_crashed { SHORT_TTL } else { TTL };
         let Some(lease) = Lease::grant(session, ttl) else { continue };
         // This is the key that the Lock service creates for the lease.
         let key = format!("{DIRECTORY}/{:x}", lease.id);
 
         let has_held = lock_and_write(session, &lease, &key);
-        // After a failed call, the key may have been deleted by a request that is not recorded.
+        // The checker verifies that no lease expires early. For that, the history must have every
+        // request that may have deleted the key. It lacks an Unlock of uncertain effect, and the
+        // revocation below. In those cases the grant is recorded without its time to live, which
+        // lets the checker explain the deletion as an expiry at any time.
         let is_fully_recorded = has_held && (acts_as_crashed || unlock(session, &lease, &key));
         if is_fully_recorded {
             lease.record_grant(session);
@@ -57,7 +61,9 @@ fn lock_and_write(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
     // The lease is not renewed, so waiting for longer than it lives is useless.
     let timeout = Duration::from_secs(TTL.unsigned_abs()) * session.load.cluster.timeout_factor;
     let lock: Call<v3lockpb::LockResponse> = session.call(Method::Lock, &request, timeout);
-    // A recorded put needs its revision. Lock does not return that, but the write reads it.
+    // Lock is recorded as the put of the contender's key, and a successful put needs its revision.
+    // Lock does not return that, but the holder's write reads it. Without the revision, the put is
+    // recorded with an unknown outcome.
     let completion = match &lock.result {
         Ok(_) => match write_as_holder(session, lease, key) {
             Some(created) => Completion::Ok(json!({ "revision": created })),

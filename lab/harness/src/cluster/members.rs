@@ -2,8 +2,11 @@
 //! module decides when a member starts, whether its exit is a crash, and reads its log.
 //!
 //! A member is identified by its *number*. When a member is replaced, its successor takes over the
-//! number and the row on the page, but gets a new name: n1, then n1-1, then n1-2. During such a
-//! change a member may exit without a bug, so each member has a [`Stage`].
+//! number and the row on the run's page, but gets a new name: n1, then n1-1, then n1-2. During such
+//! a change a member may exit without a bug, so each member has a [`Stage`].
+//!
+//! The first members are *voters*. Any others are *read replicas*: learners, or members without a
+//! vote, that serve clients.
 
 use std::fs::File;
 use std::io::{BufRead, BufReader, Read};
@@ -86,7 +89,9 @@ impl Cluster {
     pub(super) fn start(test: &ClusterTest, logs: &Path) -> Result<Cluster> {
         let voters = test.voters;
         let builder = synod_rig::Cluster::builder(&test.program, voters);
-        // Either way the traffic between members passes through the rig, which can then cut links.
+        // The slow profile (`--slow`) imitates a distant network, and otherwise the rig relays the
+        // traffic without a delay. Either way the traffic between members passes through the rig,
+        // which can then cut links.
         let builder =
             if test.is_slow { builder.slow() } else { builder.relayed(Latency::default()) };
         let rig = builder.name_prefix(NAME_PREFIX).logs(logs).prepare()?;

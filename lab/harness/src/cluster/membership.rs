@@ -1,5 +1,6 @@
-//! Replaces a member, as an operator would: removes it, adds a new one, starts that, and promotes
-//! it. A read replica joins in the same way, but is not promoted.
+//! Replaces a member, as an operator would: removes it, adds a new one, and starts that. If the new
+//! member was added as a *learner*, which has no vote, it is then promoted to a voter. A *read
+//! replica* is a learner that serves clients. It joins in the same way, but is not promoted.
 //!
 //! Other faults continue meanwhile, so any call can fail or time out, and may still take effect.
 //! So no step trusts a response. It reads the member list, and repeats its request until the list
@@ -95,7 +96,9 @@ impl MembershipChange<'_> {
         })?;
         cluster.set_stage(number, Stage::Joining);
 
-        // The cluster refuses a promotion until the learner has caught up. A voter needs none.
+        // The cluster refuses a promotion until the learner has caught up, so the request is
+        // repeated. A member that was added as a voter is not listed as a learner, and passes this
+        // step at once.
         if self.join_as != JoinAs::ReadReplica {
             self.request_until_listed(client, "promoting", Method::MemberPromote, |listed| {
                 let learner = listed.filter(|member| member.is_learner)?;
@@ -103,7 +106,9 @@ impl MembershipChange<'_> {
             })?;
         }
 
-        // Being listed does not show that the member has joined. Until it has, it may still exit.
+        // Being listed does not show that the member has joined, but serving a read does; the key
+        // does not matter. Until then the member may still exit. From the stage `Established` on,
+        // an exit counts as a crash.
         self.repeat("reading from", |_| {
             let timeout = READ_TIMEOUT * cluster.timeout_factor;
             let endpoint = cluster.endpoint(number);

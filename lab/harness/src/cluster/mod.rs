@@ -78,8 +78,9 @@ impl Subject for ClusterTest {
     }
 
     fn fault_kinds(&self) -> &[FaultKind] {
-        // PBFT's members are fixed by their keys. With fewer than three voters, a removal leaves no
-        // majority of the old ones.
+        // `Members` is the fault that replaces a member. PBFT, the only protocol that needs keys,
+        // cannot do that, because the keys fix its members. It also needs three voters: with fewer,
+        // the voters that remain after a removal are no majority of the old ones.
         let has_fixed_members = self.program.needs_keys || self.voters < 3;
         if has_fixed_members {
             &[FaultKind::Partition, FaultKind::Kill, FaultKind::Pause]
@@ -89,7 +90,8 @@ impl Subject for ClusterTest {
     }
 
     fn obstacle(&self, kind: FaultKind, aim: &Aim) -> Option<String> {
-        // These aims follow the messages between nodes, which this test does not look at.
+        // An aim is the rule by which a fault chooses its target. These two aims follow the
+        // messages between nodes, which this test does not look at.
         if matches!(aim, Aim::NewLeader | Aim::MidWrite) {
             return Some("its target needs --server or --bin".to_owned());
         }
@@ -114,11 +116,14 @@ impl Subject for ClusterTest {
         interval: Option<Duration>,
         time_limit: Duration,
     ) -> Schedule {
+        // With at most a fifth of the time limit, even a short run has time for a fault and for the
+        // recovery from it.
         let default_interval = (time_limit / 5).min(DEFAULT_FAULT_DURATION * self.timeout_factor());
         let interval = interval.unwrap_or(default_interval);
-        // With several kinds that are each active half of the time, a cluster rarely has a quorum,
-        // and clients learn nothing. So their faults are drawn with twice the interval, and then
-        // halved: they last as long as usual, but start half as often.
+        // `Schedule::draw` makes each kind active half of the time. With several such kinds a
+        // cluster rarely has a quorum, and clients learn nothing. So the faults are then drawn with
+        // twice the interval, and their durations are halved: they last as long as usual, but start
+        // half as often.
         let spacing: u32 = if kinds.len() > 1 { 2 } else { 1 };
         let mut schedule = Schedule::draw(seed, kinds, interval * spacing, time_limit);
         for fault in &mut schedule.0 {

@@ -4,6 +4,9 @@
 //! Each fault runs on a thread of its own, which chooses a target, applies the fault, sleeps, and
 //! undoes it. Faults can therefore overlap, and each must undo only what it has done itself. A
 //! fault reports its *effect* in words, such as "killed 1 member", or `None` if it changed nothing.
+//!
+//! A fault's *aim* is the rule that chooses its target. The *rig* runs the members' processes, and
+//! relays the traffic between them.
 
 use std::collections::BTreeMap;
 use std::ops::Range;
@@ -102,8 +105,11 @@ impl<'a> Nemesis<'a> {
         // Draw even if it is not needed, so that the fault's later draws do not depend on timing.
         let random = rng.below(cluster.size() as u64) as usize;
         let (aimed, reason) = match &fault.aim {
+            // In other tests the busiest node stands in for the leader. Members can simply be
+            // asked.
             Aim::Busiest => (cluster.rig.leader(), " (the leader)"),
             Aim::Ack => {
+                // The wait ends when the fault would have ended according to the schedule.
                 let member = self.load.next_acknowledgement(fault.at + fault.duration);
                 (member, " (right after it acknowledged a write)")
             }
@@ -188,6 +194,8 @@ impl<'a> Nemesis<'a> {
         }
         self.set_cuts(position, Vec::new());
 
+        // A connection *stalls* when the rig holds back its data because of a cut. If none has
+        // stalled, the partition had no effect. The count includes overlapping partitions.
         let stalled = cluster.rig.stalls() - stalls_before;
         if stalled == 0 {
             return None;
@@ -205,9 +213,13 @@ impl<'a> Nemesis<'a> {
 
     /// Replaces a member, however long that takes.
     fn replace(&self, member: usize, rng: &mut Rng) -> Result<Option<String>> {
-        // Two replacements at once could remove so many members that no quorum is left.
+        // Two replacements at once could remove so many members that no quorum is left. So this
+        // fault is skipped, without an effect, if another replacement is in progress.
         let Some(_changing) = self.changing.try_lock() else { return Ok(None) };
         let cluster = self.load.cluster;
+        // A read replica is replaced by a read replica. A voter's successor joins in either of the
+        // two ways that an operator may choose: as a learner that is promoted, or as a voter at
+        // once.
         let join_as = if cluster.is_read_replica(member) {
             JoinAs::ReadReplica
         } else if rng.chance(0.5) {

@@ -47,7 +47,8 @@ pub(super) fn identify(path: &Path, flags: &[String]) -> Result<Program> {
     Ok(program.with_flags(flags))
 }
 
-/// Whether the protocol that these flags choose has learners. The default protocol has them.
+/// Whether the protocol that these flags choose has *learners*, which are members without a vote.
+/// The default protocol has them.
 pub(super) fn has_learners(flags: &[String]) -> bool {
     let flags = joined(flags);
     // If the flag is repeated, the last one counts.
@@ -56,6 +57,7 @@ pub(super) fn has_learners(flags: &[String]) -> bool {
 }
 
 /// Joins all words with `=`, so that one search finds both `--protocol=pbft` and `--protocol pbft`.
+/// The searches have only one hyphen, so they find `-protocol` too.
 fn joined(flags: &[String]) -> String {
     flags.join("=")
 }

@@ -1,9 +1,10 @@
 //! The register workload: reads, writes and transactions on a few keys that all clients share. The
 //! checker requires these operations to be linearizable.
 //!
-//! A key's *mod revision* is the revision of its last write, or 0 if the key does not exist. Each
-//! client remembers the last one that it saw, and makes some of its writes conditional on it, as a
-//! compare-and-set.
+//! A *revision* numbers the changes of the whole store. A key's *mod revision* is the revision of
+//! its last write, or 0 if the key does not exist. Each client remembers the last one that it saw,
+//! and makes some of its writes conditional on it, as a compare-and-set. A *round* of a client is
+//! one operation.
 
 use synod_api::etcdserverpb::TxnRequest;
 use synod_api::etcdserverpb::request_op::Request::{RequestDeleteRange, RequestPut, RequestRange};
@@ -41,8 +42,11 @@ pub(super) fn run(session: &mut Session<'_>) {
     }
 }
 
-/// A member is most likely to be stale just after a restart, a pause or a partition, when the other
-/// clients have left it. This client never leaves, so it has a read waiting for the member then.
+/// Reads all registers from one member, again and again.
+///
+/// A member is most likely to be stale just after a restart, a pause or a partition. By then the
+/// other clients have moved to other members, because their requests failed. This client never
+/// moves, so it has a read waiting for the member at that moment.
 fn read_from_one_member(session: &mut Session<'_>, member: usize) {
     session.member = member;
     session.is_pinned = true;
@@ -61,7 +65,8 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
     let if_unchanged = Some(modified_at(&name, known_revision));
     // After a failed comparison the client learns the current revision, so its next can succeed.
     let else_read = Some(RequestRange(get(&name)));
-    // Nearly half of the operations only read, and the others change something for them to see.
+    // Nearly half of the operations only read, and the others change something for them to see. The
+    // exact shares are arbitrary.
     match session.rng.below(20) {
         0..8 => {
             let response = session.execute(&get(&name))?;
@@ -82,8 +87,9 @@ fn operate(session: &mut Session<'_>, number: usize, known_revision: i64) -> Res
             transact(session, &txn(None, writes, None))
         }
         15..18 => transact(session, &txn(if_unchanged, [RequestPut(put(&name, value))], else_read)),
-        // A deletion has a condition, so that the checker need not consider a timed-out one for the
-        // rest of the run.
+        // Every deletion has a condition. A timed-out deletion without one could take effect at any
+        // later time, and the checker would have to consider that for the rest of the run. With the
+        // condition, it can take effect only while the key has this mod revision.
         _ => transact(session, &txn(if_unchanged, [RequestDeleteRange(delete(&name))], else_read)),
     }
 }

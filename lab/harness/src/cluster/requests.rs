@@ -229,6 +229,7 @@ fn describe_step_response(step: &pb::ResponseOp) -> Value {
         Some(response_op::Response::ResponseDeleteRange(delete)) => {
             json!({ "delete": { "deleted": delete.deleted } })
         }
+        // Clients do not nest transactions, so only a put is left.
         _ => json!({ "put": {} }),
     }
 }

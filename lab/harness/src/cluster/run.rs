@@ -8,7 +8,11 @@
 //! 4. The members are killed, and the checker judges the history.
 //!
 //! Whenever the main thread waits, it *supervises* the members: it notices crashes, starts members
-//! that are joining, and copies their logs to the page.
+//! that are joining, and copies their logs to the run's page, `run.html`.
+//!
+//! A client, or *session*, works in *rounds*: one operation on a register, or the whole life of a
+//! lease or a lock. A *watcher* is a client that follows all changes through watch streams. The
+//! *nemesis* injects the faults, and the *history* records the clients' operations.
 
 use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicI64, Ordering::Relaxed};
@@ -44,8 +48,8 @@ const TICK: Duration = Duration::from_millis(10);
 /// The average time between the rounds of a lease or lock client.
 const ROUND_INTERVAL: Duration = Duration::from_millis(200);
 
-// More lease and lock clients would only wait for each other, and give the checker more expiries to
-// order.
+// The numbers of lease and lock clients are small and fixed. More lock clients would only wait for
+// each other, and every further lease gives the checker one more expiry to order.
 const LEASE_CLIENTS: usize = 2;
 const LOCK_CLIENTS: usize = 3;
 
@@ -145,7 +149,8 @@ fn error_verdict(class: &'static str, error: &anyhow::Error, at: Duration) -> Tr
 }
 
 /// Chooses the verdict. A crash comes first, then a `violation` that a client has found, then a
-/// violation in the history, and then a stall.
+/// violation in the history, and then a stall. The first two already make the run invalid, so the
+/// history, whose check can take long, is then not checked.
 fn worst_verdict(
     breakdown: Option<Breakdown>,
     violation: Option<TrialVerdict>,
@@ -206,6 +211,8 @@ fn choose_workloads(
 ) -> Result<Vec<Workload>> {
     let uses_default = test.workloads.is_empty();
     let mut workloads = if uses_default { Workload::ALL.to_vec() } else { test.workloads.clone() };
+    // Listing the leases changes nothing, and shows whether the protocol has them. Only an explicit
+    // refusal counts: after any other failure, leases are tested.
     let probe = client.call::<()>(cluster.endpoint(0), Method::LeaseLeases, &(), RECOVERY_MAX);
     if let Err(failure) = probe
         && let Some(reason) = failure.unsupported()
@@ -304,12 +311,15 @@ impl<'a> ClusterRun<'a> {
         let mut sessions = SessionFactory { load: self.load, seeds, next_process: 0 };
         let clients = self.start_clients(scope, &mut sessions)?;
         for reached in self.watcher_revisions {
+            // Watchers do not work in rounds, so they need no interval between rounds.
             let mut session = sessions.create(Workload::Watch, Duration::ZERO)?;
             scope.spawn(move || watches::run(&mut session, reached));
         }
 
         self.inject_faults(scope)?;
 
+        // The main thread's own client, for the requests that check the recovery. It has no rounds
+        // either.
         let session = &mut sessions.create(Workload::Register, Duration::ZERO)?;
         self.await_members(session)?;
         self.await_clients(&clients)?;
@@ -317,8 +327,8 @@ impl<'a> ClusterRun<'a> {
         self.await_watchers(session)
     }
 
-    /// Starts the register, lease and lock clients. The register clients come first, because their
-    /// process numbers decide which of them only read.
+    /// Starts the register, lease and lock clients. The register clients come first, because they
+    /// must be numbered from 0: every third of them only reads, and its number selects its member.
     fn start_clients<'scope>(
         self,
         scope: &'scope Scope<'scope, '_>,

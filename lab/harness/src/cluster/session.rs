@@ -56,7 +56,7 @@ pub(super) struct Load<'a> {
     pub(super) violation: Mutex<Option<TrialVerdict>>,
     /// The member that acknowledged the last put.
     last_acknowledger: Mutex<usize>,
-    /// Signals each acknowledged put to the faults that are aimed at one.
+    /// Signals each acknowledged put to the faults that wait to strike a member right after one.
     put_acknowledged: Condvar,
     last_unique_number: AtomicI64,
     is_stopped: AtomicBool,
@@ -184,6 +184,7 @@ impl<'a> Session<'a> {
         if self.has_recovered {
             return false;
         }
+        // The pause is uniform between zero and twice the interval, so its mean is the interval.
         let due = self.round_began + self.rng.span(Duration::ZERO, 2 * self.interval);
         self.load.sleep(due.saturating_sub(self.load.history.now()));
         self.round_began = self.load.history.now();
@@ -196,7 +197,8 @@ impl<'a> Session<'a> {
     /// Counts the current round as successful.
     pub(super) fn complete_round(&mut self) {
         self.load.completed[self.workload as usize].fetch_add(1, Relaxed);
-        // A round that began earlier may have succeeded just before a fault broke the cluster.
+        // Only a round that began after the time limit shows a recovery. One that began earlier may
+        // have succeeded just before a fault broke the cluster.
         self.has_recovered = self.round_began >= self.load.time_limit;
     }
 
@@ -230,6 +232,7 @@ impl<'a> Session<'a> {
             self.switch_member();
             std::thread::sleep(PAUSE_AFTER_FAILURE);
         } else if method == Method::Put {
+            // Only a plain put counts. A transaction may succeed without writing anything.
             load.signal_acknowledgement(member);
         }
         Call { member, start, end, result }

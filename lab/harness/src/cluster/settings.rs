@@ -102,7 +102,9 @@ impl ClusterTest {
         let workloads = Workload::parse_list(workloads)?;
         let program = identify(path, flags)?;
 
-        // By default the cluster tolerates one failure. Only PBFT needs keys, and 3f + 1 members.
+        // By default the cluster tolerates one failure. That takes three voters, but four with
+        // PBFT, which needs 3f + 1 for f failures. PBFT is recognized as the only protocol that
+        // needs keys.
         let default_voters = if program.needs_keys { 4 } else { 3 };
         let voters = common.node_count.unwrap_or(default_voters);
         ensure!(
@@ -115,7 +117,7 @@ impl ClusterTest {
             members <= CLUSTER_MEMBERS_MAX,
             "--read-replicas {read_replicas}: the limit with --cluster is {CLUSTER_MEMBERS_MAX} members, including the voters"
         );
-        // A read replica is a learner that serves clients.
+        // A read replica is a learner, which is a member without a vote, that also serves clients.
         if read_replicas > 0 {
             ensure!(
                 program.is_synod(),

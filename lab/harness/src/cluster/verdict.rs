@@ -1,5 +1,5 @@
-//! The result of a run of `synod test --cluster`: the checker's verdict on its history, and the
-//! figures for its report.
+//! The result of a run of `synod test --cluster`: the checker's verdict on its *history*, the
+//! record of the clients' operations, and the *figures*, which are the measurements in its report.
 //!
 //! Crashes, a failure to recover, and violations that a client finds by itself are not in the
 //! history. `run` weighs those against this verdict.
@@ -26,8 +26,9 @@ pub(super) fn check(
     workloads: &[Workload],
 ) -> Result<TrialVerdict> {
     let recording = judge::read(&Reader::default(), history)?;
-    // The watches come first. The search for a linearization learns from their events which
-    // timed-out writes took effect, so a wrong event would be blamed on the operations.
+    // The watches come first. The check of linearizability trusts their events, from which it
+    // learns which timed-out writes took effect. If it ran first, it would blame a wrong event on
+    // the operations.
     for finding in watch::check(&recording.history) {
         if let Finding::Violated(evidence) = finding.verdict {
             return Ok(violation(finding.guarantee, &evidence.reason));
@@ -35,6 +36,8 @@ pub(super) fn check(
     }
     let mut verdict = judge::judge(&recording, Requirement::Level(Level::Linearizable), directory)?;
     if verdict.validity == Validity::Valid {
+        // The check above covers watches and leases. The lock clients check mutual exclusion
+        // themselves, and this function is not called if one of them has found a violation.
         for workload in workloads {
             verdict.sentence += match workload {
                 // Linearizability is all that registers promise.

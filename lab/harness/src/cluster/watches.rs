@@ -1,4 +1,5 @@
-//! The watch workload: a *watcher* follows the changes of all keys from the first revision.
+//! The watch workload: a *watcher* follows the changes of all keys from the first revision. A
+//! *revision* numbers the changes of the whole store, from 1.
 //!
 //! It reads a stream from one member for a few seconds, and then resumes at a random member after
 //! the last event that it got. Each stream becomes a line of the history, and the checker verifies
@@ -37,6 +38,8 @@ pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
     while !session.load.is_stopped() {
         let next = reached.load(Relaxed) + 1;
         let distance = session.rng.below(REVISION_SPREAD) as i64;
+        // Of ten streams, three start in the past, one in the future, and six resume exactly. The
+        // shares are arbitrary.
         match session.rng.below(10) {
             // Start in the past, so that the member must catch up while new writes arrive.
             0..3 => watch(session, (next - distance).max(1), reached),
@@ -85,6 +88,8 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
     // A broken stream is normal under faults: the next one resumes after the last event.
     let _ = session.client.stream(member, Method::Watch, &create, send_more, on_response);
 
+    // A stream without responses has nothing to check. `progress` and `previous` tell the checker
+    // that the stream asked for progress responses, and for each key's previous value.
     if !responses.is_empty() {
         let watch = json!({
             "client": session.process,
@@ -98,8 +103,9 @@ fn watch(session: &mut Session<'_>, start_revision: i64, reached: &AtomicI64) {
     }
 }
 
-/// Sends a progress request after each tick. The member answers with a revision up to which it has
-/// sent all events, and the checker holds it to that. The stream ends when this returns.
+/// Sends a progress request after each tick, `ticks` times. The member answers with a revision up
+/// to which it has sent all events, and the checker verifies that no such event is missing. The
+/// stream ends when this returns.
 async fn request_progress(
     load: &Load<'_>,
     ticks: u64,

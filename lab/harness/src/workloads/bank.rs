@@ -1,10 +1,11 @@
 //! The bank workload: clients transfer money between accounts, and every read of all accounts must
 //! have the same total and no negative balance. The checker judges that.
 //!
-//! Losing a whole transfer keeps the total, so the ledger [`Transfers`] also compares the final
-//! balances with the transfers. One of unknown outcome may or may not have happened, so each
-//! account has a range of possible balances. For example, an account that opens with 10, certainly
-//! gets 3 and perhaps pays 5 must end between 8 and 13.
+//! Losing a whole transfer keeps the total. So a *ledger*, [`Transfers`], records the transfers,
+//! and its *audit* compares them with the *final reads*, which nodes answer after all faults have
+//! ended. A transfer of unknown outcome may or may not have happened, so each account has a range
+//! of possible balances. For example, an account that opens with 10, certainly gets 3 and perhaps
+//! pays 5 must end between 8 and 13.
 
 use std::collections::BTreeMap;
 
@@ -85,8 +86,9 @@ struct ChangeBounds {
     greatest: i64,
 }
 
-/// The ledger of a bank. Balances do not show which or how many transfers are missing, so an audit
-/// counts at most one as lost or late.
+/// The ledger of a bank. A transfer is *lost* if the final reads of all nodes have wrong balances,
+/// and *late* if only some have. Balances do not show which or how many transfers are missing, so
+/// an audit counts at most one as lost or late.
 #[derive(Default)]
 pub(super) struct Transfers {
     acknowledged: u64,
@@ -99,6 +101,7 @@ impl Transfers {
     /// Describes the first balance that the transfers do not explain.
     fn wrong_balance(&self, balances: &Value) -> Option<String> {
         for (account, change) in self.changes.iter().enumerate() {
+            // An account that the read does not list counts as empty.
             let balance = balances[account.to_string()].as_i64().unwrap_or(0);
             let low = OPENING_BALANCE as i64 + change.least;
             let high = OPENING_BALANCE as i64 + change.greatest;
@@ -116,6 +119,8 @@ impl Transfers {
 
 impl Ledger for Transfers {
     fn record(&mut self, request: &Request, result: Option<&Value>, origin: &Origin) {
+        // `result` is `None` if the outcome is unknown. Requests that certainly failed are not
+        // passed.
         if request.is_final
             && let Some(balances) = result
         {

@@ -26,7 +26,8 @@ use crate::outcome::{TrialVerdict, Validity};
 const FINAL_POLL_KEYS: usize = 8;
 
 /// How many final polls of a client in a row may miss an acknowledged message before the client
-/// gives up. A poll is allowed to be stale, but the run must end.
+/// gives up. A poll is allowed to be stale, but the run must end. Giving up is called a
+/// *shortfall*, and makes the verdict unknown.
 const STALE_POLLS: u32 = 200;
 
 /// The chance that a consumer takes new keys instead of polling. The writes move on to new keys,
@@ -95,7 +96,8 @@ impl Kafka {
     }
 
     /// Starts a client's final polls at offset 0 of every log. Returns the assignment for the
-    /// history, which needs no message because the committed offsets are not used.
+    /// history, or `None` if no log has an acknowledged message. The committed offsets are not
+    /// used, so the request has a null body, which means that no message is sent.
     fn start_final_polls(&mut self, client: usize) -> Option<Request> {
         let starts = self.log_ends.keys().map(|key| (key.clone(), 0)).collect();
         self.final_positions.insert(client, starts);
@@ -132,7 +134,8 @@ impl Kafka {
         for key in request.value.as_array().into_iter().flatten().filter_map(Value::as_str) {
             let committed = listed.get(key).copied().flatten();
             self.checker.check_committed_offset(client, key, committed, reply);
-            // As in Kafka, a key that stays assigned keeps its position.
+            // As in Kafka, a key that stays assigned keeps its position. A new key starts at its
+            // committed offset, or at 0 if it has none.
             let kept = consumer.positions.get(key).copied();
             positions.insert(key.to_owned(), kept.or(committed).unwrap_or(0));
         }
@@ -172,8 +175,9 @@ impl Kafka {
             {
                 positions.insert(key.to_owned(), highest.saturating_add(1));
                 uncommitted.insert(key.to_owned(), highest);
-                // After a shortfall the verdict cannot be valid, so do not wait for each further
-                // log again.
+                // Progress normally restarts the count of stale polls. After a shortfall the
+                // verdict cannot be valid any more, so the count keeps running, and further stale
+                // logs are given up without a new wait for each.
                 if self.shortfall.is_none() {
                     *stale_polls = 0;
                 }
@@ -252,6 +256,7 @@ impl Workload for Kafka {
             "send" => self.on_send_reply(request, reply),
             "list_committed_offsets" => self.on_list_reply(client, request, reply),
             "poll" => self.on_poll_reply(client, request, reply),
+            // Only `commit_offsets` is left.
             _ => Ok(self.on_commit_reply(client, request)),
         }
     }

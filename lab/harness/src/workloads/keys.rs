@@ -3,13 +3,16 @@
 //! The writes of each key have the values 1, 2, 3 and so on, so a read shows which write it saw.
 //! Writes go to a fixed number of *active* keys. A key that has had its share of writes is
 //! *retired* and replaced by a new one, which keeps each key's history short for the checker.
+//!
+//! At the end of a run, clients make *final reads* of all keys, to see which writes have survived.
 
 use std::collections::HashMap;
 
 use synod_core::Rng;
 
-/// The share of reads that go to any key, even a retired one. No later write can hide lost data
-/// there. The other reads go to the active keys, where they can conflict with writes.
+/// The share of reads that go to any key, even a retired one. A retired key gets no more writes, so
+/// if its data was lost, no later write hides that. The other reads go to the active keys, where
+/// they can conflict with writes. The exact share is arbitrary.
 const ANY_KEY_CHANCE: f64 = 0.25;
 
 struct ActiveKey {
@@ -72,8 +75,9 @@ impl KeyPool {
     }
 
     /// Draws a key for a client that looks for stale reads, which needs a key that has just
-    /// changed. The active keys are not enough: failed writes use up keys too, so during a fault
-    /// none of them may have a value.
+    /// changed. The active keys are not enough: failed writes also count towards a key's
+    /// retirement, so during a fault all active keys may be without a value. Half of these reads
+    /// therefore go to the key of the last successful write.
     pub(super) fn recent_key_to_read(&self, rng: &mut Rng) -> u64 {
         match self.last_written {
             Some(key) if rng.chance(0.5) => key,
@@ -88,8 +92,10 @@ impl KeyPool {
         while *position > 0 {
             *position -= 1;
             let key = *position;
-            // With a large `--key-count`, most keys are never written. A replacement is written at
-            // once, so such a key is one of the first, and is still at its original position.
+            // With a large `--key-count`, most keys are never written, and reading them would waste
+            // time. A key that replaces a retired one is written at once. So an unwritten key is
+            // one of the initial keys, and is still at the position in `active` that equals its
+            // number.
             let original_place = self.active.get(key as usize);
             let is_unwritten = original_place.is_some_and(|it| it.key == key && it.writes == 0);
             if !is_unwritten {

@@ -1,7 +1,8 @@
 //! The interface for checking durability: whether acknowledged writes are still there in the end.
 //!
-//! No isolation level below strict serializability forbids losing a commit: a transaction that
-//! nobody sees may simply come last in the order. So durability needs a check of its own.
+//! No isolation level below strict serializability forbids losing a commit. Those levels ignore
+//! real time, so a transaction that nobody ever sees can be explained as the last one in the serial
+//! order. The checker therefore accepts such a history, and durability needs a check of its own.
 //!
 //! A *ledger* records the writes of a run, and the *final reads* that nodes answer after the faults
 //! have ended. Its *audit* compares the two. `writes` has the ledger of sets, lists and registers,

@@ -5,6 +5,9 @@
 //! must satisfy. After the load, when all faults have ended, most workloads make *final reads* of
 //! all data, which show whether acknowledged writes have survived.
 //!
+//! A *ledger* compares the final reads with the writes. It is needed because weak consistency
+//! models allow a history in which an acknowledged write is never seen.
+//!
 //! This file has the properties of each workload, and chooses its three parts:
 //!
 //! | part | interface | implementations |
@@ -155,9 +158,11 @@ impl Options {
         self.name == Name::LinKv && !self.allows_stale_final_reads()
     }
 
-    /// Whether the checker accepts a final read that lacks an acknowledged write.
+    /// Whether the checker accepts a final read that lacks an acknowledged write. If it does, the
+    /// ledger decides whether that write is lost.
     pub(crate) fn allows_stale_final_reads(&self) -> bool {
-        // The checker demands only the right total of a bank, and every old state has that.
+        // Of a bank the checker demands the right total and no negative balance, and every old
+        // state satisfies that.
         if self.name == Name::Bank {
             return true;
         }
@@ -166,8 +171,10 @@ impl Options {
         self.takes_models() && !must_be_linearizable
     }
 
-    /// Whether the final reads wait for `--recovery-time`, because the checker may demand that
-    /// they agree. A linearizable register must be current at once.
+    /// Whether the final reads wait for `--recovery-time`. Replicas that are only eventually
+    /// consistent need that time, because the checker may demand that their final reads agree. That
+    /// applies to the workloads that read every node, and to lin-kv under a weaker model. A
+    /// linearizable register must be current at once.
     pub(crate) fn needs_quiet_time(&self) -> bool {
         self.final_readers() == FinalReaders::All
             || (self.name == Name::LinKv && self.allows_stale_final_reads())
@@ -196,8 +203,8 @@ impl Options {
         Ok(())
     }
 
-    /// Warnings for flags of other workloads. They are no error, because scripts pass the same
-    /// flags to all.
+    /// Warnings for the flags that were given but apply only to other workloads. They are no error,
+    /// because scripts pass the same flags to all workloads.
     pub(crate) fn unused_flags(&self) -> Vec<String> {
         let has_keys = self.takes_models() || self.name == Name::Kafka;
         let mut warnings = Vec::new();
@@ -246,8 +253,8 @@ impl Options {
         Transactions::new(write_kind, self.keys(DEFAULT_TRANSACTION_KEYS), length, rng)
     }
 
-    /// Creates the ledger of one run. Counters and logs need none: the checker judges their final
-    /// reads.
+    /// Creates the ledger of one run. Echo and unique-ids store nothing. Counters and logs need no
+    /// ledger, because the checker judges their final reads.
     pub(crate) fn ledger(&self) -> Option<Box<dyn Ledger>> {
         let data = match self.name {
             Name::Broadcast | Name::GSet => Data::Set,
@@ -308,6 +315,7 @@ impl Options {
             Name::Bank => Some(ModelKind::Bank),
         };
         reader.options.initial = match self.name {
+            // A register has no value before its first write.
             Name::LinKv | Name::TxnRwRegister => Some(Datum::Nil),
             _ => None,
         };
@@ -315,7 +323,9 @@ impl Options {
         if self.name == Name::Bank {
             recording.set_total(bank::TOTAL);
         } else if self.models.iter().any(ConsistencyModel::is_isolation_level) {
-            // Each operation of lin-kv then counts as a transaction of one step.
+            // An isolation level applies only to transactions. If a history has only reads and
+            // writes of registers, each of them then counts as a transaction of one step. On any
+            // other history, even one with a compare-and-set, this call has no effect.
             recording.judge_as_transactions();
         }
         Ok(recording)
@@ -328,8 +338,10 @@ impl Options {
         directory: &Path,
     ) -> anyhow::Result<TrialVerdict> {
         let linearizable = Requirement::Level(Level::Linearizable);
-        // A failed comparison only observes a register, so a linearizable history stays so without
-        // it. A violation in the rest is faster to find and easier to explain.
+        // First check the history without the compare-and-sets that found another value. They
+        // change nothing, so a linearizable history stays linearizable without them, and a
+        // violation in the rest is a real one. It is also faster to find and easier to explain. If
+        // the rest shows no violation, the whole history is checked below.
         if self.is_linearizable_register() {
             let verdict = judge(&without_failed_comparisons(recording), linearizable, directory)?;
             if verdict.is_invalid() {
@@ -358,8 +370,9 @@ fn check_echo(
     if !conditions.nodes_were_stopped {
         return judge(recording, Requirement::Guarantee(Guarantee::Echo), directory);
     }
-    // The guarantee demands a reply to every request, but a stopped node cannot answer.
-    // Linearizability judges only the replies that came.
+    // The echo guarantee demands a reply to every request, but a stopped node cannot answer. So the
+    // history is checked for linearizability instead, which for an echo service means only that
+    // each reply that came has the text of its request.
     let verdict = judge(recording, Requirement::Level(Level::Linearizable), directory)?;
     if verdict.validity == Validity::Valid {
         return Ok(TrialVerdict::new(Validity::Valid, "every reply echoes its request"));

@@ -1,9 +1,10 @@
 //! The names of `--consistency-models`, and the verdict on each.
 //!
-//! The flag takes the checker's own levels, and the names that Elle uses. The checker lacks some of
-//! Elle's models, but each lies in a *bracket*: a stronger level implies it, and it implies weaker
-//! ones. For example, `monotonic-atomic-view` is valid if read atomic holds, invalid if read
-//! committed fails, and otherwise unknown.
+//! The flag takes the checker's own levels, and the names that Elle, Jepsen's checker of
+//! transactions, uses. The checker lacks some of Elle's models, but each lies in a *bracket*: a
+//! stronger level implies it, and it implies weaker ones. For example, `monotonic-atomic-view` is
+//! valid if read atomic holds, invalid if read committed fails, and otherwise unknown. For one of
+//! the checker's own levels the bracket is *exact*: both of its ends are that level.
 
 use std::fmt;
 use std::path::Path;
@@ -58,7 +59,8 @@ impl ConsistencyModel {
         self.0.is_isolation_level()
     }
 
-    /// Whether the model demands linearizability, under any of its names.
+    /// Whether the model demands linearizability, under any of its names. This looks at what the
+    /// model implies: `stronger` is also linearizability for some models that demand less.
     pub(super) fn is_linearizable(&self) -> bool {
         self.0.weaker == [Requirement::Level(Level::Linearizable)]
     }
@@ -66,6 +68,7 @@ impl ConsistencyModel {
     pub(super) fn applies_to_transactions(&self) -> bool {
         match self.0.stronger {
             Requirement::Level(level) => Level::TRANSACTIONS.contains(&level),
+            // The only guarantee that the flag accepts is read uncommitted, an isolation level.
             _ => true,
         }
     }

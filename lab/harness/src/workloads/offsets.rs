@@ -7,8 +7,9 @@
 //! - A poll returns nothing before the requested offset, and skips no message.
 //! - A committed offset that a node lists is one that some client has committed.
 //!
-//! Replies may be stale, and requests overlap. So a reply is blamed only for what was acknowledged
-//! before, and an older committed offset is accepted.
+//! Replies may be stale, and requests overlap. So a poll is blamed for skipping a message only if
+//! the message was acknowledged before the poll was sent. And a node may list any offset that was
+//! ever committed, not only the latest.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 
@@ -97,7 +98,8 @@ impl OffsetChecker {
         reply: &Reply<'_>,
     ) {
         let log = self.log(key);
-        // For a key without a commit, programs list nothing, 0 or -1.
+        // For a key without a commit, programs list nothing, 0 or -1. All three are treated as 0,
+        // so they are also accepted whenever some client has tried to commit the offset 0.
         let offset = listed.unwrap_or(0).max(0);
         // Kafka itself stores the next offset to read, which is one more than our clients commit.
         // The offset need not be the highest, because any commit may overwrite a higher one.
@@ -107,8 +109,9 @@ impl OffsetChecker {
             return;
         }
 
-        // An offset that nobody has committed may still stand for "no commit yet". That is wrong
-        // only if this client knows of a commit, or if the offset is past a message.
+        // An offset that nobody has committed may be the program's way to say "no commit yet". That
+        // is wrong in only two cases: this client has itself committed a higher offset, or an
+        // acknowledged message lies before the listed offset, so that a consumer would skip it.
         let reason = if let Some(&own) = log.last_commit_by_client.get(&client)
             && offset < own
         {

@@ -2,7 +2,8 @@
 //! by default must be linearizable.
 //!
 //! Half of the requests are reads, a quarter writes and a quarter compare-and-sets. `keys` gives
-//! each write of a register a new value, counted from 1.
+//! each write of a register a new value, counted from 1. At the end of a run, clients make *final
+//! reads* of all written registers, to see which writes have survived.
 
 use std::collections::HashMap;
 
@@ -12,7 +13,8 @@ use synod_core::Rng;
 use super::keys::KeyPool;
 use super::workload::{Missing, Reply, Request, Workload};
 
-/// The chance that a compare-and-set expects a random older value instead of the last one seen.
+/// The chance that a compare-and-set expects a *guess* instead of the last value seen. A guess is a
+/// random number below the new value: an older value of the register, or 0, which it never has.
 /// Such a request should usually fail, which tests that the node compares at all.
 const GUESS_CHANCE: f64 = 0.3;
 

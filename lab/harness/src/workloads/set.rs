@@ -1,9 +1,10 @@
 //! The broadcast and g-set workloads: clients add the integers 0, 1, 2 and so on to a set, and in
 //! the end every node must have all of them. The two differ only in the names in their messages,
-//! and in that broadcast suggests a topology to the nodes.
+//! and in that broadcast suggests a *topology*, a list of neighbors for each node.
 //!
 //! The checker judges the history. This file also follows each element through the reads, to say
-//! where missing elements are, and to measure how fast elements spread.
+//! where missing elements are, and to measure how fast elements spread. A *final read* is the read
+//! that each node answers at the end of the run, after all faults have ended.
 //!
 //! An element is *known* once its add, or a read that has it, completes. Its *stable latency* is
 //! the time from then to the start of the last read that lacks it. For example, if an add completes
@@ -26,7 +27,7 @@ use crate::outcome::{Figure, Latencies, counted};
 struct Element {
     /// `None` while nothing shows that its add has taken effect.
     known_since: Option<Duration>,
-    /// The start of the last read that lacked it.
+    /// The start of the last read that lacked it; zero if no read has lacked it.
     last_absent: Duration,
     /// Whether the final read of some node lacked it.
     is_missing_in_the_end: bool,
@@ -74,8 +75,8 @@ impl Set {
     /// Notes for each element whether a read has it. `members` are sorted and distinct, so one pass
     /// over both lists is enough.
     fn record_read(&mut self, members: &[i64], request: &Request, reply: &Reply<'_>) {
-        // A faulty node may return negative numbers. They match no element, and would block the
-        // pass.
+        // A faulty node may return negative numbers. The pass below advances only past a member
+        // that matches an element, so it would never get past those.
         let mut members = members.iter().copied().skip_while(|member| *member < 0).peekable();
         for (value, element) in (0..).zip(&mut self.elements) {
             let is_present = members.next_if_eq(&value).is_some();

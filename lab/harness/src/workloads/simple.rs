@@ -5,7 +5,8 @@
 //! - g-counter and pn-counter: clients add to one counter, and in the end every node must have the
 //!   sum. A g-counter only grows, and a pn-counter also gets negative deltas.
 //!
-//! The checker judges those rules. This file only generates the requests and reads the replies.
+//! The checker judges those rules. This file only generates the requests and reads the replies. A
+//! *final read* is sent after all faults have ended, to see what data has survived.
 
 use std::collections::HashSet;
 
@@ -43,6 +44,8 @@ pub(super) struct Echo {
 impl Workload for Echo {
     fn next(&mut self, _client: usize) -> Request {
         let text = json!(format!("hello {}", self.rng.below(1_000_000)));
+        // Echoes and IDs change no data. They count as updates, so that a fault that waits for an
+        // acknowledged update can strike in these workloads too.
         Request::update("echo", json!({"echo": text}), text)
     }
 

@@ -1,6 +1,9 @@
 //! The txn-list-append and txn-rw-register workloads: short transactions over a few keys, from
 //! which the checker infers the isolation level.
 //!
+//! At the end of a run, clients make *final reads* of all written keys, to see which writes have
+//! survived.
+//!
 //! A transaction is a list of *steps*, each `[function, key, value]`. The reply repeats the steps,
 //! and fills in the values that were read:
 //!
@@ -18,6 +21,7 @@ use super::workload::{Missing, Reply, Request, Workload};
 /// The function of a step that reads.
 const READ: &str = "r";
 
+/// What a reply lacks if its steps differ from those of the request, for the error message.
 const SAME_STEPS: Missing = "the steps of the request, in their order, in \"txn\"";
 
 /// What a write does, which is the only difference between the two workloads.
@@ -66,8 +70,8 @@ impl Transactions {
                 Value::Array(list) if list.iter().all(Value::is_i64) => Ok(value),
                 _ => Err("a list of integers or null for each read"),
             },
-            // No write has the value 0. Maelstrom accepts it for a missing key, and many programs
-            // rely on that.
+            // Maelstrom accepts 0 for a missing key, and many programs rely on that. No write has
+            // the value 0, so it can safely be taken as null.
             WriteKind::Overwrite if value == 0 => {
                 self.has_read_zero = true;
                 Ok(Value::Null)

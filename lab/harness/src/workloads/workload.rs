@@ -1,5 +1,9 @@
 //! The interface between a workload and the clients that run it.
 //!
+//! A *workload* decides what clients ask, and what the replies mean. The *history* is the record of
+//! their operations, which the checker judges. The *load* is the main phase of a run, in which
+//! faults are injected.
+//!
 //! A [`Workload`] does no I/O. `nodes` asks it for a client's next [`Request`], sends that, and
 //! handles errors and timeouts. A successful [`Reply`] goes back to the workload, which extracts
 //! the operation's result for the history.
@@ -25,7 +29,8 @@ pub(crate) struct Request {
     pub(crate) key: Option<u64>,
     /// The operation's argument in the history; null if it has none.
     pub(crate) value: Value,
-    /// Whether it counts as a write. Its success is an acknowledgement, at which faults can aim.
+    /// Whether it counts as a write. Its success is an *acknowledgement*, and a fault can be set to
+    /// strike the node right after one.
     pub(crate) is_update: bool,
     /// Whether its reply shows stored data. A transaction can be both an update and a query.
     pub(crate) is_query: bool,
@@ -111,8 +116,9 @@ pub(crate) trait Workload {
         None
     }
 
-    /// Drops a client's state. It is called when the client continues as a new process of the
-    /// history, for example after a timeout.
+    /// Drops a client's state. It is called when the client continues under a new name, for example
+    /// after a timeout. To the checker it is then a new process, which knows nothing of the old
+    /// one.
     fn forget(&mut self, _client: usize) {}
 
     /// A client's next final read; `None` when it is done. The caller repeats a read that fails.

@@ -1,5 +1,7 @@
-//! The ledger of sets, lists and registers: it finds acknowledged writes that the final reads lack.
-//! `ledger` says why the checker cannot. The method is our own.
+//! The *ledger* of sets, lists and registers. It records the writes of a run, and the *final
+//! reads*, which nodes answer after all faults have ended. Its *audit* finds the acknowledged
+//! writes that the final reads lack. The checker cannot always do that, because weak consistency
+//! models allow a write that is never seen. The method is our own.
 //!
 //! Each write of a key has a value of its own, so a final read shows which writes it has. A write
 //! is *lost* if no node's final read has it, and *late* if only some have it. Two rules avoid false
@@ -41,8 +43,8 @@ pub(super) enum Freshness {
 
 #[derive(Default)]
 struct Write {
-    /// `None` if only reads have mentioned the value: its write is in flight, has failed, or was
-    /// never sent.
+    /// Who sent the write to which node, and when. It is `None` if only reads have mentioned the
+    /// value: its write is in flight, has failed, or was never sent.
     origin: Option<Origin>,
     is_acknowledged: bool,
     was_read: bool,
@@ -127,21 +129,26 @@ impl Writes {
             return read.values.binary_search(&value).is_ok();
         }
         let Some(final_value) = read.values.first() else { return false };
-        // A write without an acknowledgement may take effect at any later time.
+        // The register's final value may have replaced this write, unless it is certainly older.
+        // That is known only if the final value's write was acknowledged: without an
+        // acknowledgement, a write may take effect at any later time.
         let Some(Write { origin: Some(final_write), is_acknowledged: true, .. }) =
             record.writes.get(final_value)
         else {
             return true;
         };
-        // With logical clocks, an earlier write on another node may rightly win.
+        // Where reads may be stale, a store may order the writes of different nodes by logical
+        // clocks, so an earlier write on another node may rightly win. Two writes on the same node
+        // are still expected to keep their order.
         let must_keep_order =
             self.freshness == Freshness::Current || final_write.node == origin.node;
         let final_value_is_older = final_write.time.end < origin.time.start;
         !(must_keep_order && final_value_is_older)
     }
 
-    /// When the newest write was sent that any final read has returned, of any key. Even stale
-    /// final reads should have the writes that had ended by then.
+    /// A *survivor* is a write that some final read has returned. This is the time at which the
+    /// newest survivor of any key was sent; `None` if there is none. Even stale final reads should
+    /// have the writes that had ended by then.
     fn start_of_newest_survivor(&self) -> Option<Duration> {
         let mut newest = None;
         for record in self.keys.values() {
@@ -163,7 +170,8 @@ impl Writes {
             Data::Registers => format!("wrote {value} to key {key}"),
         };
         let mut write = cite(origin, &action, nodes);
-        // The page looks for messages with all these words, and those about a set have no key.
+        // The run's page shows the messages between nodes that contain all these words. Messages
+        // about a set have no key, so its key 0 is left out.
         let words = match self.data {
             Data::Set => vec![value.to_string()],
             Data::Lists | Data::Registers => vec![key.to_string(), value.to_string()],
