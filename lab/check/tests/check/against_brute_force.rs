@@ -17,24 +17,32 @@ use synod_check::verdict::Level;
 
 use crate::common::shrunk;
 
+/// The number of histories in a test. Debug builds are slow, and take fewer.
 const HISTORIES: u64 = if cfg!(debug_assertions) { 3_000 } else { 100_000 };
 
-/// How many histories must hold, and how many must not, so that both verdicts are tested.
+/// How many histories must hold, and how many must not, so that both verdicts are tested. With the
+/// few histories of a debug build, a rare verdict need only occur once.
 const OF_EACH_MIN: u64 = if cfg!(debug_assertions) { 1 } else { 200 };
 
 /// The verdict of an algorithm on a level; `None` if it does not decide.
 type Judge = fn(&History, Level) -> Option<bool>;
 
+/// The verdict on a causal level, PRAM or a session guarantee. `ReadsFrom` has the write that each
+/// read saw, and exists only if the values show that.
 fn by_patterns(history: &History, level: Level) -> Option<bool> {
     let reads_from = ReadsFrom::of(history).ok()?;
     causal::violates(&reads_from, level, &Budget::default()).ok().map(|violates| !violates)
 }
 
+/// The verdict on sequential consistency. The algorithm is called gradual because it tries cheap
+/// checks before a search (Zennou et al., CAV'19).
 fn by_gradual_checking(history: &History, _: Level) -> Option<bool> {
     let reads_from = ReadsFrom::of(history).ok()?;
     sequential::violates(&reads_from, &Budget::default()).ok().map(|violates| !violates)
 }
 
+/// The verdict on eventual consistency: whether the processes' last reads after all writes agree.
+/// The variant that ignores the times of the writes is no level, so it is compared here too.
 fn by_last_reads(history: &History, _: Level) -> Option<bool> {
     assert_eq!(brute::last_reads_agree(history), Some(eventual::last_reads_agree(history)));
     eventual::check(history, &Budget::default()).0.decided()
@@ -61,6 +69,7 @@ fn listing(history: &History) -> String {
     out
 }
 
+/// Compares an algorithm with the definition. A history that either leaves undecided is skipped.
 fn assert_agreement(level: Level, judge: Judge) {
     let mut holding = 0;
     for seed in 0..HISTORIES {

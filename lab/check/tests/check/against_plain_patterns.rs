@@ -7,6 +7,10 @@
 //! transitively, and each pattern is a loop over all operations. Only `ReadsFrom`, the write that
 //! each read saw, is shared with the checker; none of its shortcuts is. The cost is polynomial, but
 //! too high for long histories.
+//!
+//! A *session* is the sequence of one process's operations, and *program order* is the order within
+//! each session. The *causal order* is the transitive closure of program order and of the pairs of
+//! a write and a read of it. The *source* of a read is the write that it saw.
 
 use synod_check::budget::Budget;
 use synod_check::causal;
@@ -77,9 +81,10 @@ fn rivals(history: &ReadsFrom, read: u32) -> impl Iterator<Item = u32> {
     })
 }
 
-/// Whether the happened-before order of one session (POPL'17, section 5.3) has a cycle, or puts a
-/// write before a read of the initial value. It grows from `order`, among the operations in the bit
-/// set `within`.
+/// Whether one session cannot explain all its reads by a single order of the writes. Its
+/// *happened-before* order (POPL'17, section 5.3) starts as `order`, and gains the pairs that the
+/// session's reads force. It is bad if it has a cycle, or puts a write before a read of the initial
+/// value. Only the operations in the bit set `within` count.
 fn happened_before_is_bad(
     history: &ReadsFrom,
     mut order: Order,
@@ -144,7 +149,8 @@ fn conflicts_are_cyclic(history: &ReadsFrom, causal: &Order) -> bool {
 
 fn plainly_violates(history: &ReadsFrom, level: Level) -> bool {
     if level == Level::Pram {
-        // Under PRAM a session is bound only by its own reads.
+        // Under PRAM a session is bound only by program order and by its own reads. What other
+        // sessions read creates no order for it.
         return (0..history.sessions()).any(|session| {
             let order = Order::new(history, history.session(session));
             happened_before_is_bad(history, order, u128::MAX, session)
@@ -159,6 +165,8 @@ fn plainly_violates(history: &ReadsFrom, level: Level) -> bool {
     }
     match level {
         Level::CausalMemory => (0..history.sessions()).any(|session| {
+            // The paper defines the order for each operation, within its causal past. It only grows
+            // along a session, so the last operation covers all earlier ones.
             let last = history.session(session).end - 1;
             let past = causal.0[last as usize] | 1 << last;
             happened_before_is_bad(history, causal.clone(), past, session)
@@ -187,6 +195,7 @@ fn the_fast_algorithms_find_what_the_plain_ones_find() {
         let workload = Workload {
             processes: 2 + random.below(7),
             keys: 1 + random.below(6),
+            // An `Order` holds at most 128 operations.
             operations: 20 + random.below(100),
             write_percent: 20 + random.below(60),
             store: stores[random.below(4)],
@@ -209,6 +218,7 @@ fn the_fast_algorithms_find_what_the_plain_ones_find() {
 }
 
 /// The order that proves sequential consistency explains every read, and agrees with every session.
+/// The histories are long, so this test takes a tenth as many.
 #[test]
 fn sequential_orders_replay() {
     for seed in 0..HISTORIES / 10 {
@@ -220,6 +230,7 @@ fn sequential_orders_replay() {
             ..Workload::new([Store::Linearizable, Store::Sequential][random.below(2)], 2_000, seed)
         };
         let mut history = workload.history();
+        // Sequential consistency must be proved without comparing the times of different processes.
         history.clock = synod_check::history::Clock::PerProcess;
         let (verdict, algorithm) = sequential::check(&history, &Budget::default());
         let Verdict::Holds(witness) = verdict else {

@@ -1,4 +1,7 @@
-//! Cases from reports about similar checkers: `testdata/checker`, each with its correct verdict.
+//! The checker avoids the mistakes that users have reported of similar checkers.
+//!
+//! `testdata/checker` has a history for each such report. Its table `expected.tsv` has a heading,
+//! and then a row for each file: the name, a description, and the correct verdict in words.
 
 use std::path::Path;
 
@@ -28,6 +31,8 @@ fn every_case_is_judged_rightly() {
         let bytes = std::fs::read(directory.join(name)).expect(name);
         judged += 1;
         let read = read_all(&bytes[..], name, &Options::default());
+        // Only one case is refused. Its second line has a field "stop" instead of "end", and the
+        // error must name that line, that field, and the fields that exist.
         if verdict.starts_with("refused") {
             let error = read.expect_err(name).to_string();
             assert!(
@@ -60,5 +65,6 @@ fn every_case_is_judged_rightly() {
             assert!(phrases.iter().all(|phrase| words.contains(phrase)), "{name}: {words}");
         }
     }
+    // The table has at least 14 rows; a truncated one must not pass.
     assert!(judged >= 14, "{judged} cases");
 }

@@ -2,6 +2,10 @@
 //!
 //! The files have the five examples of Bouajjani et al. (POPL'17), a thousand small histories, and
 //! four further examples. They call a level a *class*.
+//!
+//! The causal levels are weak causal consistency (CC), causal memory (CM) and causal convergence
+//! (CCv). The files also record whether the last reads of all processes agree on each key, which is
+//! a test of convergence that ignores times.
 
 use serde_json::Value as Json;
 use synod_check::budget::Budget;
@@ -22,6 +26,7 @@ const CLASSES: [(&str, Level); 4] = [
 
 /// Compares the algorithms and brute force with the recorded `verdicts` of one history.
 fn assert_verdicts(name: &str, history: &History, verdicts: &Json) {
+    // The algorithms need the write that each read saw, which unique values determine.
     let reads_from = ReadsFrom::of(history).expect("values are unique");
     for (class, level) in CLASSES {
         let published = verdicts[class].as_bool();
@@ -32,6 +37,8 @@ fn assert_verdicts(name: &str, history: &History, verdicts: &Json) {
     }
     let violates = sequential::violates(&reads_from, &Budget::default()).expect("small");
     assert_eq!(Some(!violates), verdicts["sequential"].as_bool(), "algorithm, {name}, sequential");
+    // A file without real time has no verdict on linearizability, so compare only where both the
+    // file and brute force have one.
     for (class, level) in [("linearizable", Level::Linearizable), ("sequential", Level::Sequential)]
     {
         if let (Some(published), Some(found)) =

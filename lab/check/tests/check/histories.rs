@@ -16,8 +16,10 @@ fn example(name: &str) -> History {
         .remove(0)
 }
 
-/// Each file, its model, and a part of its first sentence: "linearizable", or why it is not. The
-/// part is empty for a file without real time, whose verdict is not checked.
+/// Each file, its model, and a text that the summary of its report must contain. The text
+/// "linearizable" means that the history is linearizable; any other means that it is not, and must
+/// also be in the first line of the explanation. The text is empty for a file without real time,
+/// whose verdict is not checked.
 const EXAMPLES: [(&str, ModelKind, &str); 9] = [
     ("stale-read.edn", Register, r#"process 1 read "draft" after "final" had replaced it"#),
     (

@@ -8,7 +8,9 @@ use synod_check::history::*;
 use synod_check::ladder;
 use synod_check::verdict::Level;
 
-/// A small valid input of each format, with what it is detected as.
+/// Small valid inputs, each with a name and the format that it must be detected as. Knossos,
+/// Porcupine, Elle and dbcop are other checkers, and "robustness" is a report of etcd's robustness
+/// tests. Some tests refer to an input by its position here.
 const VALID: [(&str, Format, &str); 9] = [
     (
         "knossos",
@@ -89,6 +91,7 @@ fn every_format_is_told_read_and_judged() {
         let histories = import(text.as_bytes()).unwrap_or_else(|error| panic!("{name}: {error}"));
         assert_eq!(histories.len(), 1, "{name}");
         let report = ladder::check(&histories[0], &Budget::default());
+        // A smaller level is a stronger one. `None` is smaller still, so the next line excludes it.
         assert!(report.strongest() <= Some(Level::Sequential), "{name}: {report:?}");
         assert!(report.strongest().is_some(), "{name}");
         assert!(
@@ -102,6 +105,7 @@ fn every_format_is_told_read_and_judged() {
 #[test]
 fn models_are_told_by_the_operations() {
     let model = |text: &str| import(text.as_bytes()).expect(text)[0].model;
+    // A history of one call of `f` with `value`, followed by a read that returns `answer`.
     let one = |f: &str, value: &str, answer: &str| {
         format!(
             "{{:process 0, :type :invoke, :f :{f}, :value {value}}}{{:process 0, :type :ok, :f :{f}, :value {value}}}\
@@ -150,8 +154,9 @@ fn unusable_inputs_are_refused_with_place_and_expectation() {
     says(b"[]", 1, 1, "none");
 }
 
-/// A form that is nested too deeply is refused before the stack overflows, with any kind of
-/// brackets.
+/// A value that is nested too deeply is refused before the stack overflows. With each kind of
+/// opening, a million that are never closed are reported as not closed. Square brackets that are
+/// closed are reported as exceeding the limit of 64 levels.
 #[test]
 fn deep_nesting_is_refused() {
     for open in ["[", "{:a ", "(", "#{", "#x "] {
@@ -192,7 +197,8 @@ fn oddities_are_warned_of() {
     );
 }
 
-/// Events whose times run backwards keep the order that they came in.
+/// If the times of events run backwards, their order in the file counts, and one warning counts the
+/// three events whose time is too early.
 #[test]
 fn event_order_outranks_event_times() {
     let text = "{:process 0 :type :invoke :f :write :value 1 :time 50}{:process 0 :type :ok :f :write :value 1 :time 40}\
@@ -203,7 +209,8 @@ fn event_order_outranks_event_times() {
     assert_eq!(history.warnings[0].count, 3);
 }
 
-/// A failed operation did not happen; an unknown one may have, at any later time.
+/// An operation that ends with `:fail` did not happen. One that ends with `:info` has an unknown
+/// outcome: it may take effect at any later time.
 #[test]
 fn fail_and_info_mean_what_jepsen_means() {
     let history = |kind: &str| {
@@ -255,6 +262,7 @@ proptest! {
                 1 => _ = bytes.remove(at),
                 2 => bytes.insert(at, byte),
                 3 => bytes.truncate(at),
+                // A digit or punctuation is more likely than a random byte to get past the parser.
                 4 => bytes[at] = b"0123456789[]{}()\":,-"[byte as usize % 20],
                 _ => {
                     let copy = bytes[at..].to_vec();

@@ -1,5 +1,9 @@
-//! All levels on histories with known verdicts: small examples, POPL'17, and a thousand random
-//! ones.
+//! The check of all levels at once gives the known verdicts of small examples, of the histories in
+//! Bouajjani et al. (POPL'17), and of a thousand random ones.
+//!
+//! The levels form a *ladder*: if one holds, so do those that it implies, and `ladder::check` then
+//! skips their algorithms. The three causal levels are weak causal consistency (CC), causal memory
+//! (CM) and causal convergence (CCv).
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -70,8 +74,8 @@ fn writes_seen_in_two_orders_are_cm_and_cc_but_not_ccv() {
     assert_eq!(holds(&report, Level::CausalConvergence), Some(false));
 }
 
-/// The five histories of POPL'17 get the paper's verdicts; they have no real time, so linearizable
-/// is false or unknown.
+/// The five histories of POPL'17 get the paper's verdicts. They have no real time, so nothing can
+/// prove them linearizable.
 #[test]
 fn popl17_histories_get_the_papers_verdicts() {
     for (name, text, verdicts) in common::popl17_cases() {
@@ -102,8 +106,8 @@ fn small_histories_get_their_verdicts_at_every_level() {
     }
 }
 
-/// etcd's store read from a lagging member: not linearizable, but sequential, by the revisions in
-/// the replies.
+/// A read from a lagging member of etcd is not linearizable. It is sequentially consistent, because
+/// the revisions in the replies give an order that respects each process's own.
 #[test]
 fn a_stale_etcd_read_is_sequential() {
     let text = r#"
@@ -116,8 +120,8 @@ fn a_stale_etcd_read_is_sequential() {
     assert_eq!(report.strongest(), Some(Level::Sequential));
 }
 
-/// The same store going back in time for one process: monotonic reads fail, and the operations
-/// named are the file's.
+/// A process that reads an older revision of etcd after a newer one violates monotonic reads. The
+/// evidence names these two reads by their positions in the file, 2 and 3.
 #[test]
 fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
     let text = r#"
@@ -136,7 +140,9 @@ fn an_etcd_read_that_goes_back_breaks_monotonic_reads() {
     assert!(evidence.operations.contains(&2) && evidence.operations.contains(&3), "{evidence:?}");
 }
 
-/// The evidence on a key names operations of that key, also if its search ran out of memory.
+/// The evidence on a key names operations of that key, also if its search ran out of memory. Each
+/// key is checked as a history of its own, so the positions in its evidence must be translated back
+/// to those of the whole history.
 #[test]
 fn evidence_on_a_key_stays_in_that_key() {
     let text = r#"
@@ -147,6 +153,8 @@ fn evidence_on_a_key_stays_in_that_key() {
 {"process":0,"f":"write","key":"y","value":2,"start":8,"end":9}
 "#;
     let history = read_all(text.as_bytes(), "keys", &Options::default()).unwrap().remove(0);
+    // The key y needs the search, because the value 2 is written twice, and 100 bytes are too few
+    // for that. Its verdict on linearizability is then implied by a violation of a weaker level.
     let report = ladder::check(&history, &Budget { memory_max: 100, ..Budget::default() });
     let key = &report.keys[0];
     assert!(key.findings[0].algorithm.starts_with("implied by"), "{key:?}");

@@ -1,4 +1,7 @@
-//! The checker against brute force, independent referees, and histories with known verdicts.
+//! The tests of the checker: it is compared with brute force, with *referees* (second
+//! implementations that share none of its reasoning), and with histories whose verdicts are known.
+//!
+//! Each module has one topic, and says what it proves. `common` has the helpers that they share.
 
 mod against_brute_force;
 mod against_plain_patterns;

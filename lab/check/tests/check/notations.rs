@@ -1,5 +1,8 @@
-//! The notations in which people type a history: keyboards, courses and books. Each is read
-//! exactly, or refused.
+//! A history that a person has typed is either read exactly or refused, in whichever notation of a
+//! course or book, and on whichever keyboard.
+//!
+//! In the plainest notation, `P1: w(x,5) r(y,0)` says that the process P1 wrote 5 to the key x, and
+//! then read 0 from y.
 
 use proptest::prelude::*;
 use synod_check::formats::{Format, ImportError, Options, read_all};
@@ -59,13 +62,17 @@ fn courses_and_books_give_the_same_operations() {
     ] {
         assert_eq!(operations(text), "P1:w(x,5) P1:r(y,0) P2:r(x,5)", "{text}");
     }
+    // Further cases: letters as values, digits in a key, no key at all, and names of processes that
+    // look like an operation or a keyword.
     assert_eq!(operations("A: Wxa\nB: R(x)NIL Rxa"), "A:w(x,a) B:r(x,nil) B:r(x,a)");
     assert_eq!(operations("A: Wx1=2 W(y)-3"), "A:w(x1,2) A:w(y,-3)");
     assert_eq!(operations("A: write(7) -> ok\nB: read() -> 7"), "A:w(register,7) B:r(register,7)");
     assert_eq!(operations("Rx1: w(x,1)\ninit: r(x,1)"), "Rx1:w(x,1) init:r(x,1)");
 }
 
-/// Chinese verbs and full-width punctuation are read like their ASCII counterparts.
+/// Chinese verbs and full-width punctuation are read like their ASCII counterparts. A Chinese
+/// keyboard also types `——` for an underscore, `、` for a slash, `·` for a backtick, `￥` for a
+/// dollar sign and `……` for a caret.
 #[test]
 fn a_chinese_keyboard_gives_the_same_operations() {
     for (text, expected) in [
@@ -121,6 +128,7 @@ fn names_that_may_be_one_process_get_a_warning() {
         assert!(said.contains(&format!("the processes \"P1\" and \"{other}\"")), "{other}: {said}");
     }
     assert_eq!(warnings("P1: w(x,1)\nP10: r(x,0)\nQ1: r(x,0)"), "");
+    // The indexes may number the operations of H, as is assumed, or name two processes.
     assert!(warnings("H: w1(x,1) r2(x,0)").contains("the indexes 1 and 2"));
 }
 
@@ -139,8 +147,10 @@ const SPELLINGS: [&str; 12] = [
     "V（K，N）",
     "V(K,N) => ok",
 ];
+/// The texts that may stand between two operations.
 const SEPARATORS: [&str; 12] =
     [" ", ", ", "; ", " -> ", "--", "-", "__", "。 ", "——", "——>", " | ", " … "];
+/// Parts of the notation, from which texts are assembled at random. Most of those are malformed.
 const FRAGMENTS: [&str; 24] = [
     "P1", ":", "w", "R", "x", "(", ")", "1", ",", "-", "——", "_", "[", "]", "@", "=", ">", "\"",
     "写", "\n", " ", "{", "initial", "ok",
@@ -177,6 +187,8 @@ proptest! {
     #[test]
     fn an_error_points_into_the_text(parts in prop::collection::vec(prop::sample::select(&FRAGMENTS[..]), 0..24)) {
         let text = format!("P1: {}", parts.concat());
+        // `Cases` is the format that includes this notation. Naming it keeps a text from being
+        // detected as another format.
         let options = Options { format: Some(Format::Cases), ..Options::default() };
         if let Err(error) = read_all(text.as_bytes(), "parts", &options) {
             let line = text.lines().nth(error.place.line as usize - 1).expect("the line exists");

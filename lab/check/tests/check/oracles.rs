@@ -1,5 +1,5 @@
-//! Histories whose linearizability is known: by construction, by brute force, or from a published
-//! verdict.
+//! The checker is right about histories whose linearizability is known: by construction, by brute
+//! force, or from a published verdict. Such a source of the right answer is called an *oracle*.
 
 use std::path::Path;
 
@@ -27,6 +27,7 @@ fn is_linearizable(history: &History) -> Option<bool> {
 #[test]
 fn logs_of_an_atomic_register_are_linearizable() {
     for seed in 0..200 {
+        // A log has 100 operations, and 0 % of its reads are stale.
         assert_eq!(is_linearizable(&jepsen::generated(seed, 100, 0)), Some(true), "seed {seed}");
     }
 }
@@ -36,6 +37,7 @@ fn logs_of_an_atomic_register_are_linearizable() {
 fn short_logs_with_stale_reads_agree_with_brute_force() {
     let mut violated = 0;
     for seed in 0..2000 {
+        // A log has 14 operations, and 60 % of its reads may be stale.
         let history = jepsen::generated(seed, 14, 60);
         let expected = brute::holds(&history, Level::Linearizable).expect("small enough");
         assert_eq!(is_linearizable(&history), Some(expected), "seed {seed}");
@@ -44,7 +46,7 @@ fn short_logs_with_stale_reads_agree_with_brute_force() {
     assert!((100..1900).contains(&violated), "{violated} of 2000 are violated");
 }
 
-/// Porcupine's logs and Knossos' registers get their published linearizability verdicts.
+/// The test files of two other checkers, Porcupine and Knossos, get their published verdicts.
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn published_linearizability_verdicts() {
@@ -53,6 +55,7 @@ fn published_linearizability_verdicts() {
     let mut wrong = Vec::new();
     let mut judged = 0;
     for line in manifest.lines() {
+        // A row has the path of a file, the property that it tests, and the published verdict.
         let fields: Vec<&str> = line.split('\t').collect();
         if fields.get(1) != Some(&"linearizability") {
             continue;
@@ -66,6 +69,7 @@ fn published_linearizability_verdicts() {
             }
         }
     }
+    // An empty or truncated manifest must not pass.
     assert!(judged > 50, "only {judged} cases in the manifest");
     assert!(wrong.is_empty(), "{} of {judged} wrong:\n{}", wrong.len(), wrong.join("\n"));
 }

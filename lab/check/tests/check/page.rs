@@ -1,4 +1,8 @@
-//! The page is complete and self-contained for any content of the history.
+//! The HTML page that shows a history and its verdict is complete and self-contained, whatever the
+//! history contains.
+//!
+//! The page is a template with marks such as `{{script}}`. It has two script elements: the history
+//! as JSON, and the code that draws it.
 
 use std::time::Duration;
 
@@ -9,6 +13,7 @@ use synod_check::verdict::{Finding, Level};
 use synod_check::workload::{Plant, Store, Workload};
 use synod_check::{generate::Script, history::History, sequential};
 
+/// The page for a history, with the verdict on sequential consistency as its only finding.
 fn page_of(history: &History) -> String {
     let (verdict, algorithm) = sequential::check(history, &Budget::default());
     let finding = Finding { level: Level::Sequential, verdict, algorithm, elapsed: Duration::ZERO };
@@ -34,7 +39,8 @@ fn nothing_in_a_history_can_leave_its_place() {
     assert_eq!(data(&page)["keys"][0], evil);
 }
 
-/// The sentence stands before the picture, and the steps and levels after it.
+/// The sentence that states the verdict comes first. The picture follows, then the steps of the
+/// proof, and then the list of levels.
 #[test]
 fn the_sentence_comes_first() {
     let page = page_of(&Script::new().write("p", "x", 1).read("p", "x", 0).history());
@@ -60,7 +66,8 @@ fn the_page_loads_nothing() {
     }
 }
 
-/// The counter-example's operations and steps are numbers of operations on the page.
+/// The counter-example, which is the few operations that show a violation, refers only to
+/// operations that are on the page. So does each step of its proof.
 #[test]
 fn the_counter_example_is_on_the_page() {
     let history = Workload::new(Store::Linearizable, 2_000, 3).with(Plant::StaleRead).history();
@@ -72,6 +79,8 @@ fn the_counter_example_is_on_the_page() {
     let on_page =
         |json: &Json| json.as_u64().is_some_and(|i| (i as usize) < history.operations.len());
     assert!(operations.iter().all(on_page));
+    // A step is an array: two operations in their required order, and at index 3 the text of the
+    // reason.
     for step in finding["steps"].as_array().expect("steps") {
         assert!(on_page(&step[0]) && on_page(&step[1]) && step[3].is_string());
     }
@@ -86,6 +95,8 @@ fn a_long_history_is_cut_to_what_matters() {
         .history();
     let data = data(&page_of(&history));
     let shown = data["process"].as_array().expect("operations").len();
+    // The page has a window of the full size, and also any operations of the counter-example that
+    // lie outside it. The margin of 100 for those is arbitrary.
     assert!((OPERATIONS_SHOWN_MAX..OPERATIONS_SHOWN_MAX + 100).contains(&shown));
     assert_eq!(data["total"], history.operations.len());
     assert!(

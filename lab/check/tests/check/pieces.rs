@@ -1,4 +1,8 @@
 //! If only a search can refute linearizability, the explanation still finds a small violating part.
+//!
+//! A search reports only how far it got, and not which operations conflict. `piece::narrowed`
+//! therefore removes operations until a *piece* is left: a few operations that are not linearizable
+//! by themselves. The logs here need the search, because their values repeat.
 
 use synod_check::budget::Budget;
 use synod_check::explain::{self, piece};
@@ -14,13 +18,17 @@ fn generated_logs_reduce_to_a_violating_part() {
     assert_reduced(common::jepsen::with_stale_reads());
 }
 
-/// The operations that explain one of Porcupine's logs are not linearizable by themselves.
+/// The same holds for the logs of etcd that come with Porcupine, another checker: the operations
+/// that explain a violation are not linearizable by themselves.
 #[test]
 #[ignore = "public test files: .ci/oracles"]
 fn oracle_public_logs_reduce_to_a_violating_part() {
     assert_reduced(common::jepsen::public());
 }
 
+/// Checks the explanation of each log that is not linearizable. More than 30 logs must be of that
+/// kind, so that the test cannot pass by skipping them all. The sizes of the pieces are only
+/// printed.
 fn assert_reduced(logs: impl Iterator<Item = History>) {
     let budget = Budget::default();
     let mut sizes = Vec::new();
@@ -29,6 +37,7 @@ fn assert_reduced(logs: impl Iterator<Item = History>) {
         let (verdict, algorithm) = linearizable::check(&history, &budget);
         let Verdict::Violated(evidence) = &verdict else { continue };
         let narrowed = piece::narrowed(&history, Level::Linearizable, evidence);
+        // `narrowed` is `None` if the evidence is a piece already, or if no piece was found.
         let operations = &narrowed.as_ref().unwrap_or(evidence).operations;
         let alone = linearizable::check(&history.restricted(operations), &budget).0;
         assert_eq!(alone.decided(), Some(false), "{name}: {operations:?}");

@@ -1,5 +1,9 @@
-//! The whole history determines the meaning of values; if it is ambiguous, the history is refused
-//! with the choices.
+//! Histories are read as their authors meant them, or refused with a message that says what to
+//! change.
+//!
+//! The same text can mean different things, so the whole history determines the meaning of its
+//! values. If that is ambiguous, the history is refused with the choices. Other tests cover files
+//! that were edited by hand or saved by other programs.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{ImportError, Keys, Options, read_all, read_with};
@@ -70,8 +74,9 @@ fn collections_are_values_like_others() {
     assert_eq!(register("[\"1\"]", "[1]"), Some(false));
 }
 
-/// A write whose value comes with its answer counts; if the answer is lost, a read can still have
-/// seen it.
+/// Some clients record a write as `write nil`, and its value only in the reply. That value counts.
+/// If such a write got no reply, its value is unknown, so it can explain a read of a value that
+/// nothing else wrote.
 #[test]
 fn a_value_that_comes_with_the_answer_counts() {
     let late = events(&[("write", "nil", "5"), ("read", "nil", "5")]);
@@ -79,6 +84,7 @@ fn a_value_that_comes_with_the_answer_counts() {
     let wrong = events(&[("write", "nil", "5"), ("read", "nil", "6")]);
     assert_eq!(judged(&wrong).2, Some(false));
     for (f, ask, answer) in [("enqueue", "dequeue", "7"), ("add", "read", "#{5 7}")] {
+        // Only this call, which is never answered, can have put in the 7 that is found later.
         let open = format!("{{:process 9, :type :invoke, :f :{f}, :value nil}}\n");
         let others = events(&[
             (f, "nil", "5"),
@@ -92,7 +98,8 @@ fn a_value_that_comes_with_the_answer_counts() {
     assert_eq!(judged(&format!("{lost}{wrong}")).2, Some(true));
 }
 
-/// A read of nil is a read of the initial value, and so is stale after a write, in every model.
+/// A read of nil is a read of the initial value, and not a read without a result. So it is stale
+/// after a write, in every model.
 #[test]
 fn nil_that_was_read_is_the_initial_value() {
     let transactions = events(&[
@@ -124,8 +131,9 @@ fn what_cannot_be_told_is_asked() {
         }
         text
     };
-    // As two registers nothing is wrong; as one, process 0 reads its own value again after another
-    // one.
+    // The two processes alternate. If the pairs are keys with values, there are two registers and
+    // nothing is wrong. If they are the values of one register, process 0 reads [2 1], then its own
+    // earlier [1 1], and then [2 1] again, which is a violation.
     let open = replies_only(&[
         ("write", "[1 1]"),
         ("write", "[2 1]"),
@@ -148,7 +156,7 @@ fn what_cannot_be_told_is_asked() {
         .expect("it was said");
         assert_eq!(found[0].keys.len(), count);
     }
-    // A pair that starts with a name is not ambiguous.
+    // A pair that starts with a name is taken for a key with its value, and is not ambiguous.
     assert_eq!(
         read(&open.replace("[1 ", "[x ").replace("[2 ", "[y ")).expect("keys").keys.len(),
         2
@@ -262,7 +270,9 @@ fn processes_may_be_missing_while_that_says_enough() {
     assert_eq!(judged(&floats).2, Some(true));
 }
 
-/// dbcop's documented examples: the sessions alone over several lines, and as text.
+/// Two formats of the checker dbcop are read: JSON that has only the array of sessions, spread over
+/// several lines, and text. In the text, `:=` is a write, `==` a read, `?` the initial value, `!`
+/// marks a transaction that did not commit, and `---` separates sessions.
 #[test]
 fn dbcops_formats_are_read() {
     let sessions = "[\n  [\n    {\n      \"events\": [\n        { \"Write\": { \"variable\": 0, \"version\": 1 } }\n      ],\n      \"committed\": true\n    }\n  ],\n  \
@@ -319,7 +329,8 @@ fn keys_that_look_alike_are_warned_of() {
     assert!(history.warnings.iter().any(|warning| warning.message.contains("no-break space")));
 }
 
-/// Generated IDs must differ, as in Maelstrom's workload of unique IDs.
+/// Generated IDs must differ, as in Maelstrom's workload of unique IDs. They are modelled as a set
+/// to which each call adds a new element.
 #[test]
 fn identities_are_given_out_once() {
     let ids =
@@ -336,8 +347,9 @@ fn identities_are_given_out_once() {
     assert_eq!(judged(&format!("{}{}", line("a", 0), line("a", 5))).2, Some(false));
 }
 
-/// A drain takes one element after another, while others may take some too; it ends when it has
-/// found nothing.
+/// A *drain* empties a queue and returns all elements that it took. It counts as a series of
+/// dequeues, the last of which found nothing. It is not atomic, so two concurrent drains may share
+/// the elements.
 #[test]
 fn drains_are_many_takes() {
     let drains = |first: &str, second: &str| {

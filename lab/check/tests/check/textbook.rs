@@ -1,5 +1,9 @@
 //! Histories in textbook notation: the shipped examples, the spellings of different books, and
 //! mistakes.
+//!
+//! `P1: w(x,1) r(y,0)` says that the process P1 wrote 1 to x and then read 0 from y. Keys start
+//! with 0, unless the text reads nil or declares another value. An operation may have times, as in
+//! `w(x,1)[0,2]`. Without times, linearizability is unknown unless a weaker level is violated.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{ImportError, Options, read_all};
@@ -45,7 +49,8 @@ fn each_example_has_the_levels_of_its_name() {
     }
 }
 
-/// Different notations of one history are read as the same operations.
+/// Different notations of one history are read as the same operations. The comparison uses the
+/// numbers that the importer gives to processes, keys and values, so their names may differ.
 #[test]
 fn all_spellings_give_the_same_operations() {
     let operations = |text| {
@@ -79,8 +84,8 @@ fn repeated_values_leave_sequential_consistency_decidable() {
     assert!(verdicts("A: w(flag,1) w(flag,0)\nB: r(flag,1) r(flag,0) r(flag,1)").starts_with("nn"));
 }
 
-/// Last reads that differ refute nothing without times, because suitable times would make this
-/// history linearizable.
+/// Eventual consistency demands that the last reads of all processes agree once the writes have
+/// ended. Without times, A's read may have preceded B's write, so the difference refutes nothing.
 #[test]
 fn last_reads_without_times_refute_nothing() {
     assert_eq!(verdicts("A: r(k,None) | B: W(k)a--R(k)a"), "?yyy?");

@@ -1,5 +1,10 @@
 //! Violations of each of the nine watch guarantees, and of lease timing, are found, and correct
 //! streams pass.
+//!
+//! A *watch* of etcd streams the changes of a range of keys to a client. Each change is an *event*
+//! with a *revision*, the number that the store increases with every change. A *progress
+//! notification* promises that all events up to its revision were delivered. The guarantees have
+//! short names, such as "ordered"; each test shows what its guarantee forbids.
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -19,7 +24,8 @@ fn broken(text: &str) -> Vec<&'static str> {
     violated.map(|finding| finding.guarantee).collect()
 }
 
-/// Three puts and a deletion, whose replies give their revisions.
+/// Three puts and a deletion, whose replies give their revisions. A new store is at revision 1, so
+/// the first change has revision 2.
 const OPERATIONS: &str = r#"
 {"process":0,"start":0,"end":1,"request":{"put":{"key":"a","value":"1"}},"reply":{"revision":2}}
 {"process":0,"start":2,"end":3,"request":{"put":{"key":"b","value":"2"}},"reply":{"revision":3}}
@@ -112,7 +118,7 @@ fn each_guarantee_is_broken_alone() {
     }
 }
 
-/// An event outside of the range, or before the start, breaks "filter".
+/// An event of a key that the watch did not ask for breaks "filter".
 #[test]
 fn filter() {
     let text = OPERATIONS.to_string()
@@ -120,7 +126,8 @@ fn filter() {
     assert_eq!(broken(&text), ["filter"]);
 }
 
-/// A previous value that was not the last one breaks "previous"; so does one that is missing.
+/// If a watch asks for previous values, each event must have the value that it replaced. Another
+/// value breaks "previous", and so does a missing one.
 #[test]
 fn previous() {
     let with = |previous: &str| {
@@ -132,7 +139,8 @@ fn previous() {
     assert_eq!(with("null"), ["previous"]);
 }
 
-/// A put that says created though the key was there, or the other way round, breaks "created".
+/// The flag `created` of a put must be true exactly if the key did not exist before. A wrong flag,
+/// in either direction, breaks "created".
 #[test]
 fn created() {
     let event = put("a", 3, 4, r#","created":true"#);
@@ -144,7 +152,9 @@ fn created() {
     assert_eq!(broken(&(more + &stream("", &[vec![event]]))), ["created"]);
 }
 
-/// An event is not refuted if a revision that no reply and no stream reports may explain it.
+/// An event is not refuted if a *gap* may explain it: a revision that no reply and no stream
+/// reports. Here the revisions 6 and 7 are gaps, so nothing is known about the key just before
+/// revision 8.
 #[test]
 fn gaps_explain() {
     let event = put("a", 6, 8, r#","created":true,"previous":{"value":"5","mod":6}"#);
@@ -155,8 +165,8 @@ fn gaps_explain() {
     );
 }
 
-/// A leased key that is gone before its time breaks "lease-timing"; one that is gone after it does
-/// not.
+/// A lease must last for its time to live after its last renewal, and cannot be renewed once it was
+/// revoked. Either fault breaks "lease-timing".
 #[test]
 fn lease_timing() {
     let gone_at = |time: u64| {
@@ -168,6 +178,7 @@ fn lease_timing() {
 "#
         )
     };
+    // Times are nanoseconds. The lease of 2 s was renewed at second 1, so it lasts until second 3.
     assert_eq!(broken(&gone_at(3_000_000_000)), Vec::<&str>::new());
     assert_eq!(broken(&gone_at(2_500_000_000)), ["lease-timing"]);
     let renewed = r#"
@@ -185,7 +196,9 @@ fn lease_timing() {
     assert_eq!(broken(overtaken), Vec::<&str>::new());
 }
 
-/// The events show which of many leases have expired, so their orders need no search.
+/// No reply reports that a lease has expired, so the checker must find out which lease expired at
+/// which revision. The events of a watch show that. Without them, 19 leases could have expired in
+/// far more orders than the small budget of steps allows to try.
 #[test]
 fn events_identify_expired_leases() {
     let mut text = String::new();
@@ -204,7 +217,8 @@ fn events_identify_expired_leases() {
             at(id + 1),
         );
     }
-    // All leases but the first expire.
+    // The puts end at revision 21. All leases but the first expire, at the revisions 22 to 40, so
+    // the first one's key is still there to be deleted at revision 41.
     answered(50, r#"{"delete":{"key":"k1"}}"#.into(), r#"{"revision":41,"deleted":1}"#.into());
     let events = (2..=20).map(|id| delete(&format!("k{id}"), 20 + id, "")).collect();
     text += &stream(r#","revision":22"#, &[events]);

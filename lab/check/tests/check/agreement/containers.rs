@@ -3,9 +3,10 @@
 //! judges the tiny histories. The general search, which itself agrees with brute force, judges
 //! longer ones.
 //!
-//! The histories contain operations of unknown outcome, some of which took effect, takes that found
-//! nothing, and elements that never come out. The model replays the order that an algorithm
-//! returns.
+//! A *bag* is a queue without an order. A push or an insertion is recorded as an enqueue, and a pop
+//! as a dequeue. The histories contain operations of unknown outcome, some of which took effect,
+//! dequeues that found nothing, and elements that never come out. The model replays the order that
+//! an algorithm returns.
 
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
@@ -24,8 +25,9 @@ use super::referee::{
 /// One operation in this many has an unknown outcome.
 const UNKNOWN_ONE_IN: u64 = 8;
 
-/// A random history of up to `longest` operations on one object. It is linearizable by
-/// construction, but two thirds of the histories are then spoilt.
+/// A random history of up to `longest` operations on one object. Each takes effect at a moment
+/// inside its interval, so the history is linearizable. Two thirds of the histories then get one
+/// random change, which may be a violation.
 fn history(dice: &mut Dice, kind: ModelKind, longest: u64) -> History {
     let mut builder = Builder::new("random", "none", kind);
     // The priority queue's model needs all values before it answers.
@@ -109,7 +111,8 @@ fn spoil(dice: &mut Dice, drawn: &mut [(i64, Operation)]) {
     drawn[one].1.outcome = std::mem::replace(&mut drawn[other].1.outcome, outcome);
 }
 
-/// Gives each operation the first reply that the model accepts.
+/// Gives each operation the first reply that the model accepts. For a dequeue all values are tried,
+/// including nil, which says that the container was empty.
 fn answer<M: Model<Call = Call, Reply = Reply>>(
     dice: &mut Dice,
     builder: &mut Builder,
@@ -223,9 +226,10 @@ fn holds_by_search(history: &History) -> bool {
     by_search(history).decided() == Some(true)
 }
 
-/// Compares the verdicts on one kind of object, and checks their orders and evidence. At least
-/// `fast_percent` of the histories must be judged without the search, or the search would only be
-/// compared with itself.
+/// Compares the verdicts on one kind of object, and checks their orders and evidence. A fast
+/// algorithm passes the histories that it cannot decide on to the search. At least `fast_percent`
+/// of the histories must be judged without the search, or the search would only be compared with
+/// itself.
 fn sweep(kind: ModelKind, fast_percent: u64) {
     let all = 2 * ROUNDS;
     let mut fast = 0;
@@ -236,6 +240,7 @@ fn sweep(kind: ModelKind, fast_percent: u64) {
         let referee: &dyn Fn(&History) -> bool = if is_tiny { &brute_of } else { &holds_by_search };
         agree_with(seed, &history, &by_checker, referee);
         let (verdict, algorithm) = check_part(&history, &positions(&history), &Budget::default());
+        // Only the search has a `because`, which says why no fast algorithm applied.
         fast += u64::from(algorithm.because.is_none());
         match verdict {
             Verdict::Holds(witness) => {
@@ -243,8 +248,10 @@ fn sweep(kind: ModelKind, fast_percent: u64) {
                 let order = &witness.order;
                 let is_legal = replays_on_own_model(&history, order)
                     && is_complete_and_in_time(&history, order);
+                // The order is empty if the algorithm does not keep one.
                 assert!(order.is_empty() || is_legal, "seed {seed}: {order:?}\n{history:#?}");
             }
+            // Sufficient evidence claims that its operations are a violation by themselves.
             Verdict::Violated(evidence) if evidence.sufficient => {
                 let part = history.restricted(&evidence.operations);
                 assert!(
@@ -286,7 +293,8 @@ fn containers_of_repeated_elements() {
         for seed in 1..=ROUNDS / 10 {
             let mut dice = Dice::seeded(seed);
             let mut history = history(&mut dice, kind, 6);
-            // Merge the elements in pairs. The value number 0 is nil.
+            // Make elements repeat: the value numbers 1 and 2 both become 1, 3 and 4 become 2, and
+            // so on. The number 0 is nil, and stays.
             for operation in &mut history.operations {
                 if let Call::Enqueue(value) = &mut operation.call {
                     *value = Value(1 + (value.0 - 1) / 2);

@@ -3,6 +3,10 @@
 //! Brute force cannot show this, because it shares the checker's model of etcd, and knows neither
 //! expiries nor reads of the past. Here a [`Store`] of its own answers the requests. The histories
 //! have leases that expire, keys from before the history, and deletions without a count.
+//!
+//! etcd has one *revision*, a counter that every change increases and every reply contains. A key
+//! may be attached to a *lease*, and is deleted when that lease is revoked or expires. No reply
+//! reports an expiry. The lease ID 0 stands for no lease.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -22,7 +26,9 @@ const OPERATIONS: u64 = 14;
 /// The revision at which a store with old keys starts. No new store can reach it in one history.
 const OLD_REVISION: i64 = 100;
 
-/// The ID of a lease from before the history. It may be revoked, but never expires.
+/// The ID of a lease from before the history. It may be revoked, but never expires: the checker
+/// assumes that the lease of an old key does not expire until a read has shown that lease, and the
+/// reads here show none.
 const OLD_LEASE: i64 = 99;
 
 /// The value and the lease of each key.
@@ -38,6 +44,7 @@ struct Store {
 }
 
 impl Store {
+    /// A new store or, in half of the cases, one that was in use before the history began.
     fn new(dice: &mut Dice) -> Store {
         let mut store = Store {
             contents: Contents::new(),
@@ -48,7 +55,9 @@ impl Store {
         if dice.one_in(2) {
             store.revision = OLD_REVISION;
             store.leases.insert(OLD_LEASE);
-            // No request names the key "bb".
+            // No request names the key "bb", so the checker cannot know of it. Yet the deletion of
+            // a range or the revocation of its lease removes it, and creates a revision. The old
+            // value `OPERATIONS` differs from all values that the history writes.
             for key in ["a", "b", "bb"] {
                 if dice.one_in(2) {
                     store.contents.insert(key, (OPERATIONS, dice.choose(&[0, OLD_LEASE])));
@@ -64,7 +73,8 @@ impl Store {
         self.past.insert(self.revision, self.contents.clone());
     }
 
-    /// Removes the keys that match by their name and lease, and returns their number.
+    /// Removes the keys that match by their name and lease, and returns their number. As in etcd,
+    /// removing nothing creates no revision.
     fn remove(&mut self, matches: impl Fn(&str, i64) -> bool) -> usize {
         let before = self.contents.len();
         self.contents.retain(|key, (_, lease)| !matches(key, *lease));
@@ -88,6 +98,7 @@ impl Store {
         let lease = dice.choose(&leases);
         match dice.below(9) {
             0 => {
+                // Add 1, because the ID 0 stands for no lease.
                 let lease = id as i64 + 1;
                 self.leases.insert(lease);
                 (json!({"lease_grant": {"id": lease}}), json!({}))
@@ -120,6 +131,7 @@ impl Store {
     }
 }
 
+/// Half of the replies have no count, and so do not show whether the deletion created a revision.
 fn deletion_reply(dice: &mut Dice, deleted: usize) -> Json {
     if dice.one_in(2) { json!({"deleted": deleted}) } else { json!({}) }
 }
@@ -133,6 +145,8 @@ fn read_reply(contents: &Contents, key: &str) -> Json {
 
 /// A linearizable history, in JSON lines.
 fn generate(dice: &mut Dice) -> String {
+    // Each operation takes effect at a moment between its invocation and its completion, and the
+    // store serves them in that order. `|_| 0` adds no pause between those of a process.
     let mut times = Times::new(dice);
     let mut drawn = Vec::new();
     for id in 0..OPERATIONS {
@@ -143,12 +157,14 @@ fn generate(dice: &mut Dice) -> String {
     let mut store = Store::new(dice);
     let mut text = String::new();
     for (_, process, invoked, completed, id) in drawn {
+        // Now and then the oldest granted lease expires, which the history does not record.
         if let Some(&lease) = store.leases.first()
             && lease != OLD_LEASE
             && dice.one_in(6)
         {
             store.end_lease(lease);
         }
+        // One operation in five gets no reply, and may or may not take effect.
         let ending = Ending::draw(dice, 5);
         let mut after = store.clone();
         let (request, mut reply) = after.serve_random(dice, id);
@@ -166,7 +182,8 @@ fn generate(dice: &mut Dice) -> String {
     text
 }
 
-/// The revisions of a correct store hold, by real time and by session.
+/// The check by revisions accepts every history of a correct store. It does so both if the order
+/// must respect real time, and if it must respect only the order within each process (its session).
 #[test]
 fn a_correct_store_holds() {
     for seed in 1..=ROUNDS {

@@ -1,12 +1,16 @@
-//! Every linearizability algorithm agrees with brute force on random tiny histories of each class.
+//! Every linearizability algorithm agrees with brute force on random tiny histories of each
+//! *class*, which is a model with a certain mix of calls. The checker has fast algorithms for some
+//! classes, and a general search for all.
 //!
 //! Brute force (`referee`) is the definition itself: try every order that real time allows. It has
 //! none of the algorithms' reasoning, so it cannot share a mistake in that. A disagreement is
 //! shrunk by removing operations while the two still disagree, and printed with its seed.
 //!
 //! A class has a hundred thousand histories, or two thousand in debug builds, where the full number
-//! takes a minute. `random` describes how they are made. The ranges of times and values are small,
-//! so that operations often overlap and wrong replies are often plausible.
+//! takes a minute. Each operation gets an interval, and a *moment* inside it at which it takes
+//! effect. Replies in the order of the moments give a linearizable history, and one random change
+//! may then spoil it. The ranges of times and values are small, so that operations often overlap
+//! and wrong replies are often plausible. The exact ranges and probabilities are arbitrary.
 
 mod containers;
 mod correct_store;
@@ -43,7 +47,8 @@ fn register_replies(builder: &mut Builder, call: &Call) -> Vec<Reply> {
     }
 }
 
-/// Draws operations without replies, each with its moment, in the order of the moments.
+/// Draws operations without replies, each with its moment, in the order of the moments. `pause`
+/// draws how long a process is idle after an operation.
 fn draw(
     dice: &mut Dice,
     builder: &mut Builder,
@@ -76,7 +81,8 @@ fn generate<M: Model<Call = Call, Reply = Reply>>(
     model: impl Fn(&History) -> M,
 ) -> History {
     let mut builder = Builder::new("random", "none", class.model);
-    // The values that replies may name must exist before the model is made.
+    // The model is made from the history so far, so the values that replies may name are added to
+    // the history first.
     for i in 0..8 {
         int(&mut builder, i);
     }
@@ -90,6 +96,7 @@ fn generate<M: Model<Call = Call, Reply = Reply>>(
         while !replies.is_empty() {
             let reply = replies.swap_remove(dice.below(replies.len() as u64) as usize);
             if let Some(after) = model.step(&state, &operation.call, Some(&reply)) {
+                // Half of the operations of unknown outcome take effect.
                 if !is_unknown || dice.one_in(2) {
                     state = after;
                 }
@@ -143,7 +150,8 @@ fn value_replies(builder: &mut Builder) -> Vec<Reply> {
     (0..8).map(|i| Reply::Value(int(builder, i))).chain([Reply::Value(Value::NIL)]).collect()
 }
 
-/// The block algorithm and the search agree with brute force on registers with unique values.
+/// The verdicts agree on registers with unique values. Their fast algorithm orders *blocks*, each
+/// of which is a write with the reads of its value.
 #[test]
 fn registers_with_unique_values() {
     let class = Class {
@@ -159,7 +167,8 @@ fn registers_with_unique_values() {
     sweep(&class, |history| Register { initial: history.initial });
 }
 
-/// The verdicts agree on registers with unique values and compare-and-sets, which chain blocks.
+/// The verdicts agree on registers with unique values and compare-and-sets. A successful
+/// compare-and-set joins the blocks of its two values into a chain.
 #[test]
 fn registers_with_compare_and_set_chains() {
     let class = Class {
@@ -168,6 +177,8 @@ fn registers_with_compare_and_set_chains() {
             0 | 1 => Call::Read,
             2 => Call::Write(int(builder, i as i64)),
             _ => {
+                // Expect the initial value, or the value of one of the two operations drawn last,
+                // so that the comparison has a good chance to succeed.
                 let expected = match dice.below(3) {
                     0 => Value::NIL,
                     _ => int(builder, i.saturating_sub(1 + dice.below(2)) as i64),
@@ -220,11 +231,13 @@ fn keys_with_append() {
             if *call == Call::Read { text_replies(builder) } else { vec![Reply::Done] }
         },
     };
-    // The model looks values up in the history, and so cannot be made before it.
+    // The model looks texts up in the history, and an append creates new ones. So the model cannot
+    // be made before the history is complete, and `generate` cannot be used. Unlike `sweep`, this
+    // does not require that the checker decides every history.
     compare(|dice| generate_texts(dice, &class));
 }
 
-/// The texts of distinct letters, shortest first, up to the length at which there are over 300.
+/// The replies that have a text of up to four distinct letters, shortest first. There are 1,100.
 fn text_replies(builder: &mut Builder) -> Vec<Reply> {
     let mut all = vec![String::new()];
     for length in 0..4 {
@@ -275,6 +288,7 @@ fn generate_texts(dice: &mut Dice, class: &Class) -> History {
             delay(operation, 4);
         } else if operation.is_ok() && operation.call == Call::Read {
             let replies = (class.replies)(&mut builder, &operation.call);
+            // The first 60 texts are the short ones, which are more likely to be plausible.
             operation.outcome = Outcome::Ok(dice.choose(&replies[..replies.len().min(60)]));
         }
     }
@@ -291,7 +305,8 @@ fn set_replies(builder: &mut Builder) -> Vec<Reply> {
     (0..64).map(|bits| Reply::Values(subset(bits))).collect()
 }
 
-/// The verdicts agree on sets that only grow, which are judged by the inclusion of their reads.
+/// The verdicts agree on sets that only grow. Their fast algorithm orders the reads by inclusion,
+/// since a later read must contain all elements of an earlier one.
 #[test]
 fn growing_sets() {
     let class = Class {
@@ -355,7 +370,8 @@ fn queues() {
     sweep(&class, |_| Queue);
 }
 
-/// The verdicts agree on mutexes, with and without fencing tokens.
+/// The verdicts agree on mutexes, with and without fencing tokens. A token is a number that an
+/// acquisition returns, and that must increase with each one.
 #[test]
 fn mutexes() {
     let class = Class {
@@ -393,8 +409,8 @@ fn transactions_on_registers() {
     sweep(&class, |history| Transactions { initial: history.initial });
 }
 
-/// The verdicts by dependencies and by the search agree with brute force on transactions over two
-/// lists.
+/// The verdicts agree on transactions over two lists. Their fast algorithm derives dependencies
+/// between the transactions from the lists that they read.
 #[test]
 fn transactions_on_lists() {
     let class = Class {
@@ -414,7 +430,8 @@ fn transactions_on_lists() {
                 }
             };
             let (one, other) = (access(), access());
-            // One element twice in one list would not be unique.
+            // Both accesses of a transaction use the same element. If they are equal, keep only
+            // one, because the elements of a list must be unique.
             if one == other {
                 Call::Txn(Box::new([one]))
             } else {

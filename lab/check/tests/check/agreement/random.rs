@@ -13,7 +13,8 @@ use super::dice::Dice;
 pub(super) const OPERATIONS_MAX: u64 = 6;
 
 impl Dice {
-    /// Spreads a small seed over all 64 bits, and avoids the state 0, which the dice never leave.
+    /// Spreads a small seed over all 64 bits, by multiplying it with 2^64 divided by the golden
+    /// ratio. The lowest bit is set to avoid the state 0, which the dice never leave.
     pub(super) fn seeded(seed: u64) -> Dice {
         Dice(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) | 1)
     }
@@ -45,6 +46,8 @@ impl Times {
     pub(super) fn next(&mut self, dice: &mut Dice, pause: fn(&mut Dice) -> i64) -> (i64, [i64; 3]) {
         let process = dice.below(self.clocks.len() as u64);
         let clock = &mut self.clocks[process as usize];
+        // The ranges are arbitrary but small, so that operations of different processes often
+        // overlap or have equal times.
         let invoked = *clock + dice.below(6) as i64;
         let completed = invoked + dice.below(8) as i64;
         *clock = completed + 1 + pause(dice);
@@ -53,7 +56,8 @@ impl Times {
     }
 }
 
-/// How an operation ends.
+/// How an operation ends: whether its client got no reply, and whether it changed the store. An
+/// answered operation always takes effect.
 pub(super) struct Ending {
     pub(super) is_unknown: bool,
     pub(super) has_effect: bool,

@@ -1,5 +1,6 @@
-//! Decides linearizability by its definition, and shrinks a history on which an algorithm
-//! disagrees.
+//! Decides linearizability by its definition, and compares an algorithm's verdict with that. If
+//! they disagree, the history is *shrunk* to the operations that the disagreement needs, and
+//! printed.
 //!
 //! Brute force tries every order that real time allows, and replays it on the model. It shares the
 //! models with the checker, but none of the algorithms, their pruning or their caches. So it tests
@@ -15,7 +16,7 @@ use synod_check::model::{
 };
 use synod_check::verdict::Verdict;
 
-/// How many histories a sweep generates.
+/// How many histories a test generates. Debug builds are slow, and take fewer.
 pub(super) const ROUNDS: u64 = if cfg!(debug_assertions) { 2_000 } else { 100_000 };
 
 /// Whether an answered operation must come before another one. Each is given with its position.
@@ -54,6 +55,8 @@ fn can_complete<M: Model<Call = Call, Reply = Reply>>(
         if is_placed(i) || operation.outcome == Outcome::Failed {
             continue;
         }
+        // Only answered operations hold others back. One of unknown outcome may take effect at any
+        // later time, or never.
         let must_wait = required().any(|j| before(j, &operations[j], i, operation));
         if !must_wait
             && let Some(after) = model.step(state, &operation.call, operation.reply())
@@ -81,6 +84,8 @@ pub(crate) fn brute_of(history: &History) -> bool {
         ModelKind::ListAppend | ModelKind::TxnRegister => {
             brute(&Transactions { initial: history.initial }, history)
         }
+        // The bank's model is derived from the history. If that fails, the history counts as
+        // violated.
         ModelKind::Bank => bank_of(history).is_ok_and(|bank| brute(&bank, history)),
         ModelKind::Etcd => {
             let names = Names::new(history);
@@ -108,6 +113,7 @@ pub(crate) fn agree_with(
     };
     let found = judge(history);
     if !differ(history) {
+        // The order is empty if the algorithm does not keep one.
         if let Verdict::Holds(witness) = &found
             && !witness.order.is_empty()
         {
@@ -127,7 +133,8 @@ pub(crate) fn agree_with(
     );
 }
 
-/// Removes operations one by one, until the verdicts would agree without any further one.
+/// Removes operations one by one while the verdicts still `differ`. It starts over after each
+/// removal, so in the result every operation is needed for the disagreement.
 fn shrunk(history: &History, differ: impl Fn(&History) -> bool) -> History {
     let mut keep = positions(history);
     let mut at = 0;

@@ -1,8 +1,11 @@
-//! The algorithms for etcd's store agree with brute force, by real time and by session.
+//! The algorithms for etcd's store agree with brute force. That holds for linearizability, whose
+//! order respects real time, and for sequential consistency, whose order respects only each
+//! process's own (its *session*).
 //!
-//! The checker orders operations by the revisions in their replies. Brute force ignores that hint
-//! and tries every order. The replies come from the small [`Store`] in this file, and not from the
-//! checker's model of etcd.
+//! The store has one *revision*, a counter that every change increases and every reply contains.
+//! The checker orders operations by these revisions. Brute force ignores that hint and tries every
+//! order. The replies come from the small `Store` in this file, and not from the checker's model of
+//! etcd.
 
 use synod_check::budget::Budget;
 use synod_check::builder::Builder;
@@ -54,6 +57,7 @@ impl Store {
         value: Value,
     ) -> (etcd::Request, etcd::ReplyBody) {
         let key = self.keys[at];
+        // As in etcd, 0 stands for no lease, for the current revision, and for no limit.
         let put = etcd::Put { key, value, lease: 0 };
         let range = etcd::Range {
             key,
@@ -78,6 +82,7 @@ impl Store {
                 (etcd::Request::Delete(delete), etcd::ReplyBody::Deleted(count))
             }
             _ => {
+                // Compare with a random revision. That of a missing key counts as 0.
                 let guess = dice.below(self.revision as u64 + 1) as i64;
                 let target = etcd::CompareTarget::Mod(guess);
                 let compare = etcd::Compare { key, target, result: etcd::CompareResult::Equal };
@@ -100,8 +105,9 @@ impl Store {
     }
 }
 
-/// A random history with a revision in every reply and some outcomes unknown. Half of the histories
-/// are spoilt.
+/// A random history with a revision in every reply and some outcomes unknown. Each operation takes
+/// effect at a moment inside its interval, so the history is linearizable. Half of the histories
+/// then get one random change, which may be a violation.
 fn generate_etcd(dice: &mut Dice) -> History {
     let mut builder = Builder::new("random", "none", ModelKind::Etcd);
     let keys = [builder.key(Datum::text("a")), builder.key(Datum::text("b"))];
@@ -109,6 +115,7 @@ fn generate_etcd(dice: &mut Dice) -> History {
     let mut times = Times::new(dice);
     let mut drawn = Vec::new();
     for id in 0..count {
+        // `|_| 0` adds no pause between the operations of a process.
         let (process, [invoked, moment, completed]) = times.next(dice, |_| 0);
         let process = builder.process(Datum::Int(process));
         drawn.push((moment, process, invoked, completed, id));
@@ -119,6 +126,7 @@ fn generate_etcd(dice: &mut Dice) -> History {
     for (_, process, invoked, completed, id) in drawn {
         let at = dice.below(2) as usize;
         let value = int(&mut builder, id as i64);
+        // One operation in five gets no reply, and may or may not take effect.
         let ending = Ending::draw(dice, 5);
         let mut after = store.clone();
         let (request, body) = after.serve_random(dice, at, value);
@@ -128,6 +136,7 @@ fn generate_etcd(dice: &mut Dice) -> History {
         let reply = etcd::Reply { revision: store.revision, body };
         let outcome = ending.outcome(Reply::Etcd(Box::new(reply)));
         let call = Call::Etcd(Box::new(request));
+        // Every operation needs a key, but for etcd only the keys in the request count.
         let key = keys[0];
         operations.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
     }
@@ -159,8 +168,9 @@ fn spoil(dice: &mut Dice, operations: &mut [Operation]) {
     }
 }
 
-/// Linearizability by revisions agrees with brute force, also where operations of unknown outcome
-/// must fill gaps between revisions.
+/// Linearizability by revisions agrees with brute force. That includes histories with a revision
+/// that no answered operation created, which the checker must attribute to an operation of unknown
+/// outcome.
 #[test]
 fn etcd_stores_with_revisions() {
     let mut holding = 0;

@@ -1,11 +1,19 @@
 //! Jepsen text logs of one register with few values and many timeouts: generated ones, and the
 //! public ones.
+//!
+//! If values repeat, a read does not show which write it saw, so only the checker's search can
+//! judge these logs. The generated logs imitate the public ones, which are not in the repository. A
+//! line has the process, the type of the event, the function and the value. The type is `invoke`,
+//! `ok`, `fail`, or `info` for a timeout.
 
 use synod_check::formats::{Options, read_all};
 use synod_check::generate::Random;
 use synod_check::history::History;
 
+/// The number of clients that run at the same time.
 const CLIENTS: usize = 5;
+/// The number of different values. It is small, so that values repeat and compare-and-sets often
+/// succeed.
 const VALUES: usize = 5;
 
 #[derive(Clone, Copy)]
@@ -34,9 +42,9 @@ enum Client {
     Applied(Call, &'static str, String),
 }
 
-/// A log of `operations` calls, in which `stale_percent` of the reads return an earlier value. With
-/// 0 it is linearizable, because each call takes effect at one instant between its invocation and
-/// its completion.
+/// A log of `operations` calls, in which `stale_percent` of the reads return a random one of the
+/// values that the register has had. If that percentage is 0, the log is linearizable, because each
+/// call takes effect at one instant between its invocation and its completion.
 pub(crate) fn generated(seed: u64, operations: usize, stale_percent: usize) -> History {
     let mut random = Random::new(seed);
     let mut clients: Vec<(usize, Client)> =
@@ -102,7 +110,7 @@ pub(crate) fn with_stale_reads() -> impl Iterator<Item = History> {
     (0..60).map(|seed| generated(seed, 80, 40))
 }
 
-/// Porcupine's logs of etcd.
+/// Every second one of the logs of etcd that come with Porcupine, another linearizability checker.
 pub(crate) fn public() -> impl Iterator<Item = History> {
     (0..=102).step_by(2).map(|number| {
         let name = format!("porcupine/test_data/jepsen/etcd_{number:03}.log");

@@ -1,4 +1,5 @@
-//! Helpers that several test modules share: the test files, and the shrinking of a failing history.
+//! Helpers that several test modules share. They load the test files, and *shrink* a history on
+//! which a test fails, which means that they remove the operations that the failure does not need.
 //!
 //! The files of `testdata/causal` are parsed here, and not by the crate's importers, so that the
 //! tests of the algorithms do not depend on those.
@@ -23,7 +24,8 @@ pub(crate) fn oracles() -> PathBuf {
         .into()
 }
 
-/// The five histories of POPL'17: name, text, and the paper's verdicts.
+/// The five example histories of Bouajjani et al., "On verifying causal consistency" (POPL'17).
+/// Each has its file name, its text, and the paper's verdicts.
 pub(crate) fn popl17_cases() -> Vec<(String, String, Json)> {
     let read = |name: &str| {
         std::fs::read_to_string(testdata().join("causal/popl17").join(name)).expect(name)
@@ -72,6 +74,7 @@ fn push(
     (call, reply): (Call, Reply),
     (invoked, completed): (i64, i64),
 ) {
+    // The files give no IDs, so the builder chooses one. The line 0 stands for no line.
     let id = builder.id(None);
     let outcome = Outcome::Ok(reply);
     builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
@@ -117,6 +120,7 @@ pub(crate) fn popl17(text: &str) -> History {
             ":write" => (Call::Write(value), Reply::Done),
             _ => (Call::Read, Reply::Value(value)),
         };
+        // These times only keep each process's operations in order, and apart from each other.
         let (invoked, completed) = (2 * i as i64, 2 * i as i64 + 1);
         push(&mut builder, (process, key), (call, reply), (invoked, completed));
     }

@@ -1,5 +1,8 @@
 //! Explanations are also true of anomalies that nobody designed: random replies are replaced by
 //! other ones.
+//!
+//! An *explanation* is a sentence about a violation, with the operations that it cites. The
+//! *verifier* checks it without the checker's reasoning, by trying all orders of those operations.
 
 use synod_check::generate::{self, Random};
 use synod_check::history::{AccessKind, History, Key, Outcome, Reply};
@@ -7,7 +10,8 @@ use synod_check::history::{AccessKind, History, Key, Outcome, Reply};
 use super::verifier::{Rejected, UNNAMED, verify};
 use super::{assert_none, explanations, histories, plant, shown};
 
-/// Gives a few operations the reply of another one on the same key.
+/// Gives a few reads and dequeues the result of another one on the same key. The percentages are
+/// arbitrary: they must spoil most histories, and leave most replies correct.
 fn corrupt(history: &mut History, random: &mut Random) {
     let mut replies: Vec<(Key, Reply)> = Vec::new();
     let mut reads: Vec<(Key, AccessKind)> = Vec::new();
@@ -55,8 +59,9 @@ fn any_of<T: Clone>(all: &[(Key, T)], key: Key, random: &mut Random) -> T {
     of_key[random.below(of_key.len())].clone()
 }
 
-/// Verifies every explanation of the generated histories. Nearly all must be small enough for the
-/// verifier, or the test would prove little.
+/// Verifies every explanation of the generated histories. The verifier gives up on one that cites
+/// too many operations. The test would prove little if that were common, so it allows one such
+/// explanation for a hundred verified ones. It also demands a verified one for every two histories.
 fn assert_verified(generate: impl Fn(u64) -> History) {
     let mut problems = Vec::new();
     let mut verified = 0;
@@ -94,6 +99,7 @@ fn assert_verified(generate: impl Fn(u64) -> History) {
 fn explanations_of_corrupted_replies_are_verified() {
     assert_verified(|seed| {
         let mut history = plant::correct(seed);
+        // `!seed` gives other random numbers than those that generated the history.
         corrupt(&mut history, &mut Random::new(!seed));
         history
     });

@@ -1,5 +1,8 @@
 //! Violations planted into histories of a hundred thousand operations are found, and explained with
 //! at most ten operations.
+//!
+//! A simulated store generates a correct history, and a `Plant` then changes it in one place, as a
+//! faulty store would. Debug builds are slow, and take shorter histories.
 
 use synod_check::budget::Budget;
 use synod_check::explain::shrink::READABLE_MAX;
@@ -46,7 +49,8 @@ fn assert_found(plant: Plant, levels: &[Level]) {
             let size = evidence.operations.len();
             assert!(evidence.sufficient, "{plant:?}, seed {seed}: {} shows itself", level.name());
             assert!(size <= READABLE_MAX, "{plant:?}, seed {seed}: {} needs {size}", level.name());
-            // The piece is a violation by itself.
+            // Confirm what `sufficient` claims: the cited operations violate the level by
+            // themselves.
             let piece = history.restricted(&evidence.operations);
             assert!(
                 violated(&piece).iter().any(|(again, _)| again == level),
@@ -57,7 +61,8 @@ fn assert_found(plant: Plant, levels: &[Level]) {
     }
 }
 
-/// A stale read violates monotonic reads and the levels above it.
+/// A stale read, in which a process returns to a value that it has seen replaced, violates
+/// monotonic reads and the levels above it.
 #[test]
 fn a_stale_read_is_found() {
     assert_found(
@@ -66,19 +71,22 @@ fn a_stale_read_is_found() {
     );
 }
 
-/// A lost update violates sequential consistency.
+/// A lost update, in which two compare-and-sets of the same value both succeed, violates sequential
+/// consistency.
 #[test]
 fn a_lost_update_is_found() {
     assert_found(Plant::LostUpdate, &[Level::Sequential]);
 }
 
-/// A split brain violates sequential consistency.
+/// A split brain, in which two halves of the processes use separate copies of the store for a
+/// while, violates sequential consistency.
 #[test]
 fn a_split_brain_is_found() {
     assert_found(Plant::SplitBrain, &[Level::Sequential]);
 }
 
-/// A reordered session violates monotonic writes and the levels above it.
+/// A reordered session, in which one process sees the writes of another out of order, violates
+/// monotonic writes and the levels above it.
 #[test]
 fn a_reordered_session_is_found() {
     assert_found(
@@ -87,7 +95,8 @@ fn a_reordered_session_is_found() {
     );
 }
 
-/// Each simulated store gives its level and not the next.
+/// The history of each simulated store has the levels that the store guarantees, and violates the
+/// stronger ones. Linearizability is not checked here, so the first two stores violate nothing.
 #[test]
 fn stores_have_their_levels() {
     for (store, holds, fails) in [

@@ -1,6 +1,12 @@
-//! Explanations are true: for histories with one planted anomaly, the sentence names that anomaly
-//! and blames its culprit, and an independent verifier accepts the explanation of every violated
-//! level.
+//! The checker's explanations of violations are true.
+//!
+//! An *explanation* is one sentence and the operations that it cites. `plant` generates histories
+//! of a correct store, and *plants* one anomaly of a known kind in each. The sentence must name
+//! that anomaly and blame its *culprit*, the operation that went wrong. An independent `verifier`
+//! must also accept the explanation of every violated level.
+//!
+//! A *setting* is what surrounds the anomaly: one of five models, with or without preloaded data,
+//! and with or without timeouts.
 //!
 //! `just prove checker-cases` runs 10,000 histories; `SYNOD_PLANTED` sets their number.
 
@@ -22,7 +28,8 @@ use synod_check::ladder;
 use synod_check::verdict::Level;
 use verifier::{Explanation, verify};
 
-/// How many histories a test generates; 320 have every anomaly in every setting.
+/// How many histories a test generates. There are 20 settings and up to 16 anomalies of a model, so
+/// 320 histories have every anomaly in every setting.
 fn histories() -> u64 {
     let default = if cfg!(debug_assertions) { 320 } else { 2_000 };
     std::env::var("SYNOD_PLANTED")
@@ -69,7 +76,8 @@ fn every_planted_anomaly_is_named_and_every_explanation_is_verified() {
             "seed {seed}: {anomaly}"
         );
         for explanation in &explanations {
-            // The weaker levels of registers have patterns of their own.
+            // The anomalies of single objects are named for linearizability. At a weaker level the
+            // sentence may describe another pattern, so there it need only be true.
             let must_name_it =
                 explanation.level == Level::Linearizable || is_transactional(history.model);
             let found = verify(&history, explanation);
@@ -116,6 +124,7 @@ fn the_generated_stores_are_correct() {
         }
     }
     println!("{count} correct histories, {} of them undecided", unknown.len());
-    // The problem is NP-complete, and the search has a budget.
+    // Deciding linearizability is NP-complete and the search has a budget, so one history in a
+    // thousand may stay undecided.
     assert!(unknown.len() as u64 <= count / 1000, "undecided seeds: {unknown:?}");
 }

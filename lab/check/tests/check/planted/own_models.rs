@@ -1,4 +1,9 @@
-//! A user's own model gets partitions, nondeterminism, a small counter-example and the page.
+//! A model that a user has written gets the features of the built-in ones.
+//!
+//! The history can be split into *partitions*, which are independent objects that are checked
+//! separately. The model may be nondeterministic. A violation is reduced to a *counter-example*, a
+//! few operations that show it, of which the *accused* one has the first impossible reply. The
+//! result can be shown as an HTML page.
 
 use serde_json::Value as Json;
 use synod_check::budget::Budget;
@@ -8,6 +13,7 @@ use synod_check::history::{Call, Outcome, Reply};
 use synod_check::model::{Model, Register};
 use synod_check::{brute, verdict::Level};
 
+/// A call on the cell whose number is the first field. Only the reply of `Get` matters.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 enum Request {
     Set(u8, i64),
@@ -22,7 +28,9 @@ impl Request {
     }
 }
 
-/// One number. It does not declare its reads, as a quickly written model would not.
+/// A model of one number, which ignores the cell that a request names. Like a model that was
+/// written quickly, it does not implement the optional `reads_only`, so the checker must find out
+/// by itself that a `Get` changes nothing.
 struct Cell;
 
 impl Model for Cell {
@@ -43,7 +51,7 @@ impl Model for Cell {
     }
 }
 
-/// A cell that may lose any change.
+/// A cell that starts with 0 or 100, and may lose any change.
 struct Lossy;
 
 impl NondeterministicModel for Lossy {
@@ -70,7 +78,8 @@ fn in_turn(calls: impl IntoIterator<Item = (Request, i64)>) -> Vec<Operation<Req
     operations
 }
 
-/// A thousand writes of one cell, each read back; read 700 returns the value before.
+/// A thousand writes of one cell, each read back; read 700 returns the value before. The writes of
+/// 699 and 700 have the indexes 1396 and 1398, and the stale read has 1399.
 fn stale_read() -> Vec<Operation<Request, i64>> {
     in_turn(
         (1..=1000).flat_map(|i| {
@@ -101,7 +110,8 @@ fn a_stale_read_shrinks_to_two_writes_and_the_read() {
     );
 }
 
-/// If no operation can be left out, the counter-example starts from the state after a prefix.
+/// Every addition contributes to the sum, so none can be left out. The counter-example then
+/// replaces the beginning of the history by the state that it leads to.
 #[test]
 fn a_long_beginning_is_replaced_by_its_state() {
     let operations =
@@ -161,14 +171,16 @@ fn a_nondeterministic_model_allows_each_outcome_until_one_is_read() {
     }
 }
 
-/// With look-ahead, timeouts and any order of input, the verdict is that of brute force, and the
-/// counter-example fails by itself.
+/// The verdict is that of brute force, and the counter-example is a violation by itself. That holds
+/// with timeouts, for any order of the input, and with a model that lets the search *look ahead*,
+/// which means to abandon a state from which a later read cannot get its reply.
 #[test]
 fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
     let mut violated = 0;
     for seed in 0..2_000 {
         let mut random = Random::new(seed);
         let mut history = generate::tiny(&mut random);
+        // The model is a single register, so keep only one key.
         history.operations.retain(|operation| operation.key.0 == 0);
         for operation in history.operations.iter_mut().filter(|_| random.percent(10)) {
             operation.outcome = Outcome::Unknown;
@@ -196,6 +208,7 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
             example.operations.contains(&example.accused) && !example.states.is_empty(),
             "seed {seed}"
         );
+        // Translate the indexes of the reversed operations back to those of the history.
         let mut kept: Vec<u32> =
             example.operations.iter().map(|i| (operations.len() - 1 - i) as u32).collect();
         kept.sort_unstable();
@@ -210,6 +223,8 @@ fn verdicts_agree_with_brute_force_and_counter_examples_fail_alone() {
 /// history is linearizable.
 #[test]
 fn an_exhausted_budget_is_unknown_and_reversed_times_are_refused() {
+    // Each subset of these 24 concurrent additions has another sum, and none gives -1. The search
+    // would have to visit 2^24 states to refute the read.
     let writes = (0..24).map(|i| Operation::answered(i, Request::Add(0, 1 << i), 0, 0, 10));
     let operations: Vec<_> =
         writes.chain([Operation::answered(0, Request::Get(0), -1, 20, 30)]).collect();
@@ -260,7 +275,9 @@ fn threads_record_a_linearizable_history_of_a_mutex() {
     );
 }
 
-/// The page has the counter-example and the states of the longest order, with markup escaped.
+/// The page has the counter-example, and the longest legal order that the search found, with the
+/// state after each of its operations. A state that looks like markup is escaped, so the only two
+/// `</script>` are the page's own.
 #[test]
 fn the_page_has_the_counter_example_the_longest_order_and_its_states() {
     let checker = Checker::new(&Cell).describe_state(|state| format!("</script>{state}"));

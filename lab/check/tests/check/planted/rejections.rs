@@ -1,5 +1,13 @@
-//! The verifier rejects false explanations: of each kind by an example, and systematic changes to
-//! true ones.
+//! The verifier rejects false explanations. Otherwise it would prove nothing that it accepts those
+//! of the checker.
+//!
+//! An *explanation* is a sentence about a violation, the operations that it cites, and the *steps*
+//! that order them. The first tests falsify one by hand. The last one changes true explanations
+//! systematically; their *culprit* is the operation that the sentence must blame.
+//!
+//! In the history `STALE`, process 0 writes 7 and then 8, process 1 then reads 7, and process 2
+//! reads 8. In `WRITE_SKEW`, process 0 loads p=10 and q=20. Two concurrent transactions then read
+//! both keys; process 1 writes p=11, and process 2 writes q=21.
 
 use synod_check::explain::words;
 use synod_check::history::{History, is_transactional};
@@ -10,8 +18,8 @@ use super::sentences::{STALE, WRITE_SKEW, explained, history};
 use super::verifier::{Explanation, Rejected, verify};
 use super::{assert_none, explanations, histories, plant, shown};
 
-/// Why the verifier rejects the true explanation of a level once it has these cited operations and
-/// this sentence; `None` if it accepts it.
+/// Takes the true explanation of a level, and replaces its cited operations and its sentence.
+/// Returns why the verifier rejects the result, or `None` if it accepts it.
 fn changed(operations: &[&str], level: Level, cited: &[u32], sentence: &str) -> Option<Rejected> {
     let history = history(operations);
     let mut explanation = explained(&history, level);
@@ -58,7 +66,9 @@ fn a_write_that_is_said_to_precede_the_load_is_rejected() {
     );
 }
 
-/// A true story is rejected for a level that allows it, and with a false step of real time.
+/// A true sentence about write skew is rejected as the explanation of snapshot isolation, which
+/// allows write skew. It is also rejected with a step that orders two concurrent transactions by
+/// real time.
 #[test]
 fn a_level_that_holds_and_a_false_step_are_rejected() {
     let history = history(&WRITE_SKEW);
@@ -72,6 +82,7 @@ fn a_level_that_holds_and_a_false_step_are_rejected() {
 /// False variants of a true sentence: with another process, another number, or another anomaly.
 fn false_sentences(history: &History, sentence: &str, culprit: u32) -> Vec<String> {
     let mut sentences = vec![sentence.replacen("process ", "process 99", 1)];
+    // Skip the name of the process at the start, and put 99 before the next number.
     let who = words::who(history, &history.operations[culprit as usize]);
     let mut after_process = sentence.char_indices().skip(who.len() + 1);
     if let Some((at, _)) = after_process.find(|(_, letter)| letter.is_ascii_digit()) {
@@ -102,8 +113,9 @@ fn falsified(
     without_culprit.evidence.operations.retain(|&i| i != culprit);
     all.push((history.clone(), without_culprit));
 
-    // A claim about real time is false once all operations overlap. "Came before" is about the
-    // order of versions instead.
+    // A claim about real time is false once all operations overlap. A sentence with "came before"
+    // is left out, because that phrase is about the order of a key's versions, which may still
+    // hold.
     let says = |phrase: &str| true_one.sentence.contains(phrase);
     if (says(" before ") || says(" after ")) && !says("came before") {
         let mut concurrent = history.clone();
@@ -122,6 +134,8 @@ fn falsified(
 #[test]
 fn every_falsified_explanation_is_rejected() {
     let (mut accepted, mut rejected) = (Vec::new(), 0);
+    // Each history gives many variants to verify, so long runs stop at a thousand. The first
+    // explanation is that of linearizability.
     for seed in 0..histories().min(1_000) {
         let plant::Planted { history, culprit, .. } = plant::history(seed);
         for (history, explanation) in falsified(&history, &explanations(&history)[0], culprit) {

@@ -1,4 +1,7 @@
 //! The exact sentences for small histories in which a wrong one is tempting.
+//!
+//! The checker explains a violation with one sentence, and cites the operations that show it. The
+//! *verifier* checks such an explanation without the checker's reasoning.
 
 use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
@@ -8,8 +11,8 @@ use super::explanations;
 use super::verifier::{Explanation, verify};
 use crate::common::jepsen;
 
-/// A history with a line "process function value start end" for each operation; an end of `?` is a
-/// timeout.
+/// A history with a line "process function value start end" for each operation. An end of `?` is a
+/// timeout. The value is JSON with single quotes.
 pub(crate) fn history(operations: &[&str]) -> History {
     let mut text = String::new();
     for operation in operations {
@@ -40,11 +43,14 @@ fn says(operations: &[&str], level: Level, sentence: &str) {
     assert_eq!(explained(&history(operations), level).sentence, sentence);
 }
 
+/// Process 1 reads 7 after 8 has replaced it. Process 2 then reads 8, which is correct.
 pub(crate) const STALE: [&str; 4] =
     ["0 write 7 0 1", "0 write 8 2 3", "1 read 7 4 5", "2 read 8 6 7"];
 
+/// A transaction that gives the keys p and q their first values.
 const LOAD: &str = "0 txn [['w','p',10],['w','q',20]] 0 1";
 
+/// After the load, two concurrent transactions read both keys, and each writes another one.
 pub(crate) const WRITE_SKEW: [&str; 3] = [
     LOAD,
     "1 txn [['r','p',10],['r','q',20],['w','p',11]] 2 5",
@@ -57,7 +63,8 @@ fn the_stale_read_is_accused_and_not_the_fresh_one_after_it() {
     says(&STALE, Level::Linearizable, "process 1 read 7 after 8 had replaced it");
 }
 
-/// A write without a reply counts as older than what follows the first read of its value.
+/// A write without a reply has no end, but it has taken effect once its value is read. So the write
+/// of 7 is older than the write of 8, which began after the first read of 7.
 #[test]
 fn a_write_that_timed_out_is_dated_by_its_first_read() {
     let operations =
@@ -152,6 +159,8 @@ fn oracle_explanations_of_public_logs_are_verified() {
     assert_verified(jepsen::public());
 }
 
+/// Verifies every explanation of the logs. The required number only keeps the test from passing on
+/// logs that have hardly any violation.
 fn assert_verified(logs: impl Iterator<Item = History>) {
     let mut verified = 0;
     for history in logs {

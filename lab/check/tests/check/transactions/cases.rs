@@ -1,5 +1,9 @@
 //! A small example of each anomaly gets the right name, the strongest levels that still hold, and
 //! the fewest transactions that show it.
+//!
+//! A transaction is a list of accesses in Jepsen's notation. `[:w :x 1]` writes 1 to the register
+//! x, `[:append :x 1]` appends 1 to the list x, and `[:r :x 1]` is a read that returned 1. Every
+//! key starts as nil. Names such as G2-item are those of Adya, Liskov and O'Neil (2000).
 
 use synod_check::budget::Budget;
 use synod_check::formats::{Options, read_all};
@@ -45,8 +49,9 @@ fn read(text: &str) -> History {
     read_all(text.as_bytes(), "case", &Options::default()).expect("a history").remove(0)
 }
 
-/// Checks the strongest levels, the anomaly that stops the next one, and the number of transactions
-/// that show it.
+/// Checks all levels of a history, and returns the report. `strongest` must be the levels that hold
+/// and that no other holding level implies. The weakest violated level must be explained by
+/// `anomaly`, with exactly `shown` transactions, which violate that level by themselves.
 fn assert_anomaly(
     history: &History,
     strongest: &[Level],
@@ -65,6 +70,8 @@ fn assert_anomaly(
     report
 }
 
+/// The strongest levels of a history with write skew. Both are listed because neither implies the
+/// other: only causal consistency respects the order within a process.
 const SNAPSHOT: [Level; 2] = [Level::SnapshotIsolation, Level::Causal];
 
 /// Write skew breaks serializability but not snapshot isolation, in the sentence and in the JSON.
@@ -83,6 +90,7 @@ fn write_skew_is_snapshot_isolation() {
     assert_eq!(line["snapshot_isolation"], true);
     assert_eq!(line["serializable"], false);
     assert_eq!(line["strongest_all"], serde_json::json!(["snapshot_isolation", "cc"]));
+    // Serializability is the third level of a report on transactions.
     assert_eq!(line["levels"][2]["evidence"]["anomaly"], "write skew (G2-item)");
 }
 
@@ -130,13 +138,14 @@ fn a_read_that_changes_is_read_committed() {
     assert_anomaly(&history, &[Level::ReadCommitted], Anomaly::Unrepeatable, 2);
 }
 
-/// Transactions at the same time, the anomaly that they show, and how many of them show it.
+/// Histories that even read committed forbids. Each has its concurrent transactions, the anomaly
+/// that they show, and the number of transactions that are needed to show it.
 const IMPOSSIBLE: [(&[&str], Anomaly, usize); 8] = [
     // What was read was never committed.
     (&["![[:append :x 1]]", "[[:r :x [1]]]", "[[:r :y nil]]"], Anomaly::Aborted, 2),
     (&["[[:append :x 1] [:append :x 2]]", "[[:r :x [1]]]"], Anomaly::Intermediate, 2),
     (&["[[:w :x 1]]", "[[:r :x 7] [:r :y nil]]"], Anomaly::NeverWritten, 1),
-    // Cycles without a missed write.
+    // Cycles in which each transaction reads or overwrites what the one before it wrote.
     (&["[[:append :x 1] [:r :y [1]]]", "[[:append :y 1] [:r :x [1]]]"], Anomaly::CircularFlow, 2),
     (
         &[
@@ -165,8 +174,10 @@ fn what_cannot_be_breaks_every_level() {
     }
 }
 
-/// An element that is missing later breaks real time alone, and a session that misses its own write
-/// is still serializable.
+/// A read that misses a completed write violates only the levels that demand this order. If another
+/// process wrote, only linearizability is violated. If the same process wrote, sequential
+/// consistency is violated too. Both histories are serializable, since the write may be ordered
+/// after the read.
 #[test]
 fn what_is_late_is_still_in_some_order() {
     for (transactions, strongest, anomaly) in [
@@ -205,7 +216,8 @@ fn repeated_values_are_explained_in_every_way() {
     assert_eq!(report.decided(Level::Serializable), Some(false));
 }
 
-/// In Jepsen's bank, a read of half a transfer breaks snapshot isolation. Read committed stays
+/// In Jepsen's bank, transfers move money between accounts, and a read returns all balances. A read
+/// of half a transfer has the wrong total, and breaks snapshot isolation. Read committed stays
 /// unknown, because transfers do not record what they read.
 #[test]
 fn a_bank_whose_total_changes_has_no_snapshots() {

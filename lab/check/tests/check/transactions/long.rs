@@ -9,6 +9,7 @@ use synod_check::history::*;
 use synod_check::ladder;
 use synod_check::verdict::{Level, Verdict};
 
+/// The number of histories in a test. Debug builds are slow, and take fewer.
 const ROUNDS: u64 = if cfg!(debug_assertions) { 20 } else { 300 };
 const TRANSACTIONS: usize = 200;
 const PROCESSES: usize = 8;
@@ -31,6 +32,8 @@ fn history(random: &mut Random, level: Level) -> History {
     let mut versions: Vec<Versions> = vec![Vec::new(); keys.len()];
     let mut busy_until = [0i64; PROCESSES];
     for i in 0..TRANSACTIONS as i64 {
+        // Transactions commit in the order of `i`. Each is called and answered up to 19 ticks away
+        // from its commit, so many overlap. The offset keeps all times positive.
         let commit = 100 + 2 * i;
         let first = random.below(PROCESSES);
         let mut candidates = (first..PROCESSES).chain(0..first);
@@ -68,6 +71,7 @@ fn history(random: &mut Random, level: Level) -> History {
             Outcome::Ok(Reply::Txn(accesses.clone()))
         };
         let process = builder.process(Datum::Int(process as i64));
+        // Every operation needs a key, but for a transaction only the keys of its accesses count.
         let key = keys[0];
         let call = Call::Txn(accesses);
         let id = i as u64;
@@ -99,13 +103,16 @@ fn replays(history: &History, order: &[u32]) -> bool {
     true
 }
 
+/// Whether a level holds, or `None` if that is unknown, and the verdict with its order or evidence.
+/// The limit of steps is arbitrary; it keeps a search that finds no order from running for long.
 fn holds(history: &History, level: Level) -> (Option<bool>, Verdict) {
     let report = ladder::check(history, &Budget { steps_max: 2_000_000, ..Budget::default() });
     let verdict = report.finding(level).map(|finding| finding.verdict.clone());
     (report.decided(level), verdict.expect("every level is judged"))
 }
 
-/// A store that runs each transaction at one moment is proved strictly serializable.
+/// A store that runs each transaction at one moment is proved strictly serializable, which is what
+/// linearizable means for transactions.
 #[test]
 fn a_serial_store_is_strictly_serializable() {
     for seed in 0..ROUNDS {
@@ -130,8 +137,9 @@ fn a_store_of_snapshots_has_snapshot_isolation() {
     assert!(skewed > ROUNDS / 2, "only {skewed} of {ROUNDS} have write skew");
 }
 
-/// A serial store is never refuted without a shared clock. Nothing then hints at the order, so the
-/// verdict may be unknown.
+/// A store that runs each transaction at one moment is never refuted, even if the times of
+/// different processes cannot be compared. The times then give no hint at the order, so the verdict
+/// may be unknown. Such searches are slow, so this test takes a quarter of the histories.
 #[test]
 fn without_a_clock_nothing_is_denied() {
     let mut found = 0;

@@ -2,9 +2,11 @@
 //! histories.
 //!
 //! Brute force is `planted::verifier::referee`, which enumerates the executions that the definition
-//! of a level allows and shares no code with the checker. Each violation must also come with
-//! operations and a reason. A sweep has a hundred thousand histories, or two thousand in debug
-//! builds, where the full number takes a minute.
+//! of a level allows and shares no code with the checker. Each violation must also come with a
+//! reason, and with operations that show it by themselves. A test *sweeps* over a hundred thousand
+//! histories, or two thousand in debug builds, where the full number takes a minute. If the
+//! verdicts differ, the history is *shrunk* before it is printed: the operations that the
+//! difference does not need are removed.
 
 mod cases;
 mod long;
@@ -88,7 +90,9 @@ fn without_result(access: &Access) -> Access {
 }
 
 /// Two to five transactions on up to three keys. They take effect in the order in which they are
-/// drawn, which need not be that of their times.
+/// drawn, which need not be the order of their times. Five are rare, because brute force takes
+/// factorial time. The other probabilities only serve to make every level hold for some histories
+/// and fail for others.
 fn history(random: &mut Random, kind: Kind) -> History {
     let model = if kind == Kind::Lists { ModelKind::ListAppend } else { ModelKind::TxnRegister };
     let mut builder = Builder::new("random", "none", model);
@@ -118,11 +122,13 @@ fn history(random: &mut Random, kind: Kind) -> History {
             1 => Outcome::Failed,
             _ => Outcome::Ok(Reply::Txn(reply)),
         };
-        // Most failed transactions are rolled back. The others can cause aborted reads.
+        // Most failed transactions are rolled back. The writes of the others stay visible, so that
+        // a later transaction can read a value that was never committed.
         if outcome == Outcome::Failed && random.percent(80) {
             store.written = before;
         }
         let process = builder.process(Datum::Int(process as i64));
+        // Every operation needs a key, but for a transaction only the keys of its accesses count.
         let key = store.keys[0];
         builder.push(Operation { process, key, call, outcome, invoked, completed, id, line: 0 });
     }
@@ -146,7 +152,8 @@ fn listing(history: &History) -> String {
     history.operations.iter().map(line).collect()
 }
 
-/// Compares the verdicts at every level. Each level must both hold and fail often enough.
+/// Compares the verdicts at every level. Each level must hold for 5 to 94 % of the histories, or
+/// else a checker that always gives one verdict would hardly be tested.
 fn sweep(kind: Kind) {
     let mut held = [0; Level::TRANSACTIONS.len()];
     for seed in 1..=ROUNDS {
@@ -207,6 +214,7 @@ fn with_session_keys(history: &History) -> History {
     let mut written: Vec<Vec<Value>> = vec![Vec::new(); history.processes.len()];
     for operation in &mut history.operations {
         let Outcome::Ok(Reply::Txn(accesses)) = &mut operation.outcome else { continue };
+        // The offset 100 keeps the new keys and values apart from the history's own.
         let key = Key(history.keys.intern(Datum::Int(100 + i64::from(operation.process.0))));
         let value = Value(history.values.intern(Datum::Int(100 + operation.id as i64)));
         let earlier = &mut written[operation.process.0 as usize];
@@ -226,7 +234,9 @@ fn with_session_keys(history: &History) -> History {
     history
 }
 
-/// Strong session snapshot isolation agrees with brute force.
+/// Strong session snapshot isolation agrees with brute force. This level adds to snapshot isolation
+/// that a transaction sees the earlier ones of its process. Brute force does not know the level, so
+/// it checks plain snapshot isolation of the history with a key for each process.
 #[test]
 fn session_snapshots() {
     let requirement = Requirement::by_name("strong-session-snapshot-isolation").unwrap();
@@ -234,6 +244,8 @@ fn session_snapshots() {
     for seed in 1..=ROUNDS {
         let kind = [Kind::Lists, Kind::Registers, Kind::Repeated][seed as usize % 3];
         let history = history(&mut Random::new(seed), kind);
+        // `with_session_keys` extends only answered transactions, so it cannot express the sessions
+        // of a history that has others.
         if !history.operations.iter().all(Operation::is_ok) {
             continue;
         }
@@ -243,5 +255,6 @@ fn session_snapshots() {
         violated_by_sessions +=
             u32::from(!expected && referee::holds(&history, Level::SnapshotIsolation));
     }
+    // Some histories must fail only because of their sessions, or that rule would be untested.
     assert!(violated_by_sessions > 10, "{violated_by_sessions}");
 }

@@ -1,4 +1,10 @@
 //! Banks: the names of accounts, the invariants, and transfers that time out.
+//!
+//! In Jepsen's bank, transfers move money between accounts, and a read returns all balances, such
+//! as `{1 6, 2 0}`. The guarantee "constant-total" demands that all reads have the same total. The
+//! guarantee "bank" also forbids negative balances. An operation is written as
+//! `PROCESS FUNCTION VALUE -> RESULT`. `teller` simulates a correct bank whose transfers may time
+//! out.
 
 #[path = "../../../examples/teller/mod.rs"]
 mod teller;
@@ -25,7 +31,8 @@ fn accounts_are_matched() {
     }
 }
 
-/// A negative balance violates the bank's invariants, and no level.
+/// A negative balance violates the guarantee "bank". It violates no consistency level, because the
+/// transfer did take effect atomically.
 #[test]
 fn overdrafts_are_reported() {
     let operations = ["0 read nil -> {1 4, 2 0}", TRANSFER, "3 read nil -> {1 -2, 2 6}"];
@@ -39,7 +46,8 @@ fn overdrafts_are_reported() {
     );
 }
 
-/// The read with the unusual total is accused, even if it is the first.
+/// If no read is known to have the right total, the sentence blames the read whose total differs
+/// from that of the others, even if that read is the first.
 #[test]
 fn the_odd_total_is_accused() {
     let operations =
@@ -51,8 +59,8 @@ fn the_odd_total_is_accused() {
     );
 }
 
-/// A read before all transfers has the right total, however many disagree, unless another is
-/// declared.
+/// The total of a read before all transfers counts as right, however many later reads disagree. A
+/// total that the user declares overrides it.
 #[test]
 fn the_initial_or_declared_total_is_right() {
     let mut recording = read(&events(&[
@@ -89,7 +97,9 @@ fn timeouts_do_not_prevent_a_verdict() {
     }
 }
 
-/// A read that no choice of timed-out transfers explains is accused.
+/// The sentence blames a read that no choice of timed-out transfers explains. The added read has
+/// the right total of four accounts with 100 each, so the guarantee "bank" holds. But it finds all
+/// money in one account, which the small transfers cannot have caused.
 #[test]
 fn timeouts_do_not_excuse_everything() {
     let mut text =

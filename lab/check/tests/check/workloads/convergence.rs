@@ -1,9 +1,17 @@
 //! Sets and counters converge if their final reads show all acknowledged updates.
+//!
+//! A read is *final* if it was invoked after all updates, and is either marked as final or, in a
+//! history without marks, its process's last operation. An operation is written as
+//! `PROCESS FUNCTION VALUE -> RESULT`. The result `info` is a timeout, and `read!` is a marked
+//! read.
 
 use super::verdict;
 
+/// Two adds, which Maelstrom calls broadcasts, and a read that misses the first one.
 const STALE: [&str; 3] = ["0 broadcast \"x\"", "1 broadcast 2", "1 read nil -> [2]"];
 
+/// The verdict on the level or guarantee `name`, for `STALE` followed by `rest`: "yes", "unknown",
+/// or the sentence of the violation.
 fn after_stale_read(rest: &[&str], name: &str) -> String {
     verdict(&[&STALE, rest].concat(), name)
 }
@@ -18,7 +26,7 @@ fn final_reads_of_a_set_have_every_element() {
         after_stale_read(&first_lacks, "eventual"),
         "the final read by process 0 lacks \"x\", which process 0 had added before"
     );
-    // Jepsen looks at the last read only.
+    // "no-lost-adds" is Jepsen's check of sets, which looks only at the last read of the history.
     assert_eq!(after_stale_read(&first_lacks, "no-lost-adds"), "yes");
     assert_eq!(
         after_stale_read(&["0 read nil -> []"], "no-lost-adds"),
@@ -27,7 +35,7 @@ fn final_reads_of_a_set_have_every_element() {
 }
 
 /// Marks say which reads are final. Without them, a process whose last read failed has no final
-/// read.
+/// read. If an update follows all reads, none is final, and the verdict is unknown.
 #[test]
 fn only_final_reads_count() {
     assert_eq!(after_stale_read(&["0 read! nil -> [\"x\" 2]"], "eventual"), "yes");

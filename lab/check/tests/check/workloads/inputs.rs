@@ -1,4 +1,7 @@
-//! The initial value, fractional times, gzip, PolySI's text and users' names for operations.
+//! Details of reading a history: the initial value, fractional times, gzip, the text format of the
+//! checker PolySI, and users' own names for operations.
+//!
+//! `events` takes consecutive operations, each as `PROCESS FUNCTION VALUE -> RESULT`.
 
 use synod_check::formats::{Options, Reader, read_all};
 use synod_check::history::Datum;
@@ -6,7 +9,9 @@ use synod_check::history::Datum;
 use super::syntaxes::gzip;
 use super::{events, holds, read};
 
-/// Only a single register that reads 0 and never nil starts with 0, and the recording says so.
+/// A register starts with nil, but the history of a single register starts with 0 by convention, as
+/// in Knossos. So 0 is assumed if a history has no keys, never reads nil, and finds 0 before any
+/// write of 0. The recording reports the assumption, unless the user has declared the value.
 #[test]
 fn the_initial_value_follows_from_the_operations() {
     for (operations, initial, linearizable) in [
@@ -14,6 +19,7 @@ fn the_initial_value_follows_from_the_operations() {
         (&["0 cas [0 1]"], Datum::Int(0), true),
         (&["0 write 0", "0 read nil -> 0"], Datum::Nil, true),
         (&["0 read nil -> nil", "0 read nil -> 0"], Datum::Nil, false),
+        // This is a read of the key 3, so the convention does not apply.
         (&["0 read [3 nil] -> [3 0]"], Datum::Nil, false),
     ] {
         let recording = read(&events(operations));
@@ -29,7 +35,8 @@ fn the_initial_value_follows_from_the_operations() {
     assert_eq!((declared.assumed_initial(), holds(&declared, "linearizable")), (None, Some(false)));
 }
 
-/// Decimals are converted exactly, and the integers before them are scaled too.
+/// Once a time has a fraction, all times are multiplied by 10^9, including the integers before it.
+/// The conversion is exact, which a float would not be for a Unix time in nanoseconds.
 #[test]
 fn fractional_times_keep_their_order() {
     let times = |times: [&str; 4]| {
@@ -51,6 +58,7 @@ fn fractional_times_keep_their_order() {
     );
     let unix = times(["1790000000.000000001", "1790000000.000000002", "1790000001", "1790000002"]);
     assert_eq!(unix[1] - unix[0], 1);
+    // These times would overflow if multiplied by 10^9, so the factor is 10^6.
     let milliseconds =
         times(["1790000000000.5", "1790000000001", "1790000000002", "1790000000003"]);
     assert_eq!(milliseconds[1] - milliseconds[0], 500_000);
@@ -64,12 +72,15 @@ fn gzip_is_read_or_refused() {
         read_all(&bytes[..], "test", &Options::default()).expect("a history")[0].operations.len(),
         2
     );
+    // Cutting 12 bytes removes the trailer of 8 bytes, and the end of the compressed data.
     let error =
         read_all(&bytes[..bytes.len() - 12], "test", &Options::default()).expect_err("truncated");
     assert!(error.expected.contains("gzip data is truncated or corrupt"), "{error}");
 }
 
-/// Transactions may be interleaved, -1 is an aborted one, and keys start with 0.
+/// A line of PolySI is one access: `r(key,value,session,transaction)`, or the same with `w`. The
+/// lines of transactions may be interleaved, the transaction -1 is an aborted one, and every key
+/// starts with the value 0. The format is named after Plume, another checker that uses it.
 #[test]
 fn polysi_text_is_read() {
     let skew = read("\u{feff}r(4,0,7,1)\r\nr(5,0,8,2)\r\n\r\nw(5, 1, 7, 1)\r\nw(4,1,8,2)\r\n");
@@ -87,7 +98,8 @@ fn polysi_text_is_read() {
     assert!(error.place.line == 2 && error.expected.contains("four integers"), "{error}");
 }
 
-/// A mapping renames operations and accesses, overrides built-in names, and skips operations.
+/// A mapping, which the option `--map` sets, renames operations and the accesses of transactions.
+/// It overrides built-in names such as `set`, and skips the operations that it maps to `ignore`.
 #[test]
 fn own_names_are_mapped() {
     let mut reader = Reader::default();

@@ -1,4 +1,9 @@
 //! Read uncommitted, and the isolation levels of transactions with one access.
+//!
+//! Read uncommitted allows a *dirty read*, which returns a value that was not committed or not
+//! final. It forbids a *dirty write* (Adya's G0): transactions whose writes take effect in
+//! different orders on different keys. An operation is written as `PROCESS txn ACCESSES`, with
+//! `-> fail` if it failed. An access such as `[:w 7 1]` has a function, a key and a value.
 
 use synod_check::assessment::Assessment;
 use synod_check::budget::Budget;
@@ -11,6 +16,8 @@ use super::{events, holds, read, verdict};
 fn dirty_reads_are_read_uncommitted() {
     for operations in [
         &["0 txn [[:w 1 1] [:w 2 1]] -> fail", "1 txn [[:r 1 1] [:w 1 2]]"][..],
+        // Nothing wrote 0, but many stores return it for a missing key. So read uncommitted does
+        // not count it as an invented value.
         &["0 txn [[:r 1 0] [:w 1 2]]"],
         &["0 txn [[:w 1 1] [:w 1 2]]", "1 txn [[:r 1 1] [:w 1 3]]"],
         &["0 txn [[:w 1 1] [:r 2 1]]", "1 txn [[:w 2 1] [:r 1 1]]"],
@@ -51,7 +58,9 @@ fn dirty_writes_are_not() {
     );
 }
 
-/// A stale read is serializable; an aborted read is only read uncommitted.
+/// A history whose transactions have one access each is read as one of registers, and still gets
+/// verdicts on the isolation levels. A stale read is serializable. A read of a failed write
+/// satisfies only read uncommitted.
 #[test]
 fn transactions_of_one_access_get_isolation_levels() {
     let stale = read(&events(&["0 txn [[:w 1 5]]", "0 txn [[:r 1 nil]]"]));
@@ -65,8 +74,8 @@ fn transactions_of_one_access_get_isolation_levels() {
     assert_eq!(verdicts, [Some(false), Some(false), Some(true)]);
 }
 
-/// The JSON of an assessment extends that of a report: no field changes, and no entry of `levels`
-/// moves.
+/// An assessment is a report with further levels, and its JSON must stay readable for programs that
+/// expect a report's. So no field changes, and the further levels are appended to `levels`.
 #[test]
 fn json_is_only_extended() {
     for (operations, added) in [

@@ -1,8 +1,14 @@
 //! Kafka-style logs: each anomaly, and what is allowed.
+//!
+//! Each key is an append-only log. A *send* appends a message and returns its offset. A *poll*
+//! returns the next *records*, each as `[offset message]`, of the keys that its process has chosen
+//! with `assign` or `subscribe`. The guarantee "kafka" has the invariants of Jepsen's workload of
+//! that name. An operation is written as `PROCESS FUNCTION VALUE -> RESULT`; the result `info` is a
+//! timeout.
 
 use super::verdict;
 
-/// Three messages at sparse offsets.
+/// Three messages to the key "k". Offsets need not be consecutive, and these are not.
 const SENDS: [&str; 3] = [
     r#"0 send [[:send "k" "a"]] -> [[:send "k" [2 "a"]]]"#,
     r#"0 send [[:send "k" "b"]] -> [[:send "k" [5 "b"]]]"#,
@@ -11,8 +17,9 @@ const SENDS: [&str; 3] = [
 
 const ASSIGN: &str = r#"1 assign ["k"]"#;
 
-/// The verdict after the sends. An entry that starts with `[` or is empty lists the records of a
-/// poll by process 1.
+/// The verdict on the level or guarantee `name`, for `SENDS` followed by `rest`: "yes", "unknown",
+/// or the sentence of the violation. An entry of `rest` is an operation, unless it starts with `[`
+/// or is empty. It then lists the records that a poll by process 1 returned.
 fn after_sends(rest: &[&str], name: &str) -> String {
     let expand = |entry: &&str| match entry.starts_with('[') || entry.is_empty() {
         true => format!(r#"1 poll [[:poll]] -> [[:poll {{"k" [{entry}]}}]]"#),
@@ -22,7 +29,8 @@ fn after_sends(rest: &[&str], name: &str) -> String {
     verdict(&SENDS.into_iter().chain(rest.iter().map(String::as_str)).collect::<Vec<_>>(), name)
 }
 
-/// Polls may lag, start over after an assignment, and return messages whose send timed out.
+/// Polls may lag, start over after an assignment, and return messages whose send timed out. After
+/// `subscribe` they may start over at any time, because a rebalance can move the consumer.
 #[test]
 fn correct_logs_hold() {
     for rest in [
@@ -45,6 +53,7 @@ fn correct_logs_hold() {
     }
 }
 
+/// What follows the sends in each case, and how the sentence of its violation ends.
 const ANOMALIES: [(&[&str], &str); 9] = [
     (
         &[r#"[2 "a"] [6 "c"]"#],
@@ -87,7 +96,9 @@ fn offsets_against_real_time() {
     );
 }
 
-/// A message that no poll returned is undelivered only if a final poll found nothing.
+/// A test may have stopped before all messages were polled. So a message counts as undelivered only
+/// if a *final* poll found nothing: the last operation of a consumer that was assigned after all
+/// sends. A poll without a result shows nothing.
 #[test]
 fn delivery_is_a_separate_guarantee() {
     let stuck = [ASSIGN, r#"[2 "a"]"#, ""];

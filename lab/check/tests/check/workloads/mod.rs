@@ -1,5 +1,10 @@
 //! The workloads of Jepsen and Maelstrom get their verdicts, each violation with its sentence, in
 //! every syntax.
+//!
+//! Jepsen tests databases, and Maelstrom is its workbench for toy systems. A *workload* is one of
+//! their kinds of test, such as a bank. Besides the consistency levels, a workload may have
+//! *guarantees* of its own, such as unique IDs. Elle is Jepsen's checker of transactions. This file
+//! has the helpers of the child modules, and the tests that fit none of them.
 
 mod banks;
 mod convergence;
@@ -14,9 +19,10 @@ use synod_check::budget::Budget;
 use synod_check::formats::Reader;
 use synod_check::verdict::Verdict;
 
-/// Consecutive operations as EDN events. Each is `PROCESS F VALUE -> RESULT`, where the result is a
-/// value, `fail` or `info`; without a result the value is repeated. A `!` after the function marks
-/// a final read.
+/// Consecutive operations as events in EDN, Jepsen's notation. Each operation is
+/// `PROCESS FUNCTION VALUE -> RESULT`. The result is a value, `fail`, or `info` for a timeout;
+/// without a result the value is repeated. A `!` after the function marks a *final* read, which a
+/// test makes after all updates to see whether the nodes have converged.
 fn events(operations: &[&str]) -> String {
     let mut text = String::new();
     for operation in operations {
@@ -83,7 +89,8 @@ fn generated_ids_are_unique() {
     assert_eq!(verdict(&twice, "linearizable"), "process 0 generated the ID [n1 4] twice");
 }
 
-/// An echo must return its value, alone or in Maelstrom's message body.
+/// An echo must return its value, alone or in Maelstrom's message body. A missing reply violates
+/// the guarantee "echo", but not linearizability, which allows timeouts.
 #[test]
 fn echoes_return_their_value() {
     let right = "0 echo \"a\" -> {:type \"echo_ok\", :echo \"a\"}";
@@ -98,7 +105,7 @@ fn echoes_return_their_value() {
     assert_eq!(verdict(&silent, "linearizable"), "yes");
 }
 
-/// A store that is down must not pass.
+/// A store that is down returns no wrong value, but must not pass. Its verdicts are unknown.
 #[test]
 fn nothing_holds_if_nothing_succeeded() {
     for (operation, guarantee) in [
@@ -127,8 +134,9 @@ fn nothing_holds_if_nothing_succeeded() {
     }
 }
 
-/// A history without reads, writes or final reads, or whose replies are not those of its calls,
-/// meets no requirement.
+/// A history that shows too little gets unknown verdicts: if all reads failed, or all writes, or no
+/// final read succeeded, or if a transaction's reply has other accesses than its call. Four
+/// failures are the fewest that the checker takes to be no accident.
 #[test]
 fn too_little_is_not_a_pass() {
     let (no_read, no_write) = ("1 read nil -> fail", "1 write 5 -> fail");
@@ -143,7 +151,8 @@ fn too_little_is_not_a_pass() {
     }
 }
 
-/// One of Elle's levels holds if a stronger level holds, and fails if a weaker one fails.
+/// Elle has levels that the checker does not check itself. Such a level is *bracketed*: it holds if
+/// a stronger level holds, is violated if a weaker one is, and is otherwise unknown.
 #[test]
 fn elles_levels_are_bracketed() {
     let recording = read(&events(&["0 txn [[:append 7 1]]", "0 txn [[:r 7 nil]] -> [[:r 7 []]]"]));
@@ -153,8 +162,9 @@ fn elles_levels_are_bracketed() {
     assert_eq!(verdicts, [Some(false), Some(true), None]);
 }
 
-/// Strong session snapshot isolation allows write skew, and forbids a long fork within sessions.
-/// The levels around it decide neither.
+/// Strong session snapshot isolation makes each transaction see the earlier ones of its process. It
+/// allows write skew. It forbids a long fork, in which each of two processes sees its own write and
+/// not the other's. The levels that bracket it decide neither history, so it needs its own check.
 #[test]
 fn session_snapshots_are_decided() {
     let skew = [
@@ -180,6 +190,7 @@ fn session_snapshots_are_decided() {
 /// A duplicate in any read of a set is a violation, even if it makes up for a missing element.
 #[test]
 fn a_set_has_no_duplicates() {
+    // Sets with and without removals are checked by different algorithms, so try both.
     for other in ["1 add 3 -> fail", "1 remove 3"] {
         for wrong in ["0 read nil -> [1 1]", "0 read nil -> [1 2 1]"] {
             let right = "0 read nil -> [1 2]";
@@ -192,7 +203,9 @@ fn a_set_has_no_duplicates() {
     }
 }
 
-/// The value in a write's `:ok` counts if reads return it. Stale and invented values stay wrong.
+/// Some stores add a version to each value. A write of `:a` is then answered with a value such as
+/// `{:v :a, :n 7}`, and reads return that too. Such a read counts as a read of that write, and not
+/// of a value that nobody wrote. Stale and invented values are still violations.
 #[test]
 fn a_write_may_return_its_version() {
     let write = "0 write :a -> {:v :a, :n 7}";
@@ -215,7 +228,7 @@ fn a_write_may_return_its_version() {
     }
 }
 
-/// A history in which nearly everything failed gets a warning.
+/// A history gets a warning if at most a tenth of its operations succeeded.
 #[test]
 fn few_successes_are_reported() {
     for (failures, is_reported) in [(5, false), (40, true)] {

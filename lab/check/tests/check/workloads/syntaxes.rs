@@ -1,5 +1,10 @@
 //! One history gives one verdict, in whichever syntax it is written. The histories are random and
 //! seeded.
+//!
+//! A *spelling* is a history's text in one syntax. Jepsen writes EDN, JSON, and the tables
+//! `history.txt` and `jepsen.log`, all with separate events for an invocation and its completion.
+//! *Our lines* are the checker's own JSON, with one line for each operation. dbcop and PolySI are
+//! checkers of transactions, whose formats have no times.
 
 use std::io::Write;
 
@@ -12,6 +17,7 @@ use synod_check::generate::Random;
 
 const SEEDS: u64 = if cfg!(debug_assertions) { 60 } else { 400 };
 
+/// The kinds of history. "keyed" has two registers, and "log" is a Kafka-style log.
 const WORKLOADS: [&str; 9] =
     ["register", "keyed", "set", "counter", "ids", "bank", "txn", "lists", "log"];
 
@@ -23,6 +29,7 @@ struct Operation {
     key: Option<usize>,
     argument: Json,
     result: Json,
+    /// `ok`, `fail`, or `info` for a timeout.
     outcome: &'static str,
     start: usize,
     end: usize,
@@ -31,6 +38,7 @@ struct Operation {
 /// The function, argument and result of operation number `n`. Results come from a small range, so
 /// some are right.
 fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json, Json) {
+    // The first operation is an update, so that the importer can infer the model from it.
     let update = n == 0 || random.percent(50);
     let a = random.below(3);
     let b = random.below(3);
@@ -57,6 +65,7 @@ fn request(workload: &str, n: usize, random: &mut Random) -> (&'static str, Json
         ),
         ("lists", true) => same("txn", json!([["append", 0, n]])),
         ("lists", false) => ("txn", json!([["r", 0, null]]), json!([["r", 0, prefix]])),
+        // Only the log is left. It has one key, 4, and message `n` usually gets the offset `n`.
         (_, true) => ("send", json!([["send", 4, n]]), json!([["send", 4, [n + a / 2, n]]])),
         (_, false) => ("poll", json!([["poll"]]), json!([["poll", {"4": [[a, a]]}]])),
     }
@@ -167,6 +176,7 @@ fn spellings(operations: &[Operation]) -> Vec<Vec<u8>> {
     let row =
         |event: &Json| ["process", "type", "f", "value"].map(|field| edn(&event[field])).join("\t");
     let ticks = own_lines(operations, |time| json!(time));
+    // Seconds since 1970 with a fraction. Quarters are exact in a float.
     let unix_seconds = own_lines(operations, |time| json!(1.79e9 + time as f64 / 4.0));
     let texts = [
         text_of(&events, edn),
@@ -208,11 +218,13 @@ fn agreed(spellings: &[Vec<u8>], seed: u64) -> Vec<Option<bool>> {
     first.1
 }
 
-/// A history gets the same verdicts as EDN, gzip, JSON events, history.txt, jepsen.log, our lines
-/// with integer and decimal times, and a whole case.
+/// A history gets the same verdicts in each syntax: EDN, gzip, JSON events, history.txt,
+/// jepsen.log, our lines with integer and decimal times, and one JSON object with a list "ops".
+/// Each workload must have both linearizable and violating histories.
 #[test]
 fn histories_with_real_time() {
     for workload in WORKLOADS {
+        // Linearizability is the first level of a report.
         let verdict =
             |seed| agreed(&spellings(&history(workload, &mut Random::new(seed))), seed)[0];
         let linearizable: Vec<Option<bool>> = (1..=SEEDS).map(verdict).collect();
@@ -271,8 +283,9 @@ fn dbcop_json(accesses: &[Access]) -> Json {
     json!({"events": accesses.iter().map(event).collect::<Vec<_>>()})
 }
 
-/// Sessions of transactions get the same verdicts as dbcop's JSON and text, PolySI's text, EDN
-/// without invocations, and our lines.
+/// Sessions of transactions, which are the sequences that single processes ran, get the same
+/// verdicts in each syntax: dbcop's JSON and text, PolySI's text, EDN without invocations, and our
+/// lines.
 #[test]
 fn histories_without_real_time() {
     let mut serializable = Vec::new();

@@ -4,6 +4,10 @@
 //! anomaly, and more correct ones. The *culprit* is the operation of the anomaly that an
 //! explanation must blame. This file has the [`Timeline`], which gives the operations their times
 //! and processes. Each child module has the store and the anomalies of one model.
+//!
+//! A *barrier* waits for all replies, so that the operations after it follow those before it in
+//! real time. The probabilities and the lengths of intervals are arbitrary: they make neighbouring
+//! operations overlap, and most operations succeed.
 
 mod queue;
 mod register;
@@ -76,6 +80,8 @@ pub(crate) fn correct(seed: u64) -> History {
     timeline.builder.finish()
 }
 
+/// Records a history of the timeline's model. `turn` is the number of the anomaly to plant, or
+/// `None` for a correct history.
 fn record_workload(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plant> {
     match timeline.setting.model {
         ModelKind::Register => register::plant(timeline, turn),
@@ -122,7 +128,8 @@ struct Timeline {
     now: i64,
     /// The time of the last barrier. No further operation is called before it.
     floor: i64,
-    /// When each process gets its last reply; `NEVER` after a timeout.
+    /// When each process gets its last reply. It is `NEVER` after a timeout: the operation may
+    /// still be running, so its process is not used again.
     busy_until: Vec<i64>,
     /// How many fresh values were handed out.
     values: i64,
@@ -177,6 +184,7 @@ impl Timeline {
 
     /// An operation that takes effect next, and overlaps its neighbours.
     fn next(&mut self, key: Key, call: Call, outcome: Outcome) -> u64 {
+        // Operations take effect 10 ticks apart, and extend up to 29 ticks to either side.
         self.now += 10;
         let invoked = self.floor.max(self.now - self.random.below(30) as i64);
         let completed = self.now + self.random.below(30) as i64;
@@ -226,6 +234,8 @@ impl Timeline {
         };
         self.busy_until[number] = if outcome == Outcome::Unknown { NEVER } else { completed };
         let process = self.builder.process(Datum::Int(number as i64));
+        // `None` lets the builder choose the ID. `finish` sorts the operations, so only the ID
+        // identifies one afterwards.
         let id = self.builder.id(None);
         self.builder.push(Operation {
             process,

@@ -1,4 +1,8 @@
-//! A first-in-first-out queue, and its anomalies.
+//! Generates histories of a first-in-first-out queue, and plants one anomaly in each.
+//!
+//! The `Timeline` gives the operations their times. One that is recorded *alone* overlaps no other
+//! answered operation. An anomaly is returned as its name and the ID of the operation that an
+//! explanation must blame. A dequeue of an empty queue returns nil.
 
 use std::collections::VecDeque;
 
@@ -43,8 +47,10 @@ impl Queue<'_> {
                 self.timeline.next(self.key, Call::Enqueue(value), end.outcome(Reply::Done));
                 continue;
             }
-            // A dequeue of unknown outcome that explains no acknowledged element could excuse the
-            // anomaly.
+            // A dequeue of unknown outcome may have removed any element, at any later time. It
+            // could thus account for the element that the anomaly loses, and make the history
+            // legal. So a dequeue may time out only if it removes an acknowledged element, whose
+            // absence then needs that dequeue as its explanation.
             let (head, acknowledged) =
                 self.elements.front().copied().unwrap_or((Value::NIL, false));
             let could_excuse = end == End::TimedOutWithoutEffect
@@ -105,11 +111,13 @@ impl Queue<'_> {
                 ("reordering", early)
             }
             6 => {
+                // The element never comes out, and the queue is found empty.
                 let (_, lost) = self.enqueue_alone();
                 self.dequeue_alone(Value::NIL);
                 ("lost element", lost)
             }
             _ => {
+                // The element never comes out, but the one behind it does.
                 let (_, lost) = self.enqueue_alone();
                 let (second, _) = self.enqueue_alone();
                 self.dequeue_alone(second);

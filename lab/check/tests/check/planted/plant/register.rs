@@ -1,4 +1,10 @@
-//! Two registers with reads, writes and compare-and-sets, and their anomalies.
+//! Generates histories of two registers with reads, writes and compare-and-sets, and plants one
+//! anomaly in each.
+//!
+//! The `Timeline` gives the operations their times. Its *barrier* waits for all replies. An
+//! operation that is recorded *alone* has a barrier on both sides, and the interval that `during`
+//! takes counts from the last barrier. An anomaly is returned as its name and the ID of the
+//! operation that an explanation must blame.
 
 use synod_check::history::{Call, Key, Outcome, Reply, Value};
 
@@ -9,8 +15,9 @@ struct Registers<'a> {
     keys: [Key; 2],
     /// The current value of each register.
     values: [Value; 2],
-    /// The values of a workload that repeats them, which only a search can check. Empty if every
-    /// write has a fresh value.
+    /// The few values that all correct writes choose from, or empty if every write has a fresh
+    /// value. If values repeat, a read does not show which write it saw, so the checker must use
+    /// its search.
     repeated: Vec<Value>,
 }
 
@@ -66,14 +73,16 @@ impl Registers<'_> {
 
     /// Plants an anomaly on the first register.
     fn anomaly(&mut self, turn: usize) -> Plant {
-        // The old value must be one that no write of unknown outcome can bring back.
+        // If values repeat, an earlier write that timed out could take effect late and bring the
+        // old value back, which would make a stale read legal. So start from a fresh value.
         if !self.repeated.is_empty() {
             self.write_alone(0);
         }
         let key = self.keys[0];
         let old = self.values[0];
         let new = self.timeline.fresh();
-        // If the write of the old value timed out, a read proves that it has taken effect.
+        // If the write of the old value timed out, it too could take effect after the new one. A
+        // read proves that it has taken effect already.
         if self.timeline.setting.timeouts {
             self.timeline.alone(key, Call::Read, Reply::Value(old));
         }
@@ -105,6 +114,7 @@ impl Registers<'_> {
                 ("stale read", stale)
             }
             2 => {
+                // The new value is read before its write is called.
                 let early = self.timeline.alone(key, Call::Read, Reply::Value(new));
                 self.timeline.alone(key, Call::Write(new), Reply::Done);
                 self.values[0] = new;

@@ -1,4 +1,10 @@
-//! A set with additions, reads and sometimes removals, and its anomalies.
+//! Generates histories of a set with additions, reads and sometimes removals, and plants one
+//! anomaly in each.
+//!
+//! The `Timeline` gives the operations their times. Its *barrier* waits for all replies. An
+//! operation that is recorded *alone* has a barrier on both sides, and the interval that `during`
+//! takes counts from the last barrier. An anomaly is returned as its name and the ID of the
+//! operation that an explanation must blame.
 
 use synod_check::history::{Call, Key, Outcome, Reply, Value};
 
@@ -89,6 +95,8 @@ impl Set<'_> {
         self.timeline.barrier();
         let (anomaly, culprit, added): (_, _, &[Value]) = match turn % 9 {
             0 => {
+                // A read lacks an element whose add has completed. The operations in between vary
+                // what the explanation has to choose from.
                 self.timeline.alone(key, Call::Add(one), Reply::Done);
                 for _ in 0..self.timeline.random.below(2) {
                     self.read_alone(&[one]);
@@ -99,6 +107,7 @@ impl Set<'_> {
                 ("lost element", self.read_alone(&[]), &[one])
             }
             1 => {
+                // An element is read while its add is in flight, and a later read lacks it.
                 self.add_slowly(one);
                 self.read_during((10, 20), &[one]);
                 ("vanished element", self.read_during((30, 40), &[]), &[one])
@@ -117,6 +126,7 @@ impl Set<'_> {
                 ("future read", early, &[one])
             }
             5 => {
+                // The element is a member already, so the read has it twice.
                 let value = self.add_alone();
                 ("duplicate", self.read_alone(&[value]), &[])
             }

@@ -4,6 +4,10 @@
 //! it, and `ux` updates it: it reads x first, unless the workload's writes are blind. Transactions
 //! that start before any of them commits see the same state, so `ry ux` and `rx uy` make a write
 //! skew.
+//!
+//! The `Timeline` gives each transaction its times and its process. Its *barrier* waits for all
+//! replies, so that later transactions follow the earlier ones in real time. The *culprit* of an
+//! anomaly is the transaction that an explanation must blame.
 
 use synod_check::history::{Access, AccessKind, Call, Key, ModelKind, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
@@ -43,13 +47,14 @@ pub(super) fn plant(timeline: &mut Timeline, turn: Option<usize>) -> Option<Plan
     let keys = std::array::from_fn(|number| timeline.key(number));
     let mut database = Database { timeline, keys, state: State::default(), lists, blind };
     if database.timeline.setting.preloaded {
+        // Load all keys in one transaction, or each in its own.
         let per_transaction = if database.timeline.random.percent(70) { KEYS } else { 1 };
         for rows in ["wx", "wy", "wz", "wu", "wv"].chunks(per_transaction) {
             let load = database.start(&rows.join(" "));
             database.commit_alone(load);
         }
     }
-    // Half of the anomalies come right after the load.
+    // Half of the anomalies come right after the load, without correct transactions before them.
     if turn.is_none() || database.timeline.random.percent(50) {
         database.run();
     }
@@ -146,7 +151,8 @@ impl Database<'_> {
         transactions.map(|transaction| self.end_together(transaction, End::Acknowledged))[N - 1]
     }
 
-    /// Ends a writer whose effect a reader will prove, so that it may time out.
+    /// Ends a transaction whose write will be read. That read proves that it committed, so the
+    /// anomaly remains even if the writer times out.
     fn end_writer(&mut self, writer: Transaction) {
         let timed_out = self.timeline.setting.timeouts && self.timeline.random.percent(50);
         let end = if timed_out { End::TimedOutWithEffect } else { End::Acknowledged };
@@ -161,9 +167,11 @@ impl Database<'_> {
         reader
     }
 
+    /// Plants the anomaly number `turn`, and returns its name and the ID of its culprit.
     fn anomaly(&mut self, turn: usize) -> Plant {
-        // A write of unknown outcome that nothing has read could take effect late, and excuse the
-        // anomaly.
+        // A write of unknown outcome that nothing has read could take effect late, and so make the
+        // anomaly legal. A read of the keys that the anomalies use proves that their current values
+        // were written before.
         if self.timeline.setting.timeouts {
             let read = self.start("rx ry rz");
             self.commit_alone(read);
@@ -191,12 +199,14 @@ impl Database<'_> {
                 (Anomaly::LostUpdate, self.commit_together(both))
             }
             2 => {
+                // The reader sees the writer's y, but not its x.
                 let writer = self.start("ux uy");
                 let reader = self.reader(&writer.view, Y, "rx ry");
                 self.end_writer(writer);
                 (Anomaly::ReadSkew, self.commit_together([reader]))
             }
             3 => {
+                // Each of two readers sees one of two writes, and not the other.
                 let (one, other) = (self.start("ux"), self.start("uy"));
                 let readers =
                     [self.reader(&one.view, X, "rx ry"), self.reader(&other.view, Y, "rx ry")];
@@ -205,6 +215,7 @@ impl Database<'_> {
                 (Anomaly::LongFork, self.commit_together(readers))
             }
             4 => {
+                // Each of three transactions misses the write of the next.
                 let all = [self.start("ry ux"), self.start("rz uy"), self.start("rx uz")];
                 (Anomaly::AntiDependencies, self.commit_together(all))
             }
@@ -219,14 +230,17 @@ impl Database<'_> {
             _ => {
                 let (reader, writer) = (self.start("rx"), self.start("ux"));
                 self.commit_alone(writer);
-                // A process of its own, so that no session is broken.
+                // The reader began on the old state, but is recorded after the writer completed.
+                // Marking all processes as busy gives it a new one. On the writer's process it
+                // would miss that process's own write, which is another anomaly.
                 self.timeline.busy_until.fill(i64::MAX);
                 (Anomaly::StaleRead, self.commit_together([reader]))
             }
         }
     }
 
-    /// Plants one of six reads of x that are wrong without any cycle.
+    /// Plants one of six reads of x that are wrong without any cycle. Each starts from a reader
+    /// that sees the write of a transaction that has not ended yet.
     fn bad_read(&mut self, turn: usize) -> (Anomaly, u64) {
         let mut writer = self.start("ux");
         let mut reader = self.reader(&writer.view, X, "ry rx");
@@ -261,15 +275,20 @@ impl Database<'_> {
                 Anomaly::Unrepeatable
             }
         };
-        // A list that no later read continues would also be an incompatible order.
+        // The reader saw an element that is not in the list. Keep that element, so that later reads
+        // continue the list that it saw. Otherwise those reads would be a second anomaly, an
+        // incompatible order.
         if self.lists && matches!(anomaly, Anomaly::Aborted | Anomaly::NeverWritten) {
             self.state[X].clone_from(&reader.view[X]);
         }
         (anomaly, self.commit_together([reader]))
     }
 
-    /// Plants one of three anomalies of lists. Two transactions append to x and y, and then the
-    /// last two elements of x are swapped, or the last one is repeated.
+    /// Plants one of three anomalies of lists. Two transactions append to x and y, and x is then
+    /// damaged:
+    /// - 0: its last two elements are swapped, so x and y show the writers in opposite orders;
+    /// - 1: the same, but a read from before the swap is recorded too, so two reads of x disagree;
+    /// - 2: its last element is repeated.
     fn bad_list(&mut self, turn: usize) -> (Anomaly, u64) {
         let writers = [self.start("wx wy"), self.start("wx wy")];
         let writer = self.commit_together(writers);

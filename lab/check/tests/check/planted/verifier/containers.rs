@@ -2,6 +2,11 @@
 //!
 //! A history records a push as an enqueue and a pop as a dequeue. A dequeue that found nothing
 //! returns nil. The claims are checked in the whole history.
+//!
+//! A `Rule` has the template of a sentence. Its holes match a *cited* operation, which is one that
+//! the explanation shows (`{did}`, `{who}`), or an element (`{value}`). The claim gets a term for
+//! each hole, in order, and `blamed` lists the holes whose operations the sentence accuses.
+//! `case.before` means that one operation completed before the other was called.
 
 use synod_check::explain::words;
 use synod_check::history::{Call, ModelKind, Operation, Reply, Value};
@@ -11,7 +16,8 @@ use super::{Accepted, Case};
 
 /// Accepts a true sentence about a queue or a stack.
 pub(super) fn accept(case: &Case<'_>, sentence: &str) -> Option<Accepted> {
-    // Outside their holes, the templates have the verbs of a queue.
+    // Outside their holes, the templates have the verbs of a queue, so translate a stack's verbs
+    // there. Inside a hole, an operation is spelt with the verb of its own model, which must stay.
     let mut sentence =
         sentence.replace("pushed only", "enqueued only").replace("had popped", "had dequeued");
     if let Some(head) = sentence.strip_suffix("pushed") {
@@ -102,6 +108,8 @@ const RULES: [Rule; 8] = [
     Rule {
         anomaly: "lost element",
         template: "{did}, although {did} before {did}, and nothing had dequeued {value}",
+        // The lost element is the first one in a queue and the second in a stack, so both enqueues
+        // count as blamed.
         blamed: &[1, 2],
         claim: |case, terms| {
             let [dequeue, first_in, second_in, lost] = holes(terms);
@@ -149,7 +157,8 @@ impl Case<'_> {
         if self.history.model == ModelKind::Stack { (first, second) } else { (second, first) }
     }
 
-    /// Whether no dequeue that was called by the end of `dequeue` can have removed an element.
+    /// Whether an element must still be in the container when `dequeue` completes. That is so if
+    /// every dequeue that was called by then has a reply, and none returned this element.
     fn still_there(&self, value: Value, dequeue: u32) -> bool {
         let mut rivals = self.calls(dequeue, &Call::Dequeue);
         rivals.retain(|&rival| !self.before(dequeue, rival));
@@ -157,8 +166,9 @@ impl Case<'_> {
         rivals.iter().all(|&rival| self.dequeued(rival).is_some_and(|taken| taken != value))
     }
 
-    /// Accepts a sentence that ends with a list of elements, each of which was put in before the
-    /// accused dequeue completed. The caller has checked that they leave no order.
+    /// Accepts a sentence that ends with a list of elements. This checks only that each was put in
+    /// before the accused dequeue completed. What the sentence says beyond that is not verified;
+    /// the caller has checked by brute force that the cited operations have no legal order.
     fn several_elements(&self, sentence: &str) -> Option<Accepted> {
         let removed = "than dequeues of unknown outcome can have removed";
         let templates = [
@@ -189,6 +199,7 @@ impl Case<'_> {
             let enqueue = self.cited.iter().find(|&&i| is_named(i) && !self.before(dequeue, i))?;
             accused.push(*enqueue);
         }
+        // The sentence does not name the further elements, so any cited operation may be meant.
         if !more.is_empty() {
             accused.extend(self.cited);
         }

@@ -3,6 +3,11 @@
 //! The level is about the end of the whole history, so no order of the cited operations is tried.
 //! Instead each rule checks its definition in the whole history. A read is *final* if no update of
 //! its set was still to come; only a final read must be complete.
+//!
+//! The *cited* operations are those that the explanation shows. A `Rule` has the template of a
+//! sentence, whose holes match a cited operation by its process (`{who}`), or an element
+//! (`{value}`). The claim gets a term for each hole, in order, and `blamed` lists the holes whose
+//! operations the sentence accuses.
 
 use synod_check::history::{Call, Outcome};
 
@@ -12,7 +17,8 @@ use super::{Accepted, Case, Rejected};
 pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Rejected> {
     let first = case.cited.first().ok_or(Rejected::NoViolation)?;
     let key = case.history.key(case.op(*first).key);
-    // The templates have neither the key nor the number of missing elements.
+    // A sentence may name the key of the set, and end with the number of missing elements. The
+    // templates have neither, so remove both. That number is not verified.
     let sentence =
         sentence.replace(&format!(" of key \"{key}\""), "").replace(&format!(" of key {key}"), "");
     let counted =
@@ -89,15 +95,17 @@ fn has_unadded(case: &Case<'_>, read: Term, element: Term) -> bool {
         && case.calls(read.op, &Call::Add(element.value)).is_empty()
 }
 
-/// Whether a final read lacks an element, although it followed the `witness` of that element.
+/// Whether a final read lacks an element that nothing can have removed, although it followed the
+/// `witness`: an add or a read that shows that the element was in the set.
 fn is_lost(case: &Case<'_>, read: Term, element: Term, witness: Term) -> bool {
     case.lacks(read.op, element.value)
         && case.before(witness.op, read.op)
         && is_final(case, read.op)
 }
 
-/// Whether a read was called after all updates of its set had been answered, or called if they
-/// timed out.
+/// Whether a read was called after all updates of its set had been answered. An update that timed
+/// out is never answered, so it need only have been called before; otherwise one timeout would
+/// leave no read final.
 fn is_final(case: &Case<'_>, read: u32) -> bool {
     let read = case.op(read);
     let mut updates =

@@ -1,13 +1,21 @@
 //! Verifies a sentence about a cycle of transactions: each dependency that it states, and the
 //! definition of its anomaly (Adya, Liskov and O'Neil 2000).
 //!
+//! A *dependency* is a reason why a transaction A must come before a transaction B:
+//! - a read dependency (`Why::ReadsFrom`): B read what A wrote;
+//! - an anti-dependency (`Why::Overwrites`): A *missed* a write of B, by reading an older version;
+//! - a write dependency (`Why::WriteOrder`): A's version of a key is older than B's;
+//! - real time, or the order within one process (its *session*).
+//!
 //! A sentence is either one of a few fixed forms, or a chain of clauses with one dependency each.
-//! Every dependency must hold in the history, and each must end where the next begins. The kinds of
-//! the dependencies then decide which name the cycle may have.
+//! Both are given as templates, whose holes in braces match a *cited* transaction (one that the
+//! explanation shows) or an access of the transaction named last. Each match is a `Term`. Every
+//! dependency must hold in the history, and each must end where the next begins. The kinds of the
+//! dependencies then decide which name the cycle may have.
 //!
 //! A register does not reveal the order of its versions. One version counts as older than another
-//! if reads, real time or sessions show that, or if some of the cited reads are consistent, but not
-//! with the reverse order.
+//! if reads, real time or sessions show that. It also counts as older if the cited reads force that
+//! order: some subset of them is consistent, and becomes inconsistent with the reverse order.
 
 use synod_check::history::{Access, AccessKind, Call, Datum, History, Key, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
@@ -64,6 +72,7 @@ const SENTENCES: [Statement; 8] = [
         dependencies: long_fork,
     },
     Statement {
+        // `{read@0}` is a read of the transaction named first.
         template: "{txn} saw {txn}'s {write} but not its {write} (it read {read@0})",
         dependencies: |case, terms| {
             let [reader, _, seen, missed, read] = holes(terms);
@@ -113,6 +122,7 @@ const CLAUSES: [Statement; 7] = [
         template: "{txn}'s {write} came before {txn}'s {write}",
         dependencies: |case, terms| {
             let [_, first, _, second] = holes(terms);
+            // "Came before" needs a direct proof, unlike "must come before" below.
             let is_shown = case
                 .list_order(first, second)
                 .unwrap_or_else(|| case.shown_before(first.op, second.op));
@@ -173,8 +183,12 @@ fn dependency(from: u32, to: u32, why: Why, key: Key) -> Dependency {
     Dependency { from, to, why, key: Some(key) }
 }
 
-/// Accepts a story that states a true cycle, if that cycle is the named anomaly.
+/// Accepts a story that states a true cycle, if that cycle is the named anomaly. The *story* is the
+/// sentence without the name at its end. It may fit the cited transactions in several ways, and one
+/// true reading suffices.
 pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<Accepted, Rejected> {
+    // The first note says that another choice of a read's source gives a cycle too. It needs no
+    // check here, because the caller has tried all choices by brute force.
     let story = story
         .strip_suffix(" (a value was written twice; its other source fails too)")
         .unwrap_or(story);
@@ -190,8 +204,9 @@ pub(super) fn verify(case: &Case<'_>, story: &str, anomaly: Anomaly) -> Result<A
     if readings.is_empty() {
         return Err(Rejected::FalseSentence);
     }
-    // An anomaly implies that a level is violated, unless the sentence assumes an order of
-    // versions.
+    // A true anomaly violates the level that forbids it, so brute force must confirm that. A
+    // sentence with the second note assumes one order of versions, and another order may give
+    // another anomaly. That confirmation is then not required.
     let implies_level = |level| as_written.is_some() || case.violates(level) == Some(true);
     let cycle = readings
         .iter()
@@ -241,6 +256,7 @@ fn meets_definition(
         && (0..4).map(|at| (cycle[at], cycle[(at + 1) % 4])).all(|(step, next)| {
             step.why != Why::Overwrites || (next.why == Why::ReadsFrom && next.key == step.key)
         });
+    // Only these levels demand that the order respects sessions.
     let keeps_sessions =
         matches!(case.level, Level::Linearizable | Level::Sequential | Level::Causal);
     // The isolation anomalies are cycles of data dependencies alone.
@@ -259,6 +275,7 @@ fn meets_definition(
         Anomaly::AntiDependencies => {
             rw > 1 && cycle.len() > 2 && !is_fork && violates(Level::Serializable)
         }
+        // Only linearizability demands that the order respects real time.
         Anomaly::StaleRead => case.level == Level::Linearizable && time > 0 && rw > 0,
         Anomaly::FutureRead => case.level == Level::Linearizable && time > 0 && rw == 0 && wr > 0,
         Anomaly::TwoOrders => case.level == Level::Linearizable && time > 0 && rw + wr == 0,
@@ -268,7 +285,8 @@ fn meets_definition(
 }
 
 impl Case<'_> {
-    /// The reads of a transaction that show what others wrote.
+    /// The reads of a transaction that show what others wrote: all reads of lists, and the reads of
+    /// a register before the transaction's own write of it.
     pub(super) fn reads(&self, op: u32) -> Vec<Term> {
         let mut reads = Vec::new();
         for (at, access) in accesses(self.op(op)).iter().enumerate() {
@@ -284,6 +302,7 @@ impl Case<'_> {
         self.reads(reader).iter().any(|read| self.sees_any(writer, *read).is_some())
     }
 
+    /// The writes of a key by a transaction, in order. Their positions `at` are not filled in.
     pub(super) fn writes(&self, op: u32, key: Key) -> Vec<Term> {
         self.written(op, key, usize::MAX)
             .into_iter()
@@ -337,7 +356,8 @@ impl Case<'_> {
     }
 
     /// Whether the append `one` precedes `other` in the first cited list that has either element.
-    /// `None` if no list has one, or if the key is a register.
+    /// If that list has only one of the two, the other was appended later, because lists only grow.
+    /// `None` if no list has either, or if the key is a register.
     fn list_order(&self, one: Term, other: Term) -> Option<bool> {
         if !self.is_list(one.key) {
             return None;
@@ -378,6 +398,10 @@ impl Case<'_> {
 
     /// Whether the versions of `older` precede those of `newer`, as the opening comment defines it.
     fn is_older(&self, older: u32, newer: u32) -> bool {
+        // `isolation::holds` decides these three weak levels only for a handful of transactions,
+        // and they demand no single order of execution. The nearest level that does stands in for
+        // each. Linearizability is tried as well, so the order is accepted if either level forces
+        // it.
         let level = match self.level {
             Level::Causal => Level::Sequential,
             Level::ReadAtomic | Level::ReadCommitted => Level::Serializable,
@@ -403,8 +427,11 @@ impl Case<'_> {
         let holds = |kept: &[ReadPosition], added: &[(u32, Access)]| {
             isolation::holds(&self.edited(&cited, kept, added), level) == Some(true)
         };
-        // Each rotation of the reads, forwards and backwards, gives a largest consistent set of
-        // them.
+        // All cited reads together violate the level, so only a subset of them can force an order.
+        // There are too many subsets to try. Instead, go through the reads and keep each one that
+        // leaves the kept ones consistent. The result depends on the order, so repeat that for each
+        // rotation of the reads, forwards and backwards. A subset that is missed can only make the
+        // verifier reject a true sentence.
         let mut reads = read_positions(&cited);
         for round in 0..2 * reads.len() {
             if round == reads.len() {

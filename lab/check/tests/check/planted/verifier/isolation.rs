@@ -1,7 +1,11 @@
-//! Decides an isolation level for the cited transactions, by its definition.
+//! Decides an isolation level by its definition, for the *cited* transactions: those that an
+//! explanation shows.
 //!
-//! The referee enumerates everything for a handful. For more, the orders of transactions, or of
-//! their snapshots and commits, are tried once for each state.
+//! For a handful of transactions, `referee` enumerates every execution that the level allows. For
+//! more, `Orders` searches for a serial order that explains all reads. That search is faster,
+//! because it visits each state only once. But it can decide only the levels that a serial order
+//! defines, and snapshot isolation, for which each transaction is split into its snapshot and its
+//! commit.
 
 use synod_check::history::{Access, AccessKind, Call, History, Key, Operation, Value};
 use synod_check::verdict::Level;
@@ -16,7 +20,8 @@ const REFEREE_MAX: usize = 6;
 /// How many transactions are tried in all orders.
 const TRANSACTIONS_MAX: usize = 20;
 
-/// Whether a history satisfies a level; `None` if it has too many transactions.
+/// Whether a history satisfies a level. It is `None` if there are too many transactions for the
+/// referee, and either too many for the search too, or the search cannot decide that level.
 pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
     if history.operations.len() <= REFEREE_MAX {
         return Some(referee::holds(history, level));
@@ -36,9 +41,11 @@ pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
         Level::Sequential => {
             has_order(&all, &|one, other| one < other && all[one].process == all[other].process)
         }
+        // These two differ only in reads by predicate, which the histories do not have.
         Level::Serializable | Level::RepeatableRead => has_order(&all, &|_, _| false),
         Level::SnapshotIsolation => {
-            // Transaction `i` has its snapshot at `2 * i` and its commit right after that.
+            // The snapshot of transaction `i` has the position `2 * i`, and its commit the next
+            // one. The only constraint is that each snapshot precedes its own commit.
             let halves: Vec<Operation> =
                 all.iter().enumerate().flat_map(|(i, one)| halves(history, i, one)).collect();
             has_order(&halves, &|one, other| one % 2 == 0 && other == one + 1)
@@ -51,8 +58,8 @@ pub(super) fn holds(history: &History, level: Level) -> Option<bool> {
 /// commit, which writes and unlocks them. The locks keep two writers of a key from overlapping, so
 /// a serial order of the halves is an execution under snapshot isolation.
 fn halves(history: &History, number: usize, transaction: &Operation) -> [Operation; 2] {
-    // A lock is an extra register. Locks and their owners are numbered from the top, to stay apart
-    // from the keys and values of the history.
+    // A lock is an extra register, which holds its owner or `free`. Locks and their owners are
+    // numbered down from `u32::MAX`, to stay apart from the keys and values of the history.
     let free = history.initial;
     let mine = Value(u32::MAX - number as u32);
     let mut snapshot: Vec<Access> = Vec::new();
@@ -62,7 +69,9 @@ fn halves(history: &History, number: usize, transaction: &Operation) -> [Operati
         let written = commit.iter().any(|own| own.key == key);
         let on_lock = |kind| Access { key: Key(u32::MAX - key.0), kind };
         match &access.kind {
-            // Under the lock, the key is at the commit as it was in the snapshot.
+            // An access after the transaction's own write of the key must see that write, so it
+            // goes into the commit. The lock keeps others from changing the key between the
+            // snapshot and the commit.
             _ if written => commit.push(access.clone()),
             AccessKind::Read(_) | AccessKind::ReadList(_) => snapshot.push(access.clone()),
             _ => {
@@ -86,7 +95,8 @@ impl Case<'_> {
     pub(super) fn violates(&self, level: Level) -> Option<bool> {
         match holds(&self.cited_history(), level) {
             Some(holds) => Some(!holds),
-            // There are too many transactions for brute force, but one missed cause is a proof.
+            // There are too many transactions for brute force. But a single read that misses a
+            // write in its causal past proves a violation of causal consistency.
             None if level == Level::Causal && self.misses_a_cause() => Some(true),
             None => None,
         }
@@ -98,9 +108,12 @@ impl Case<'_> {
         reads.any(|read| self.cited.iter().any(|&writer| self.misses_cause(read, writer)))
     }
 
-    /// Whether a read lacks the write of `writer`, which is in its causal past, and returned
-    /// nothing that can be newer.
+    /// Whether a read lacks the write of `writer`, although that is in its *causal past*: a path of
+    /// reads and of steps within one process leads from the writer to the reader. A list must have
+    /// every such element. A register may have a newer value instead, so the value that was read
+    /// must be causally older than the write.
     fn misses_cause(&self, read: Term, writer: u32) -> bool {
+        // A transaction of unknown outcome may take effect after the later ones of its process.
         let step = |one: u32, other: u32| {
             (self.in_session(one, other) && self.op(one).is_ok()) || self.has_read_from(other, one)
         };

@@ -1,11 +1,13 @@
 //! Verifies why a register, a set, a queue or a stack is not linearizable.
 //!
-//! Cutting operations out of a history can create a violation: without its write, every read is
-//! impossible. So the operations that are not cited may help the cited ones: any write of a
-//! register, the other operations on a cited element, any dequeue of unknown outcome. Members of a
-//! set on which no operation is cited are ignored.
+//! An explanation *cites* a few operations, which must have no legal order. But cutting operations
+//! out of a history can create a violation: without its write, every read is impossible. So the
+//! operations that are not cited may help the cited ones: any write of a register, the other
+//! operations on a cited element, any dequeue of unknown outcome. Members of a set on which no
+//! operation is cited are ignored.
 //!
-//! The sentences about each model are in `registers`, `sets` and `containers`.
+//! The sentence must then be true. The sentences about each model are in `registers`, `sets` and
+//! `containers`, as *rules*: a template with holes for operations, and a claim about those.
 
 use synod_check::history::{Call, ModelKind, NEVER, Operation, Outcome, Reply, Value};
 
@@ -19,6 +21,7 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
         return Err(Rejected::Unsupported);
     }
     let is_incomplete = case.cited.iter().any(|&read| case.is_cited_without_its_write(read));
+    // `NEVER` is later than every reply, so all replies count.
     if is_incomplete || case.linearizable_until(NEVER) {
         return Err(Rejected::NoViolation);
     }
@@ -35,7 +38,8 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
         .ok_or(Rejected::FalseSentence)
 }
 
-/// A sentence without a pattern must blame the first reply after which no order is left.
+/// The sentence for a violation that fits no named anomaly. It must blame the first impossible
+/// reply: an order exists for all replies before that one, and none exists once that one is added.
 const FIRST_IMPOSSIBLE: Rule = Rule {
     anomaly: UNNAMED,
     template: "{did}, which no order of the operations allows",
@@ -69,6 +73,8 @@ impl Case<'_> {
         let helps = |operation: &Operation| {
             let is_on_cited_element =
                 element(operation).is_some_and(|value| elements.contains(&value));
+            // One that was called after the last cited reply is too late to help. Leaving it out
+            // keeps the search small.
             let may_take_any_element = operation.call == Call::Dequeue
                 && operation.is_unknown()
                 && Some(operation.invoked) <= last_reply;
@@ -85,6 +91,7 @@ impl Case<'_> {
             self.neighbours(first).filter(|i| !included.contains(i)).map(|i| self.op(i)).collect();
         let mut operations: Vec<Operation> = included.iter().map(|&i| self.op(i).clone()).collect();
         for operation in &mut operations {
+            // Without its reply, the operation may take effect at any later time, or never.
             if operation.completed > time {
                 operation.outcome = Outcome::Unknown;
                 operation.completed = NEVER;
@@ -96,6 +103,8 @@ impl Case<'_> {
                 *members = members.iter().copied().filter(is_cited).collect();
             }
         }
+        // The writes that are not cited need no place in the order, but each may supply its value
+        // to a cited operation, wherever real time allows.
         let excuses: Vec<&Operation> =
             others.into_iter().filter(|other| other.value_written().is_some()).collect();
         let must_precede =

@@ -1,6 +1,7 @@
-//! Verifies an explanation as a certificate, with none of the checker's reasoning.
+//! Verifies the checker's explanation of a violation, with none of the checker's reasoning.
 //!
-//! It reads the sentence that a user reads, and checks that:
+//! An explanation is the sentence that a user reads, and the operations that it *cites*. The
+//! verifier checks that:
 //! 1. the cited operations alone violate the level, by trying all their orders;
 //! 2. the anomaly that the sentence describes meets its definition;
 //! 3. every "before", "after" and "never" in the sentence holds in the whole history.
@@ -42,7 +43,8 @@ pub(crate) struct Explanation {
 }
 
 impl Explanation {
-    /// The explanation of a finding, if it is a violation.
+    /// The explanation of a finding, if it is a violation. As for a user, the evidence is first cut
+    /// down to a few operations, if it does not show the violation by itself already.
     pub(crate) fn of(history: &History, finding: &Finding) -> Option<Explanation> {
         let Verdict::Violated(evidence) = &finding.verdict else { return None };
         let evidence =
@@ -60,7 +62,7 @@ pub(crate) struct Accepted {
     pub(crate) accused: Vec<u32>,
 }
 
-/// The anomaly of a sentence that describes no pattern.
+/// The name of the anomaly if a sentence only says that no order explains the operations.
 pub(crate) const UNNAMED: &str = "no order";
 
 /// Why an explanation is not accepted.
@@ -72,7 +74,8 @@ pub(crate) enum Rejected {
     FalseSentence,
     /// The anomaly does not meet its definition.
     WrongName,
-    /// A step of real time or of a session does not hold.
+    /// The evidence says that one operation precedes another in real time or within one process,
+    /// and that is false.
     FalseStep,
     /// The verifier has no definition of the model, or too many operations are cited to try all
     /// orders.
@@ -115,8 +118,8 @@ impl Case<'_> {
         self.neighbours(of).filter(|&i| self.op(i).call == *call).collect()
     }
 
-    /// Whether steps among the cited operations lead from `first` to `last`. An operation always
-    /// reaches itself.
+    /// Whether a path of cited operations leads from `first` to `last`. `step` says whether one
+    /// operation may directly follow another on it. An operation always reaches itself.
     fn has_path(&self, first: u32, last: u32, step: &dyn Fn(u32, u32) -> bool) -> bool {
         let mut reached = vec![first];
         loop {
@@ -128,7 +131,8 @@ impl Case<'_> {
         reached.contains(&last)
     }
 
-    /// Whether one process called both operations, `one` first.
+    /// Whether one process called both operations, `one` first. A history is sorted by invocation,
+    /// so the positions show the order.
     fn in_session(&self, one: u32, other: u32) -> bool {
         self.op(one).process == self.op(other).process && one < other
     }
@@ -149,6 +153,8 @@ pub(crate) fn verify(history: &History, explanation: &Explanation) -> Result<Acc
     }
     match history.model {
         ModelKind::TxnRegister | ModelKind::ListAppend => transactions::verify(&case, sentence),
+        // Without a shared clock, linearizability is refuted only through a weaker level, so its
+        // sentence is one of theirs.
         ModelKind::Register if *level != Level::Linearizable || history.clock != Clock::Shared => {
             weaker::verify(&case, sentence)
         }

@@ -1,9 +1,14 @@
 //! Tries all orders of a few operations on registers, sets, queues or stacks, or of a few
 //! transactions.
 //!
-//! A depth-first search *places* one operation after another, if its reply fits the state. A pair
-//! of placed operations and state is explored once, but the cost is still exponential. The meaning
-//! of each call is written out here, and not taken from the checker's models.
+//! A depth-first search *places* one operation after another, if its reply fits the state. If two
+//! orders place the same operations and reach the same state, only one is continued, but the cost
+//! is still exponential. The meaning of each call is written out here, and not taken from the
+//! checker's models.
+//!
+//! The operations are usually a part of a longer history. A read must not look impossible only
+//! because its write was left out, so the writes that were left out serve as *excuses*: each may
+//! set the register just before an operation.
 
 use std::collections::{BTreeMap, HashSet};
 
@@ -30,8 +35,9 @@ pub(super) struct Orders<'a> {
     pub(super) operations: &'a [Operation],
     /// Whether one operation must come before another, by their positions in `operations`.
     pub(super) must_precede: &'a dyn Fn(usize, usize) -> bool,
-    /// Further writes of the only register, which may take effect, any number of times, wherever
-    /// real time allows.
+    /// The excuses: further writes of the only register. Each may take effect any number of times,
+    /// wherever real time allows. That is more than a real write can do, so if no order exists
+    /// here, none exists with the real writes.
     pub(super) excuses: &'a [&'a Operation],
 }
 
@@ -73,6 +79,8 @@ impl Orders<'_> {
             .filter(move |&i| !is_placed(placed, i) && self.operations[i].is_ok())
     }
 
+    /// Whether operation `i` is not placed yet, and no answered operation must still come before
+    /// it. One of unknown outcome holds nothing back, because it may never take effect.
     fn may_be_next(&self, placed: Placed, i: usize) -> bool {
         !is_placed(placed, i)
             && !self.required(placed).any(|other| other != i && (self.must_precede)(other, i))
@@ -88,7 +96,9 @@ impl Orders<'_> {
         !is_too_early && !is_too_late
     }
 
-    /// The excuses that no other one had overwritten before an operation was called.
+    /// The excuses whose value an operation can still find. An excuse is certainly overwritten if
+    /// another one was called after it had completed, and itself completed before the operation was
+    /// called.
     fn excuses_of(&self, operation: &Operation) -> Vec<&Operation> {
         let earlier = self.excuses.iter().filter(|write| write.completed < operation.invoked);
         let last_call = earlier.map(|write| write.invoked).max();
@@ -123,6 +133,8 @@ impl Orders<'_> {
             ModelKind::Register => vec![self.history.initial],
             _ => Vec::new(),
         });
+        // An add or a removal may report whether it changed the set. If it does, that must be
+        // right.
         let flag_allows =
             |right: bool| !matches!(operation.reply(), Some(Reply::Flag(said)) if *said != right);
         let possible = match (&operation.call, operation.reply()) {
@@ -131,7 +143,9 @@ impl Orders<'_> {
                 members.len() == content.len()
                     && content.iter().all(|member| members.contains(member))
             }
+            // A read without a result fits every state.
             (Call::Read, _) => true,
+            // The comparison is false, so the reply must say so or be missing.
             (Call::Cas { expected, .. }, reply) if content[0] != *expected => {
                 matches!(reply, None | Some(Reply::Flag(false)))
             }

@@ -4,13 +4,20 @@
 //! code with them: it enumerates every execution that a definition allows, in factorial time. Lists
 //! only grow, so every read returns a prefix of the final list.
 //!
-//! - serializable (strict, by session, plain): some order of the transactions replays
-//! - repeatable read: some order of each key's versions whose dependencies have no cycle (Adya)
-//! - snapshot isolation: some sequence of snapshots and commits replays, and the first to commit
-//!   wins
-//! - causal, read atomic: some order of all transactions, of which each returns the last write that
-//!   it sees (Cerone et al.)
-//! - read committed: some order of versions without a cycle of reads and overwrites (Adya)
+//! An order *replays* if every read gets its recorded result when the transactions run in that
+//! order. A *session* is the sequence of one process's transactions. A transaction *depends* on
+//! another if it reads or overwrites the other's version of a key. An *anti-dependency* puts a
+//! reader before the transaction that overwrote the version that it read. The levels are:
+//!
+//! - serializable: some order of the transactions replays. For linearizable it must also respect
+//!   real time, and for sequential the sessions.
+//! - snapshot isolation: some sequence of snapshots and commits replays, in which no two concurrent
+//!   transactions write the same key.
+//! - repeatable read: some order of each key's versions gives no cycle of dependencies and
+//!   anti-dependencies (Adya's PL-2.99).
+//! - read committed: the same without anti-dependencies (Adya's PL-2).
+//! - causal, read atomic: there is an order of all transactions in which each sees some of the
+//!   earlier ones, and reads the last of the writes that it sees (Cerone et al.).
 
 use synod_check::history::*;
 use synod_check::verdict::Level;
@@ -43,7 +50,8 @@ struct Cell {
 
 type State = Vec<Cell>;
 
-/// Whether the level holds if some subset of the transactions of unknown outcome committed.
+/// Whether a history satisfies a level. A transaction of unknown outcome may or may not have
+/// committed, so every subset of those is tried.
 pub(crate) fn holds(history: &History, level: Level) -> bool {
     let all: Vec<Txn> = history.operations.iter().filter_map(txn).collect();
     let unknown: Vec<usize> = (0..all.len()).filter(|&i| !all[i].is_committed).collect();
@@ -190,7 +198,8 @@ fn snapshots(
                 begun[i] = None;
             }
             Some(since) if commits.iter().all(|(other, _)| *other != i) => {
-                // The first committer wins.
+                // The first committer wins: a transaction cannot commit if one that committed since
+                // its snapshot wrote one of the same keys.
                 let conflict = commits[since..].iter().any(|(other, _)| {
                     (0..start.len()).any(|key| writes(&txns[i], key) && writes(&txns[*other], key))
                 });
@@ -223,7 +232,8 @@ fn permutations(items: &[usize]) -> Vec<Vec<usize>> {
     all
 }
 
-/// Whether all nodes can be removed, each when no other remaining node has an edge to it.
+/// Whether a graph has no cycle, which is so if all nodes can be removed, each when no other
+/// remaining node has an edge to it. An edge from a node to itself is ignored.
 fn acyclic(count: usize, edges: &[(usize, usize)]) -> bool {
     let mut left: Vec<usize> = (0..count).collect();
     loop {
@@ -307,6 +317,8 @@ impl Graph<'_> {
             if let Some(writer) = writer {
                 self.edges.push((writer, reader));
             }
+            // The versions start with the initial one, so `order[at..]` has the writers of those
+            // after the version that was read.
             if self.has_anti_dependencies
                 && let Some(&next) = order[at..].iter().find(|&&next| next != reader)
             {
@@ -347,10 +359,12 @@ impl Graph<'_> {
                     return false;
                 }
                 let (seen, unseen) = all.split_at(list.len());
+                // A transaction sees exactly those of its own appends that precede the read.
                 if seen.iter().filter(|(writer, _)| *writer == reader).count() != own_appends {
                     return false;
                 }
                 if let Some((writer, value)) = seen.iter().rfind(|(writer, _)| *writer != reader) {
+                    // A read must not end among the appends of another transaction (Adya's G1b).
                     let is_intermediate = appended(&txns[*writer], key).last() != Some(value);
                     if is_intermediate {
                         return false;
@@ -426,8 +440,9 @@ fn atomic_views(txns: &[Txn], start: &State, order: &[usize]) -> bool {
     (0..order.len()).all(|at| (0..1u32 << at).any(|view| explains(txns, start, order, at, view)))
 }
 
-/// Causal: each transaction from position `at` on has a view that contains its session, and the
-/// views of all that it sees. `views` has the choices for the earlier positions.
+/// Causal: whether each transaction from position `at` on has a view that explains its reads. The
+/// view must contain the earlier transactions of its session, and also the view of each transaction
+/// that it contains. `views` has the choices for the earlier positions.
 fn causal_views(
     txns: &[Txn],
     start: &State,

@@ -4,6 +4,12 @@
 //! expects it. It *leaves* the value that the register certainly has right after it. The claims are
 //! checked in the whole history: "never written" is false if an operation that is not cited wrote
 //! the value.
+//!
+//! The *cited* operations are those that the explanation shows. A `Rule` has the template of a
+//! sentence. Its holes match a cited operation (`{did}`, `{the}`, `{who}`) or a value
+//! (`{assignment}`). The claim gets a term for each hole, in order, and `blamed` lists the holes
+//! whose operations the sentence accuses. `case.before` means that one operation completed before
+//! the other was called.
 
 use synod_check::history::{Call, Operation, Value};
 
@@ -109,7 +115,9 @@ fn is_stale_after_write(case: &Case<'_>, terms: &[Term]) -> bool {
     })
 }
 
-/// The new value was in the register before the read began, and is newer than the value read.
+/// The new value was in the register before the read began, and is newer than the value read. The
+/// sentence names a *witness*, an operation that left the new value, because the times of the
+/// writes alone do not show this.
 fn is_stale_by_witness(case: &Case<'_>, terms: &[Term]) -> bool {
     let [read, new, witness] = holes(terms);
     let leaves_new = |i: u32| value_left(case.op(i)) == Some(new.value);
@@ -182,13 +190,17 @@ impl Case<'_> {
         if value_left(self.op(newer)) == Some(old) {
             return false;
         }
+        // A write that was called after the read had completed cannot explain it.
         let mut sources = self.writers(read, old);
         sources.retain(|&source| !self.before(read, source));
         if sources.iter().all(|&source| self.before(source, newer)) {
             return true;
         }
-        // A write that overlaps `newer`, or timed out, is dated by an operation that found its
-        // value. That is sound only if the register had the value once.
+        // The write of the old value overlaps `newer`, or timed out, so its times do not show that
+        // it came first. It still did if `newer` is a compare-and-set that expects the old value,
+        // or if some operation found that value before `newer` was called. Both arguments hold only
+        // if the register had the old value once; otherwise the read may have seen a later write of
+        // it.
         let is_unique = sources.len() + usize::from(old == self.history.initial) == 1;
         let replaces = matches!(self.op(newer).call, Call::Cas { expected, .. } if expected == old);
         let seen_before = self

@@ -2,6 +2,12 @@
 //!
 //! The claims are checked in the whole history. An element may be added and removed several times,
 //! so a claim about "the add" must hold for every add of the element that did not fail.
+//!
+//! A `Rule` has the template of a sentence. Its holes match an operation (`{did}`), an operation
+//! named by its process (`{who}`), or an element (`{value}`). The claim gets a term for each hole,
+//! in order, and `blamed` lists the holes whose operations the sentence accuses. `case.calls` finds
+//! the operations with a given call on the same set, without the failed ones. `case.before` means
+//! that one operation completed before the other was called.
 
 use synod_check::history::{Call, Reply, Value};
 
@@ -123,7 +129,8 @@ impl Case<'_> {
         members.iter().filter(|member| **member == value).count()
     }
 
-    /// Whether a read of a set lacks an element that cannot have been removed.
+    /// Whether a read of a set lacks an element, and no removal explains that: every removal of the
+    /// element was called only after the read had completed.
     pub(super) fn lacks(&self, read: u32, value: Value) -> bool {
         let Some(Reply::Values(members)) = self.op(read).reply() else { return false };
         let removes = self.calls(read, &Call::Remove(value));

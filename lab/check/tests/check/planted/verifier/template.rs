@@ -21,10 +21,11 @@ use synod_check::history::{Access, AccessKind, Call, Key, Operation, Outcome, Re
 
 use super::{Accepted, Case, UNNAMED};
 
-/// How many operations a sentence without a pattern lists before it says "and 2 more".
+/// How many operations a sentence lists before it says "and 2 more", if it names no anomaly and
+/// only says that no order explains them. The number must be the checker's.
 const OPERATIONS_LISTED: usize = 6;
 
-/// How many consecutive elements of a long list a sentence shows.
+/// How many consecutive elements of a long list a sentence shows. The number must be the checker's.
 const ELEMENTS_SHOWN: usize = 8;
 
 /// What a hole stands for: an operation, or a value or an access in it.
@@ -41,6 +42,7 @@ pub(super) struct Term {
 
 /// A kind of sentence, and what must be true for it to be accepted.
 pub(super) struct Rule {
+    /// The name of the anomaly that a sentence of this kind describes.
     pub(super) anomaly: &'static str,
     pub(super) template: &'static str,
     /// The holes, counted from 0, whose operations the sentence blames.
@@ -173,6 +175,7 @@ fn values(operation: &Operation) -> Vec<Value> {
 
 /// Every text that can fill a hole, with its term. `earlier` has the terms of the holes before it.
 fn spellings(case: &Case<'_>, hole: &str, earlier: &[Term]) -> Vec<(String, Term)> {
+    // An access belongs to the transaction of the hole before it, or with `@0` of the first hole.
     let (hole, owner) = match hole.strip_suffix("@0") {
         Some(hole) => (hole, earlier.first()),
         None => (hole, earlier.last()),
@@ -196,6 +199,8 @@ fn spellings(case: &Case<'_>, hole: &str, earlier: &[Term]) -> Vec<(String, Term
             }
             "who" => out.push((who, term)),
             "txn" => {
+                // A process may have run several transactions, so a sentence may add the line or
+                // the ID of the one that it means.
                 out.push((format!("{who} (line {})", operation.line), term));
                 out.push((format!("{who} (id {})", operation.id), term));
                 out.push((who, term));

@@ -4,6 +4,11 @@
 //! transaction wrote: read of a value that was never written". First the cited transactions must
 //! violate the level by brute force (`isolation`). Then the story must be true and fit the name.
 //! The stories that need no cycle of dependencies are verified here, and the others in `cycles`.
+//!
+//! The *cited* transactions are those that the explanation shows. A `Rule` has a template, whose
+//! holes in braces match a transaction or one of its accesses. Its claim gets a `Term` for each
+//! hole, in order: `op` is the transaction, and `at` the position of the access in it. `blamed`
+//! lists the holes whose transactions the sentence accuses.
 
 use synod_check::history::{AccessKind, Call, History, Key, Outcome, Reply, Value};
 use synod_check::transactions::Anomaly;
@@ -11,12 +16,15 @@ use synod_check::transactions::Anomaly;
 use super::template::{Rule, Term, accesses, apply, holes, result, unnamed};
 use super::{Accepted, Case, Rejected, cycles};
 
+/// Accepts a true sentence about transactions, and returns its anomaly and the accused ones.
 pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Rejected> {
     let named = sentence.rsplit_once(": ").and_then(|(story, name)| {
         Some((story, Anomaly::ALL.into_iter().find(|anomaly| anomaly.name() == name)?))
     });
     let without_cycle = named.and_then(|(story, _)| apply(case, &RULES, story));
-    // Lists that are not prefixes of each other contradict every level, whatever else was appended.
+    // Two reads of a list, of which neither is a prefix of the other, contradict every level. Brute
+    // force may not see that, because it ignores the elements whose appends are not cited. So the
+    // rule's own claim is the proof here.
     let has_two_orders =
         without_cycle.as_ref().is_some_and(|found| found.anomaly == Anomaly::TwoOrders.name());
     if !has_two_orders && !case.violates(case.level).ok_or(Rejected::Unsupported)? {
@@ -26,6 +34,7 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
         (Some((_, anomaly)), Some(found)) if found.anomaly == anomaly.name() => Ok(found),
         (Some(_), Some(_)) => Err(Rejected::WrongName),
         (Some((story, anomaly)), None) => cycles::verify(case, story, anomaly),
+        // A sentence without a name must be the plain list of the cited transactions.
         (None, _) => unnamed(case, sentence).ok_or(Rejected::FalseSentence),
     }
 }
@@ -105,6 +114,7 @@ const RULES: [Rule; 9] = [
         template: "{txn} read {read} and then {read}",
         blamed: &[0],
         claim: |case, terms| {
+            // A difference that the transaction's own writes cause is no anomaly.
             let [_, first, second] = holes(terms);
             first.key == second.key
                 && first.at < second.at
@@ -189,7 +199,8 @@ impl Case<'_> {
         self.written(read.op, read.key, read.at)
     }
 
-    /// Whether a read shows what other transactions wrote.
+    /// Whether a read shows what other transactions wrote. A read of a list always does. A read of
+    /// a register does not once its own transaction has written that register.
     pub(super) fn is_external(&self, read: Term) -> bool {
         self.is_list(read.key) || self.own_writes(read).is_empty()
     }
@@ -204,7 +215,8 @@ impl Case<'_> {
     }
 
     /// The cited transactions as a history. What they read from other transactions is ignored, so
-    /// that leaving those out cannot create a violation.
+    /// that leaving those out cannot create a violation. A value that nothing wrote stays, since
+    /// reading it is a violation in the whole history too.
     pub(super) fn cited_history(&self) -> History {
         let mut alone = self.history.restricted(self.cited);
         for (operation, &op) in alone.operations.iter_mut().zip(self.cited) {
@@ -220,9 +232,11 @@ impl Case<'_> {
                         let elements = read.iter().copied().filter(|value| *value != Value::NIL);
                         AccessKind::ReadList(Some(elements.filter(is_cited).collect()))
                     }
+                    // A read after the transaction's own write depends on no other one, and stays.
                     [value] if !self.is_external(Term { op, key, value: *value, at }) => continue,
                     // A read without a result constrains nothing.
                     [value] if !is_cited(value) => AccessKind::Read(None),
+                    // Nil and the empty list both stand for a register that was never written.
                     [] | [Value::NIL] => AccessKind::Read(Some(self.history.initial)),
                     _ => continue,
                 };

@@ -3,6 +3,12 @@
 //! Real time does not count here. "A must come before B" is true if a path of sessions and reads
 //! leads from A to B. The cited operations are judged by `synod_check::brute`, which tries the
 //! definition of the level and is not one of the algorithms under test.
+//!
+//! The *cited* operations are those that the explanation shows, and a *session* is the sequence of
+//! one process's operations. An operation *finds* a value if it reads it, or if it is a successful
+//! compare-and-set that expects it. A `Rule` has the template of a sentence, whose holes in braces
+//! match cited operations or their values. Its claim gets a term for each hole, in order, and
+//! `blamed` lists the holes whose operations the sentence accuses.
 
 use synod_check::brute;
 use synod_check::history::{Clock, Outcome};
@@ -16,6 +22,7 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
     // A sentence may name the failed write of a value, which the proof does not need.
     let failed = case.all().filter(|&i| case.op(i).outcome == Outcome::Failed);
     let named: Vec<u32> = case.cited.iter().copied().chain(failed).collect();
+    // `TIMELESS` has the sentences that are shared with linearizability, such as "never written".
     let timeless = || apply(&Case { cited: &named, ..*case }, &TIMELESS, sentence);
     // This level is about the end of the whole history, so the rule itself checks its definition.
     if case.level == Level::Eventual {
@@ -23,11 +30,14 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
             .or_else(timeless)
             .ok_or(Rejected::FalseSentence);
     }
-    // A read that is cited without its writes would violate every level.
+    // A read that is cited without the write of its value would violate every level, and prove
+    // nothing. So all such writes must be cited.
     let sources =
         |&i: &u32| value_found(case.op(i)).map_or(Vec::new(), |value| case.writers(i, value));
     let is_complete = case.cited.iter().flat_map(sources).all(|write| case.cited.contains(&write));
     // Linearizability gets here only without a shared clock, where sessions are all that is known.
+    // It is then checked as sequential consistency. Levels are ordered from strong to weak, so
+    // `max` changes no other level.
     let level = case.level.max(Level::Sequential);
     let holds =
         brute::holds(&case.history.restricted(case.cited), level).ok_or(Rejected::Unsupported)?;
@@ -40,6 +50,7 @@ pub(super) fn verify(case: &Case<'_>, sentence: &str) -> Result<Accepted, Reject
         .ok_or(Rejected::FalseSentence)
 }
 
+/// The sentence about eventual consistency: two processes end with different values of one key.
 const DIVERGENCE: Rule = Rule {
     anomaly: "divergence",
     template: "when all writes had completed, {last} and {last}",
