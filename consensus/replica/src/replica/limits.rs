@@ -36,7 +36,7 @@ impl Default for Limits {
             batch_commands_max: 1024,
             batch_bytes_max: 1 << 20,
             pending_max: 100_000,
-            applies_max: 8192,
+            applies_max: 1024,
             compaction: CompactionPolicy::default(),
             unsynced_bytes_max: DISK_QUEUE_BYTES_MAX,
             transfer: TransferLimits::default(),

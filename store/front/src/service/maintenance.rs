@@ -14,7 +14,7 @@ use synod_kv::op::{Alarm, AlarmAction, AlarmKind, Op, OpReply};
 use super::caller::Requester;
 use super::{Service, decode};
 use crate::backend::Image;
-use crate::background::{run_long, run_upkeep};
+use crate::background::{drop_later, run_long, run_upkeep};
 use crate::call::payload::Payload;
 use crate::call::stream::{Inbox, Outbox};
 use crate::contract::{Call, Level};
@@ -216,11 +216,12 @@ impl Service {
             loop {
                 tokio::time::sleep(Duration::from_secs(1)).await;
                 let Some(service) = service.upgrade() else { return };
-                let due = service.backend.store().read().due_hash();
-                if let Some(due) = due
-                    && let Ok(hash) = run_upkeep(move || due.compute()).await
-                {
+                let Some(due) = service.backend.store().read().due_hash() else { continue };
+                if let Ok((hash, due)) = run_upkeep(move || (due.compute(), due)).await {
                     service.backend.store().write().hash_computed(hash);
+                    // By now this is the only owner of the old index. Freeing a million keys takes
+                    // 80 ms.
+                    drop_later(due);
                 }
             }
         });
