@@ -69,6 +69,11 @@ pub fn run_short<T: Send + 'static>(
     POOL.run(work)
 }
 
+/// As [`run_short`], for work without a result.
+pub(crate) fn run_detached(work: impl FnOnce() + Send + 'static) {
+    POOL.submit(Box::new(work));
+}
+
 /// As [`run_short`], for work that may wait for the disk.
 pub fn run_reading<T: Send + 'static>(
     work: impl FnOnce() -> T + Send + 'static,
@@ -101,7 +106,7 @@ pub async fn run_if_large<T: Send + 'static>(
 
 /// Drops a value on a background thread: it may be the last reference to a large amount of memory.
 pub fn drop_later<T: Send + 'static>(last: T) {
-    POOL.submit(Box::new(move || drop(last)));
+    run_detached(move || drop(last));
 }
 
 /// Whether any pool has work that waits or runs. The pools have a lower priority, so a thread that

@@ -11,7 +11,7 @@ use std::task::{Context, Poll, Waker, ready};
 use bytes::{Buf, Bytes, BytesMut};
 use tokio::io::AsyncWrite;
 
-use crate::background;
+use super::offload;
 
 /// The number of parts in one write: two megabytes in frames of the usual size, each with its head.
 const PARTS_MAX: usize = 257;
@@ -53,13 +53,15 @@ impl Buffer {
         mut socket: S,
     ) -> io::Result<S> {
         let mut buffer = std::mem::take(self);
-        let writing = background::run_short(move || {
+        let writing = offload::submit(buffer.len(), move || {
             // Nobody waits here: the connection flushes the rest with its own waker.
             let _ = buffer.poll_flush(&mut socket, &mut Context::from_waker(Waker::noop()))?;
             io::Result::Ok((buffer, socket))
         });
-        // Other tasks get their turn even if the write is over at once.
-        tokio::task::yield_now().await;
+        if !writing.is_empty() {
+            // Other tasks get their turn even if the write is over at once.
+            tokio::task::yield_now().await;
+        }
         let (unwritten, socket) = writing.await.map_err(io::Error::other)??;
         *self = unwritten;
         Ok(socket)

@@ -263,6 +263,7 @@ impl<'a> Driver<'a> {
             self.connection.bound_orphans(self.calls.len());
             self.fill_buffer(context);
             if self.should_offload_write() {
+                self.extend_write(context);
                 return Poll::Ready(Ok(Pause::Offload));
             }
             // While the peer does not read, this is pending; other events still wake the task.
@@ -361,6 +362,28 @@ impl<'a> Driver<'a> {
         }
         // Renewals must not wait for the writes of other connections.
         !(self.lanes.was_used(Urgency::Renewals) && background::is_backlogged())
+    }
+
+    /// Adds further pieces of response bodies to a write that is about to be offloaded. A round
+    /// takes only one piece of each body, and a hand-over for each would cost a sixth of a list.
+    fn extend_write(&mut self, context: &mut Context<'_>) {
+        let before = self.connection.buffer().len();
+        for _ in 0..ROUNDS_MAX {
+            let has_room = self.connection.buffer().len() < offload::BATCH_BYTES_MAX;
+            if !has_room || !self.lanes.has_new_bodies(&Urgency::ALL) {
+                break;
+            }
+            let streams =
+                self.lanes.poll(&Urgency::ALL, STREAMING_MAX, &mut self.connection, context);
+            self.fill_buffer(context);
+            if streams.is_cut_short {
+                break;
+            }
+        }
+        let added = self.connection.buffer().len() - before;
+        if added > 0 {
+            offload::count(added);
+        }
     }
 
     /// Puts everything that is ready to be sent into the buffer.
