@@ -23,6 +23,10 @@ pub(crate) const ENTRY_BYTES: usize = 16;
 /// The bytes that precede the frame in a stored block: the checksum and the two lengths.
 const HEADER_BYTES: usize = 12;
 
+/// The best level without Huffman codes. A pod of 10 KB then takes a third more space than with
+/// [`LEVEL`], and 40 % less time to decompress, which is the largest cost of a list.
+const LONG_BLOCK_LEVEL: i32 = -1;
+
 thread_local! {
     static COMPRESSOR: RefCell<CCtx<'static>> = RefCell::default();
     static DECOMPRESSOR: RefCell<DCtx<'static>> = RefCell::default();
@@ -100,7 +104,8 @@ pub(crate) fn pack(
         Some(prepared) if dictionary::is_short(plain) => {
             compressor.compress_using_cdict(room, plain, prepared)
         }
-        _ => compressor.compress(room, plain, LEVEL),
+        None if dictionary::is_short(plain) => compressor.compress(room, plain, LEVEL),
+        _ => compressor.compress(room, plain, LONG_BLOCK_LEVEL),
     });
     let frame = compressed.map_err(|code| io::Error::other(zstd_safe::get_error_name(code)))?;
     out.truncate(start + HEADER_BYTES + frame);
