@@ -201,7 +201,7 @@ impl<'a> Replay<'a> {
         members.retain(|&member| self.may_be_first(member, group));
         let mut members = members.into_iter();
         let Some((creator, created)) =
-            members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i))?)))
+            members.find_map(|i| Some((i, self.after(store, Candidate::Answered(i), group)?)))
         else {
             return others;
         };
@@ -216,7 +216,7 @@ impl<'a> Replay<'a> {
         }
         let mut candidates = vec![Candidate::Answered(creator)];
         for other in members.map(Candidate::Answered).chain(others) {
-            if self.is_alternative(store, other, creator, &created) {
+            if self.is_alternative(store, other, creator, &created, group) {
                 candidates.push(other);
             }
         }
@@ -248,8 +248,9 @@ impl<'a> Replay<'a> {
         other: Candidate,
         creator: u32,
         created: &Store,
+        group: Group<'_>,
     ) -> bool {
-        let Some(mut other_first) = self.after(store, other) else { return false };
+        let Some(mut other_first) = self.after(store, other, group) else { return false };
         if self.apply(&mut other_first, creator).is_err() {
             return false;
         }
@@ -264,12 +265,18 @@ impl<'a> Replay<'a> {
         !other_first.slots(&self.names).eq(creator_first.slots(&self.names))
     }
 
-    /// A copy of the store after a candidate; `None` unless the candidate creates a revision.
-    fn after(&mut self, store: &Store, candidate: Candidate) -> Option<Store> {
+    /// A copy of the store after a candidate for a gap before `group`, and after the lease grants
+    /// that the candidate needs; `None` unless the candidate creates a revision.
+    fn after(&mut self, store: &Store, candidate: Candidate, group: Group<'_>) -> Option<Store> {
         self.steps += 1;
         let mut after = store.clone();
         match candidate {
-            Candidate::Operation(i) | Candidate::Answered(i) => self.apply(&mut after, i).ok()?,
+            Candidate::Operation(i) | Candidate::Answered(i) => {
+                for grant in self.clues.needed_grants(store, i, group.deadline, &self.used) {
+                    self.apply(&mut after, grant).ok()?;
+                }
+                self.apply(&mut after, i).ok()?;
+            }
             Candidate::Expiry(lease) => after.revoke(lease),
         }
         (after.revision > store.revision).then_some(after)
@@ -367,7 +374,10 @@ impl<'a> Replay<'a> {
                 self.try_unknown(store, i)
             }
             // The model compares the revision in the reply, so success means that it was created.
-            Candidate::Answered(i) => self.replay_answered(store, i).is_ok(),
+            Candidate::Answered(i) => {
+                self.grant_again(store, i, self.groups[group].deadline);
+                self.replay_answered(store, i).is_ok()
+            }
             // Only leases that have keys are candidates.
             Candidate::Expiry(lease) => {
                 store.revoke(lease);

@@ -245,3 +245,16 @@ fn a_put_with_a_revoked_lease_creates_no_revision() {
     assert_eq!(holds(&[grant, revoke, answered]), Some(false));
     assert_eq!(holds(&[grant, revoke, (GRANT, ""), answered]), Some(true));
 }
+
+/// A transaction that puts "a" with lease 7 if "b" does not exist.
+const PUT_UNLESS_B: &str = r#"{"txn":{"compare":[{"key":"b","target":"version","to":0}],"then":[{"put":{"key":"a","value":"1","lease":7}}]}}"#;
+
+/// A grant of unknown outcome also serves a transaction whose reply does not name its branch.
+#[test]
+fn a_transaction_of_unrecorded_branch_may_need_a_grant() {
+    let grant = (GRANT, r#""revision":1"#);
+    let revoke = (REVOKE, r#""revision":1"#);
+    let txn = (PUT_UNLESS_B, r#""revision":2"#);
+    assert_eq!(holds(&[grant, revoke, (GRANT, ""), txn]), Some(true));
+    assert_eq!(holds(&[grant, revoke, txn]), Some(false));
+}
