@@ -194,6 +194,8 @@ pub(super) fn role_of(request: &Request, reply: &Reply) -> Role {
         (Request::Txn(txn), ReplyBody::Txn { succeeded, replies }) => match succeeded {
             Some(true) => role_of_branch(&txn.then, replies),
             Some(false) => role_of_branch(&txn.otherwise, replies),
+            // Without comparisons, etcd always runs `then`.
+            None if txn.compares.is_empty() => role_of_branch(&txn.then, replies),
             None if changes(request) == Changes::Never => Role::Observer,
             None => Role::PossibleCreator,
         },

@@ -18,9 +18,10 @@
 //! `gaps.rs` narrows down the candidates, and `past_reads.rs` keeps the earlier contents.
 
 pub use super::ranking::Binds;
-use super::ranking::{Ranking, Role, role_of};
+use super::ranking::{Ranked, Ranking, Role, role_of};
 use super::replay::Replay;
 use crate::budget::Budget;
+use crate::etcd::Request;
 use crate::history::{Call, History, Outcome, Reply};
 use crate::model::store::{Changes, Origin, changes};
 use crate::verdict::Verdict;
@@ -39,7 +40,36 @@ pub fn check(
     if let Some(evidence) = ranking.find_inversion(history, binds) {
         return Some(Verdict::Violated(evidence));
     }
-    Some(Replay::new(history, &ranking, binds, origin(history)).run(budget))
+    let replay = |origin| Replay::new(history, &ranking, binds, origin).run(budget);
+    let origin = origin(history);
+    let verdict = replay(origin);
+    if verdict.decided() != Some(true)
+        && let Some(earlier) = earlier_origin(history, &ranking, origin)
+    {
+        // The history is violated only if it is violated from both origins.
+        let from_earlier = replay(earlier);
+        if from_earlier.decided() != Some(false) {
+            return Some(from_earlier);
+        }
+    }
+    Some(verdict)
+}
+
+/// The origin one revision before `origin`, if a transaction may have created the first revision
+/// without saying so. A deletion needs no such origin: it can be replayed without creating a
+/// revision, which a put cannot.
+fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Option<Origin> {
+    let Origin::Unknown(first) = origin else { return None };
+    let is_open_transaction = |ranked: &Ranked| {
+        let call = &history.operations[ranked.operation as usize].call;
+        ranked.role == Role::PossibleCreator
+            && matches!(call, Call::Etcd(request) if matches!(**request, Request::Txn(_)))
+    };
+    let mut at_first = ranking.ranked.iter().take_while(|ranked| ranked.revision == first);
+    if !at_first.any(is_open_transaction) {
+        return None;
+    }
+    Some(if first == 2 { Origin::Fresh } else { Origin::Unknown(first - 1) })
 }
 
 /// The state of the store when the history began.

@@ -258,3 +258,16 @@ fn a_transaction_of_unrecorded_branch_may_need_a_grant() {
     assert_eq!(holds(&[grant, revoke, (GRANT, ""), txn]), Some(true));
     assert_eq!(holds(&[grant, revoke, txn]), Some(false));
 }
+
+/// A transaction whose reply does not name its branch may have created the first revision.
+#[test]
+fn a_transaction_of_unrecorded_branch_may_come_first() {
+    let unconditional = format!(r#"{{"txn":{{"then":[{PUT_A}]}}}}"#);
+    for revision in [2, 11] {
+        let reply = format!(r#""revision":{revision}"#);
+        let missing = format!(r#"{reply},"pairs":[]"#);
+        assert_eq!(holds(&[(&unconditional, &reply)]), Some(true));
+        assert_eq!(holds(&[(PUT_UNLESS_B, &reply)]), Some(true));
+        assert_eq!(holds(&[(&unconditional, &reply), (READ_A, &missing)]), Some(false));
+    }
+}
