@@ -8,8 +8,9 @@
 //! value with a version that no answered write has. If several such writes have that value, any of
 //! them may be the source, so the read is left out and counted in [`Registers::cut`].
 //!
-//! Deletes, and answered writes without a version, are left out and counted too. The conversion
-//! does not make up for them: a read that saw one of them can look like a violation.
+//! A delete resets the version to 0, so versions repeat after it. An answered write without a
+//! version leaves a version that no write claims. In both cases a correct read could look like a
+//! violation, so all operations on such a key are left out and counted too.
 //!
 //! The conversion is our own, and takes linear time.
 
@@ -42,6 +43,8 @@ struct Converter<'a> {
     registers: Registers,
     /// Each key with each version that the reply to a write reported.
     acknowledged: hashbrown::HashSet<(Key, i64), foldhash::fast::FixedState>,
+    /// The keys whose versions do not identify their writes.
+    untracked: hashbrown::HashSet<Key, foldhash::fast::FixedState>,
     /// The positions of the writes of unknown outcome, by key and value.
     unknown_writes: Map<(Key, Value), Vec<u32>>,
     /// The version that a read revealed for a write of unknown outcome, by the write's position.
@@ -52,6 +55,7 @@ impl<'a> Converter<'a> {
     /// Indexes the writes first, because a read may come before the write that it saw.
     fn new(history: &'a History) -> Converter<'a> {
         let mut acknowledged = hashbrown::HashSet::default();
+        let mut untracked = hashbrown::HashSet::default();
         let mut unknown_writes: Map<(Key, Value), Vec<u32>> = Map::default();
         for (position, operation) in (0..).zip(&history.operations) {
             match (&operation.call, &operation.outcome) {
@@ -61,15 +65,29 @@ impl<'a> Converter<'a> {
                 (Call::Write(value) | Call::Cas { new: value, .. }, Outcome::Unknown) => {
                     unknown_writes.entry((operation.key, *value)).or_default().push(position);
                 }
+                // This is a delete, or a write whose reply has no version.
+                _ if operation.value_written().is_some() => {
+                    untracked.insert(operation.key);
+                }
                 _ => {}
             }
         }
         let registers = Registers::none_of(history);
-        Converter { history, registers, acknowledged, unknown_writes, revealed: Map::default() }
+        Converter {
+            history,
+            registers,
+            acknowledged,
+            untracked,
+            unknown_writes,
+            revealed: Map::default(),
+        }
     }
 
     /// The call and outcome on a plain register; `None` if the operation must be left out.
     fn convert(&mut self, position: u32, operation: &Operation) -> Option<(Call, Outcome)> {
+        if self.untracked.contains(&operation.key) {
+            return None;
+        }
         match (&operation.call, &operation.outcome) {
             (Call::Read, Outcome::Ok(Reply::Values(reply))) => {
                 let seen = self.convert_read(operation.key, reply)?;

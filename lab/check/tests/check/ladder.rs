@@ -165,3 +165,31 @@ fn evidence_on_a_key_stays_in_that_key() {
         }
     }
 }
+
+/// A write of a versioned register that process 1 does not see, so the history is not linearizable.
+const STALE_VERSION: &str = "
+{:process 0 :type :invoke :f :write :value [nil 5]}
+{:process 0 :type :ok :f :write :value [1 5]}
+{:process 1 :type :invoke :f :read :value [nil nil]}
+{:process 1 :type :ok :f :read :value [0 nil]}
+";
+
+/// A read of a versioned register may see a delete, or a write whose reply has no version.
+#[test]
+fn a_change_without_a_version_explains_a_read() {
+    let causal = |change: &str, result: &str| {
+        let text = format!(
+            "{STALE_VERSION}{change}
+            {{:process 0 :type :invoke :f :read :value [nil nil]}}
+            {{:process 0 :type :ok :f :read :value {result}}}"
+        );
+        holds(&reports(&text, "versions")[0], Level::Causal)
+    };
+    let delete = "{:process 0 :type :invoke :f :delete :value [nil nil]}
+        {:process 0 :type :ok :f :delete :value [nil nil]}";
+    let write = "{:process 0 :type :invoke :f :write :value [nil 6]}
+        {:process 0 :type :ok :f :write :value [nil 6]}";
+    assert_eq!(causal(delete, "[0 nil]"), None);
+    assert_eq!(causal(write, "[2 6]"), None);
+    assert_eq!(causal(&delete.replace(":ok", ":fail"), "[0 nil]"), Some(false));
+}
