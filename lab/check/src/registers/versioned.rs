@@ -97,12 +97,15 @@ impl<'a> Converter<'a> {
                 let written = self.intern(Datum::Int(*version));
                 Some((Call::Write(written), Outcome::Ok(Reply::Done)))
             }
-            // A compare-and-set that created a version has seen the version before it. Before
-            // version 1 comes the initial value.
-            (Call::Cas { .. }, Outcome::Ok(Reply::Number(version))) => {
-                let expected =
-                    if *version <= 1 { Value::NIL } else { self.intern(Datum::Int(version - 1)) };
+            // A compare-and-set that created a version has read the version before it.
+            (Call::Cas { expected, .. }, Outcome::Ok(Reply::Number(version))) => {
+                let seen = self.convert_seen(operation.key, (*version).max(1) - 1, *expected);
                 let new = self.intern(Datum::Int(*version));
+                let Some(expected) = seen else {
+                    // Other operations may have read the new version, so the write must stay.
+                    self.registers.cut += 1;
+                    return Some((Call::Write(new), Outcome::Ok(Reply::Done)));
+                };
                 Some((Call::Cas { expected, new }, Outcome::Ok(Reply::Flag(true))))
             }
             // No read returns this placeholder. `finish` replaces it if the version is revealed. A
@@ -121,6 +124,12 @@ impl<'a> Converter<'a> {
     fn convert_read(&mut self, key: Key, reply: &[Value]) -> Option<Value> {
         let [version, value] = *reply else { return None };
         let Datum::Int(version) = *self.history.value(version) else { return None };
+        self.convert_seen(key, version, value)
+    }
+
+    /// The plain value for a version that an operation saw with `value`. It is `None` if several
+    /// writes of unknown outcome may have created that version.
+    fn convert_seen(&mut self, key: Key, version: i64, value: Value) -> Option<Value> {
         if version == 0 {
             return Some(Value::NIL);
         }

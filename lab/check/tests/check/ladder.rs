@@ -193,3 +193,21 @@ fn a_change_without_a_version_explains_a_read() {
     assert_eq!(causal(write, "[2 6]"), None);
     assert_eq!(causal(&delete.replace(":ok", ":fail"), "[0 nil]"), Some(false));
 }
+
+/// A compare-and-set of a versioned register may have seen a write of unknown outcome.
+#[test]
+fn a_compare_and_set_reveals_the_version_of_a_write() {
+    let causal = |writers: &[u32]| {
+        let mut text = STALE_VERSION.to_string();
+        for process in writers {
+            text += &format!("{{:process {process} :type :invoke :f :write :value [nil 6]}}\n");
+            text += &format!("{{:process {process} :type :info :f :write :value [nil 6]}}\n");
+        }
+        text += "{:process 0 :type :invoke :f :cas :value [nil [6 7]]}
+            {:process 0 :type :ok :f :cas :value [3 [6 7]]}";
+        holds(&reports(&text, "versions")[0], Level::Causal)
+    };
+    assert_eq!(causal(&[]), Some(false));
+    assert_eq!(causal(&[2]), Some(true));
+    assert_eq!(causal(&[2, 3]), None);
+}
