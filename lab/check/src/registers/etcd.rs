@@ -194,13 +194,24 @@ impl Conversion<'_> {
     fn unanswered(&mut self, request: &Request) {
         match request {
             Request::Put(put) => self.unanswered_put(put),
-            // Either branch may have run. Unlike for an answered transaction, no loss is counted,
-            // although the deletions are left out and the atomicity of the puts is not checked.
+            // Either branch may have run. Its reads returned nothing, and so lose nothing.
             Request::Txn(txn) => {
+                let mut puts = 0;
+                let mut has_deletion = false;
                 for step in txn.then.iter().chain(&txn.otherwise) {
-                    if let TxnOp::Put(put) = step {
-                        self.unanswered_put(put);
+                    match step {
+                        TxnOp::Put(put) => {
+                            self.unanswered_put(put);
+                            puts += 1;
+                        }
+                        TxnOp::Delete(_) => has_deletion = true,
+                        TxnOp::Range(_) => {}
                     }
+                }
+                // The registers do not show that the puts of a branch are atomic, or that the two
+                // branches exclude each other.
+                if puts > 1 || has_deletion {
+                    self.count_loss();
                 }
             }
             // A deletion, a read, or the revocation of a lease. Counting it is conservative: it can

@@ -211,3 +211,16 @@ fn a_compare_and_set_reveals_the_version_of_a_write() {
     assert_eq!(causal(&[2]), Some(true));
     assert_eq!(causal(&[2, 3]), None);
 }
+
+/// A process that sees half of an unanswered transaction of etcd does not pass as causal.
+#[test]
+fn a_torn_read_of_an_unanswered_transaction_is_not_a_pass() {
+    let text = r#"
+{"process":1,"start":0,"request":{"txn":{"then":[{"put":{"key":"a","value":"1"}},{"put":{"key":"b","value":"1"}}]}}}
+{"process":2,"start":4,"end":5,"request":{"range":{"key":"a"}},"reply":{"revision":2,"pairs":[{"key":"a","value":"1","mod":2}]}}
+{"process":2,"start":6,"end":7,"request":{"range":{"key":"b"}},"reply":{"revision":2,"pairs":[]}}
+"#;
+    let report = reports(text, "torn").remove(0);
+    assert_eq!(holds(&report, Level::Sequential), Some(false));
+    assert_eq!(holds(&report, Level::Causal), None);
+}
