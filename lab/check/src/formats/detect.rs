@@ -119,7 +119,7 @@ fn detect_in_brackets(content: &[u8]) -> Result<Format, ImportError> {
 }
 
 /// Tells the JSON formats apart by the field names of the first object. A name is searched for as
-/// text in quotes, so a value with the same text matches too.
+/// text, so a field of a nested object matches too.
 fn detect_json(content: &[u8]) -> Format {
     // Only dbcop has an array of arrays: its sessions of transactions.
     let visible = content.iter().filter(|byte| !byte.is_ascii_whitespace());
@@ -132,7 +132,7 @@ fn detect_json(content: &[u8]) -> Format {
         Some((line, _)) if line.len() > SHORT_LINE_BYTES => line,
         _ => &*text,
     };
-    let has = |name: &str| first_object.contains(&format!("\"{name}\""));
+    let has = |name: &str| !values_of(first_object, name).is_empty();
     // etcd's robustness tests write two kinds of files. An operation in `operations.json` has a
     // `ClientId`, and a watch in `watch.json` has a `Request` and its `Responses`.
     if has("ClientId") || (has("Request") && has("Responses")) {
@@ -149,6 +149,21 @@ fn detect_json(content: &[u8]) -> Format {
     }
     // What remains is Jepsen's events or our own lines, and both may have a `type`. But our
     // operations have a `start` and are never an `invoke`, and our header has the field `synod`.
-    let is_event = has("type") && (has("invoke") || !has("start")) && !has("synod");
+    let types = values_of(first_object, "type");
+    let is_invoke = types.iter().any(|value| value.starts_with("\"invoke\""));
+    let is_event = has("type") && (is_invoke || !has("start")) && !has("synod");
     if is_event { Format::Events } else { Format::Synod }
+}
+
+/// For each field with this name, the rest of `json` from the field's value on. The colon tells a
+/// field from a value with the same text, as in `"key":"ops"`.
+fn values_of<'a>(json: &'a str, name: &str) -> Vec<&'a str> {
+    let quoted = format!("\"{name}\"");
+    let mut values = Vec::new();
+    for (at, _) in json.match_indices(&quoted) {
+        if let Some(value) = json[at + quoted.len()..].trim_start().strip_prefix(':') {
+            values.push(value.trim_start());
+        }
+    }
+    values
 }

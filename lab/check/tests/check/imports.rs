@@ -282,3 +282,15 @@ proptest! {
         }
     }
 }
+
+/// A value that equals a field name of another format does not change the detected format.
+#[test]
+fn values_are_not_taken_for_field_names() {
+    for key in ["ops", "params", "ClientId", "invoke", "synod", "start"] {
+        let operation = format!(r#""process":0,"f":"write","key":"{key}","value":4"#);
+        let line = format!(r#"{{{operation},"type":"ok","start":0,"end":10}}"#);
+        assert_eq!(detect(line.as_bytes()), Ok(Format::Synod), "{key}");
+        let event = format!(r#"{{{operation},"type" : "invoke"}}"#);
+        assert_eq!(detect(event.as_bytes()), Ok(Format::Events), "{key}");
+    }
+}
