@@ -8,8 +8,8 @@
 //!
 //! Each request is applied and checked in one step: the store does what etcd would do, and returns
 //! a [`Mismatch`] if the recorded reply is not the one that etcd would give. A *refusal* is a reply
-//! with one of etcd's errors. It changes nothing, and is wrong only if the history shows that its
-//! cause did not exist.
+//! with one of etcd's errors. It is wrong only if the history shows that its cause did not exist.
+//! It changes nothing, but may reveal that a lease has expired.
 
 use std::collections::BTreeMap;
 
@@ -112,7 +112,7 @@ impl Store {
             Request::Delete(range) => effect = self.on_delete(names, range, body)?,
             Request::Txn(txn) => effect = self.on_txn(names, txn, body)?,
             Request::LeaseGrant { id, .. } => self.on_lease_grant(*id, body)?,
-            Request::LeaseRevoke { id } => effect = self.on_lease_revoke(*id, body)?,
+            Request::LeaseRevoke { id } => effect = self.on_lease_revoke(*id, body),
             Request::Compact { revision } => self.on_compact(*revision, body)?,
             Request::LeaseKeepAlive { .. } | Request::Other => {}
         }
@@ -227,12 +227,7 @@ impl Store {
         body: Option<&ReplyBody>,
     ) -> Result<Effect, Mismatch> {
         if let Some(ReplyBody::LeaseRefused) = body {
-            // A granted lease counts as alive until `end_lease` ends it. Unlike `on_lease_revoke`,
-            // this does not allow for a lease that has expired unnoticed.
-            if self.leases.get(&put.lease) == Some(&Lease::Granted) {
-                return Err(Mismatch(format!("the lease {} was refused, but is there", put.lease)));
-            }
-            return Ok(Effect::Unchanged);
+            return Ok(self.note_expiry(put.lease));
         }
         if self.is_revoked(put.lease) {
             return refused_for_lease(put.lease, body);
@@ -419,15 +414,21 @@ impl Store {
         }
     }
 
-    fn on_lease_revoke(&mut self, id: i64, body: Option<&ReplyBody>) -> Result<Effect, Mismatch> {
+    fn on_lease_revoke(&mut self, id: i64, body: Option<&ReplyBody>) -> Effect {
         match body {
-            // Even a granted lease may be missing, because it can expire unnoticed. But its keys
-            // would then be gone.
-            Some(ReplyBody::LeaseRefused) if self.expirable().contains(&id) => {
-                Err(Mismatch(format!("lease {id} was refused as missing, but keys hang on it")))
-            }
-            Some(ReplyBody::LeaseRefused) => Ok(Effect::Unchanged),
-            _ => Ok(self.end_lease(id)),
+            Some(ReplyBody::LeaseRefused) => self.note_expiry(id),
+            _ => self.end_lease(id),
+        }
+    }
+
+    /// Ends a lease that a refusal reports as missing. The model has no clock, so any lease may
+    /// have expired unnoticed. Later replies must agree that the lease and its keys are gone.
+    fn note_expiry(&mut self, lease: i64) -> Effect {
+        let is_granted = lease != 0 && self.leases.get(&lease) == Some(&Lease::Granted);
+        if is_granted || self.expirable().contains(&lease) {
+            self.end_lease(lease)
+        } else {
+            Effect::Unchanged
         }
     }
 

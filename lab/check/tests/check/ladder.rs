@@ -224,3 +224,28 @@ fn a_torn_read_of_an_unanswered_transaction_is_not_a_pass() {
     assert_eq!(holds(&report, Level::Sequential), Some(false));
     assert_eq!(holds(&report, Level::Causal), None);
 }
+
+/// In a history of etcd without revisions, a refusal shows that a lease has expired with its keys.
+#[test]
+fn a_refusal_reveals_the_expiry_of_a_lease() {
+    let linearizable = |exchanges: &[(&str, &str)]| {
+        let mut text = String::new();
+        for (i, (request, reply)) in exchanges.iter().enumerate() {
+            let times = format!(r#""start":{},"end":{}"#, 2 * i, 2 * i + 1);
+            text += &format!(r#"{{"process":0,{times},"request":{request},"reply":{reply}}}"#);
+            text.push('\n');
+        }
+        holds(&reports(&text, "expiry")[0], Level::Linearizable)
+    };
+    let grant = (r#"{"lease_grant":{"id":7}}"#, "{}");
+    let put = (r#"{"put":{"key":"a","value":"1","lease":7}}"#, "{}");
+    let gone = (r#"{"range":{"key":"a"}}"#, r#"{"pairs":[]}"#);
+    let found = (gone.0, r#"{"pairs":[{"key":"a","value":"1"}]}"#);
+    for request in [put.0, r#"{"lease_revoke":{"id":7}}"#] {
+        let refused = (request, r#"{"error":"lease"}"#);
+        assert_eq!(linearizable(&[grant, refused]), Some(true));
+        assert_eq!(linearizable(&[grant, put, refused, gone]), Some(true));
+        assert_eq!(linearizable(&[grant, put, refused, found]), Some(false));
+        assert_eq!(linearizable(&[grant, refused, put]), Some(false));
+    }
+}
