@@ -184,8 +184,8 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
     let name = record.key_name(event.key);
     let revision = event.revision;
 
-    // An event whose previous pair was not recorded is treated as one that says there was none.
-    let Some(Some(pair)) = &event.previous else {
+    // A previous pair that was not recorded is not checked.
+    let Some(pair) = event.previous.as_ref()? else {
         // A compaction may have discarded the previous pair, and a gap may hide a deletion.
         let must_have_one = matches!(last_change, Change::Put(_))
             && !record.may_be_compacted

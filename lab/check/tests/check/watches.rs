@@ -226,3 +226,10 @@ fn events_identify_expired_leases() {
     let (verdict, algorithm) = synod_check::linearizable::check(&history(&text), &budget);
     assert_eq!(verdict.decided(), Some(true), "{algorithm}: {verdict:?}");
 }
+
+/// An event whose previous value was not recorded does not break "previous".
+#[test]
+fn an_unrecorded_previous_value_is_not_checked() {
+    let watch = stream(r#","previous":true"#, &[vec![put("a", 3, 4, "")]]);
+    assert_eq!(broken(&(OPERATIONS.to_string() + &watch)), Vec::<&str>::new());
+}
