@@ -5,12 +5,13 @@
 //! The checker cannot see the store's log, so it rebuilds what it can from the events of all
 //! streams and the replies to all writes. The record may have *gaps*: a write that timed out, on a
 //! key that nobody watched, took a revision that nothing reports. In a gap any key may have
-//! changed.
+//! changed. A revision may also be known only in part: if a transaction timed out, the record has
+//! only its changes of watched keys.
 
 use std::collections::BTreeMap;
 use std::ops::RangeInclusive;
 
-use hashbrown::HashMap;
+use hashbrown::{HashMap, HashSet};
 
 use crate::etcd::*;
 use crate::history::{Call, Datum, History, Key, Operation, Outcome, Reply as AnyReply};
@@ -24,6 +25,10 @@ pub(super) struct Record<'a> {
     by_key: HashMap<Key, Vec<(i64, Change)>, foldhash::fast::FixedState>,
     /// The stretches of revisions without a gap, ascending.
     runs: Vec<RangeInclusive<i64>>,
+    /// The revisions for which a reply shows all changes.
+    complete: HashSet<i64, foldhash::fast::FixedState>,
+    /// Each stream that has events, with the revisions from its first event to its last.
+    coverage: Vec<(&'a WatchStream, RangeInclusive<i64>)>,
     /// A sentence about the first change of which two reports disagree.
     pub(super) conflict: Option<String>,
     /// Whether a compaction may have taken effect. It discards old values, so an event may then
@@ -43,11 +48,18 @@ impl<'a> Record<'a> {
             by_revision: BTreeMap::new(),
             by_key: HashMap::default(),
             runs: Vec::new(),
+            complete: HashSet::default(),
+            coverage: Vec::new(),
             conflict: None,
             may_be_compacted: false,
         };
         for event in history.watches.iter().flat_map(events) {
             record.note(event.revision, event.key, event.change);
+        }
+        for stream in &history.watches {
+            if let (Some(first), Some(last)) = (events(stream).next(), events(stream).last()) {
+                record.coverage.push((stream, first.revision..=last.revision));
+            }
         }
         for operation in &history.operations {
             record.note_operation(operation);
@@ -82,6 +94,9 @@ impl<'a> Record<'a> {
         let is_revision_recorded = revision > 0;
         if !is_revision_recorded {
             return;
+        }
+        if shows_all_changes(request, &reply.body) {
+            self.complete.insert(revision);
         }
         match (&**request, &reply.body) {
             // A put always changes its key. A deletion does so only if its reply counts a removed
@@ -174,11 +189,46 @@ impl<'a> Record<'a> {
         changes[..earlier].last().copied()
     }
 
-    /// Whether some revision from `first` to `last` is not in the record. A revision is in the
-    /// record as soon as one of its changes is, even if it changed further keys that nothing
-    /// reports.
-    pub(super) fn has_gap(&self, first: i64, last: i64) -> bool {
+    /// Whether a change of `key` between two recorded revisions may be missing from the record.
+    /// This can take a step for each revision in between.
+    pub(super) fn may_lack_change(&self, key: Key, after: i64, before: i64) -> bool {
+        let is_covered = |revision: i64| {
+            self.coverage.iter().any(|(stream, revisions)| {
+                revisions.contains(&revision) && self.is_watched(key, stream)
+            })
+        };
+        let is_known = |revision: i64| self.complete.contains(&revision) || is_covered(revision);
+        self.has_gap(after, before) || !(after + 1..before).all(is_known)
+    }
+
+    /// Whether the record has no change at all for some revision from `first` to `last`.
+    fn has_gap(&self, first: i64, last: i64) -> bool {
         let index = self.runs.partition_point(|run| *run.end() < last);
         self.runs.get(index).is_none_or(|run| *run.start() > first)
+    }
+}
+
+/// Whether a reply shows that its request created a revision, and every key that it changed.
+fn shows_all_changes(request: &Request, body: &ReplyBody) -> bool {
+    match (request, body) {
+        (Request::Put(_), ReplyBody::Nothing) => true,
+        (Request::Delete(range), ReplyBody::Deleted(1)) => range.end == RangeEnd::Single,
+        (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
+            let branch = if *succeeded { &txn.then } else { &txn.otherwise };
+            let mut has_change = false;
+            for (index, step) in branch.iter().enumerate() {
+                match (step, replies.get(index)) {
+                    (TxnOp::Range(_), _) | (TxnOp::Delete(_), Some(TxnReply::Deleted(0))) => {}
+                    (TxnOp::Put(_), _)
+                    | (
+                        TxnOp::Delete(DeleteRange { end: RangeEnd::Single, .. }),
+                        Some(TxnReply::Deleted(1)),
+                    ) => has_change = true,
+                    (TxnOp::Delete(_), _) => return false,
+                }
+            }
+            has_change
+        }
+        _ => false,
     }
 }

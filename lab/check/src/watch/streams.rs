@@ -8,7 +8,7 @@
 //!
 //! A *gap* is a revision of which the record knows no change, such as that of a write that timed
 //! out on a key that nobody watched. Any key may have changed in a gap, so a check that a gap could
-//! explain reports nothing.
+//! explain reports nothing. The same goes for a revision of which the record knows only some keys.
 //!
 //! A check makes a few passes over the stream's events, and at most one over the recorded changes
 //! in the revisions that the stream covers.
@@ -189,7 +189,7 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
         // A compaction may have discarded the previous pair, and a gap may hide a deletion.
         let must_have_one = matches!(last_change, Change::Put(_))
             && !record.may_be_compacted
-            && !record.has_gap(changed_at, revision);
+            && !record.may_lack_change(event.key, changed_at, revision);
         if !must_have_one {
             return None;
         }
@@ -198,24 +198,25 @@ fn wrong_previous(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
         ));
     };
 
-    // A pair that is newer than the last recorded change may have been written in a gap.
+    // A revision that is not positive was not recorded in the input, and is not compared.
     let modified = pair.modified;
-    if modified > changed_at && record.has_gap(changed_at, revision) {
+    let is_unrecorded = modified <= 0;
+    if last_change == Change::Put(pair.value) && (is_unrecorded || modified == changed_at) {
         return None;
     }
-    let Change::Put(last_value) = last_change else {
-        return Some(format!(
-            "the event of {name} at {revision} has a previous value, but the key was deleted at {changed_at}"
-        ));
-    };
-    // A revision that is not positive was not recorded in the input, and is not compared.
-    let has_wrong_revision = modified > 0 && modified != changed_at;
-    if pair.value != last_value || has_wrong_revision {
-        return Some(format!(
-            "the event of {name} at {revision} has a previous value of revision {modified}, but the last was of {changed_at}"
-        ));
+    // A pair that is newer than the last recorded change may have been written in a gap.
+    let may_be_newer = is_unrecorded || modified > changed_at;
+    if may_be_newer && record.may_lack_change(event.key, changed_at, revision) {
+        return None;
     }
-    None
+    Some(match last_change {
+        Change::Delete => format!(
+            "the event of {name} at {revision} has a previous value, but the key was deleted at {changed_at}"
+        ),
+        Change::Put(_) => format!(
+            "the event of {name} at {revision} has a previous value of revision {modified}, but the last was of {changed_at}"
+        ),
+    })
 }
 
 /// The event of a put says "created" exactly if the key did not exist before it.
@@ -224,18 +225,18 @@ fn created(event: &WatchEvent, record: &Record<'_>) -> Option<String> {
     let says_created = event.created?;
     let (changed_at, last_change) = record.change_before(event)?;
     let revision = event.revision;
+    let was_absent = last_change == Change::Delete;
     // A change in a gap may have created or deleted the key.
-    if record.has_gap(changed_at, revision) {
+    if says_created == was_absent || record.may_lack_change(event.key, changed_at, revision) {
         return None;
     }
     let name = record.key_name(event.key);
-    match last_change {
-        Change::Put(_) if says_created => Some(format!(
+    Some(match last_change {
+        Change::Put(_) => format!(
             "the event of {name} at {revision} says created, but it was there since {changed_at}"
-        )),
-        Change::Delete if !says_created => Some(format!(
+        ),
+        Change::Delete => format!(
             "the event of {name} at {revision} does not say created, but it was deleted at {changed_at}"
-        )),
-        Change::Put(_) | Change::Delete => None,
-    }
+        ),
+    })
 }

@@ -233,3 +233,26 @@ fn an_unrecorded_previous_value_is_not_checked() {
     let watch = stream(r#","previous":true"#, &[vec![put("a", 3, 4, "")]]);
     assert_eq!(broken(&(OPERATIONS.to_string() + &watch)), Vec::<&str>::new());
 }
+
+/// A revision that only a watch of another key reports may have changed more keys. That excuse ends
+/// if a reply or a watch of all keys shows the whole revision.
+#[test]
+fn a_partly_known_revision_explains() {
+    let put_b = r#"{"process":0,"start":0,"end":1,"request":{"put":{"key":"b","value":"1"}},"reply":{"revision":4}}"#;
+    let answered = r#"{"process":0,"start":2,"end":3,"request":{"put":{"key":"a","value":"2"}},"reply":{"revision":5}}"#;
+    let at_5 = [put("a", 2, 5, "")];
+    let watch_a = format!(r#"{{"watch":{{"key":"a"}},"responses":[{}]}}"#, response(&at_5));
+    let watch_all = stream("", &[at_5.to_vec()]);
+    for (claim, guarantee) in [
+        (r#","previous":{"value":"2","mod":5}"#, "previous"),
+        (r#","previous":{"value":"2"}"#, "previous"),
+        (r#","previous":null"#, "previous"),
+        (r#","created":true"#, "created"),
+    ] {
+        let later = stream(r#","previous":true"#, &[vec![put("b", 3, 6, claim)]]);
+        let with = |report: &str| broken(&format!("{put_b}\n{report}\n{later}"));
+        assert_eq!(with(&watch_a), Vec::<&str>::new(), "{claim}");
+        assert_eq!(with(answered), [guarantee], "{claim}");
+        assert_eq!(with(&watch_all), [guarantee], "{claim}");
+    }
+}
