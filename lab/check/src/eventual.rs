@@ -12,8 +12,7 @@
 //! - A write of unknown outcome may still take effect, so a key with one is never at rest.
 //! - If the times of different processes cannot be compared, the run is assumed to have ended idle.
 //!   Every read then counts as at rest, even if a write has an unknown outcome.
-//! - A read of a value that was never written violates this level, like every other. That is not
-//!   checked if some read returned a value that was written more than once.
+//! - A read of a value that was never written violates this level, like every other.
 //! - Sets and counters have their own check, in `convergence`.
 //!
 //! Linearizable histories converge. No other level guarantees it, because only real time bounds
@@ -29,7 +28,7 @@
 //!
 //! Both computations take O(n log n) time for n operations.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use crate::budget::Budget;
 use crate::convergence;
@@ -78,13 +77,33 @@ pub(crate) fn check_with_final_reads(
         }
         // Some read does not identify its write, because its value was written twice. The last
         // reads can still be compared, but the staleness cannot be measured.
-        Err(Undecidable::Ambiguous { .. }) => (compare_last_reads(history), None),
+        Err(Undecidable::Ambiguous { .. }) => match first_unwritten_read(history) {
+            Some(read) => (never_written(history, read), None),
+            None => (compare_last_reads(history), None),
+        },
         Err(reason @ (Undecidable::NotRegister { .. } | Undecidable::TooLong)) => {
             let progress = reason.words(history);
             (Verdict::Unknown(Exhausted { limit: Limit::Unsupported, progress }), None)
         }
     };
     (verdict, ALGORITHM.to_string(), staleness)
+}
+
+/// The position of the first read of a value that no write produced. Unlike
+/// [`ReadsFrom::thin_air`], this needs no unique values.
+fn first_unwritten_read(history: &History) -> Option<u32> {
+    let written: BTreeSet<(Key, Value)> = history
+        .operations
+        .iter()
+        .filter_map(|operation| Some((operation.key, operation.value_written()?)))
+        .collect();
+    for (position, operation) in (0..).zip(&history.operations) {
+        let Some(value) = value_surely_read(operation) else { continue };
+        if value != history.initial && !written.contains(&(operation.key, value)) {
+            return Some(position);
+        }
+    }
+    None
 }
 
 /// The violation by the read at this position, whose value no write produced.

@@ -249,3 +249,17 @@ fn a_refusal_reveals_the_expiry_of_a_lease() {
         assert_eq!(linearizable(&[grant, refused, put]), Some(false));
     }
 }
+
+/// A value that nobody wrote violates eventual consistency, also if another was written twice.
+#[test]
+fn repeated_values_do_not_hide_an_invented_one() {
+    let text = r#"
+{"process":0,"f":"write","value":1,"start":0,"end":1}
+{"process":0,"f":"write","value":1,"start":2,"end":3}
+{"process":0,"f":"read","value":1,"start":4,"end":5}
+{"process":0,"f":"read","value":99,"start":6,"end":7}
+"#;
+    assert_eq!(holds(&reports(text, "invented")[0], Level::Eventual), Some(false));
+    let stale = text.replace("99", "null");
+    assert_eq!(holds(&reports(&stale, "stale")[0], Level::Eventual), Some(true));
+}
