@@ -145,6 +145,9 @@ impl<'a> Extractor<'a> {
         let read = ReadId { reader, key, value };
         let from = match self.possible_writers(read)? {
             PossibleWriters::One(writer) => writer,
+            // Only the initial state explains both reads with one writer. Any other choice is a
+            // non-repeatable read, and does not help read committed either.
+            PossibleWriters::Several(_) if self.reads_initial_both_ways(read) => INITIAL,
             PossibleWriters::Several(writers) => {
                 let writer = match self.chosen.get(&read) {
                     Some(&writer) => writer,
@@ -156,6 +159,27 @@ impl<'a> Extractor<'a> {
         };
         self.record_read(reader, key, from);
         Ok(())
+    }
+
+    /// Whether `read` returned nil or the history's initial value, and its transaction read the
+    /// other of the two as well, before it wrote the key.
+    fn reads_initial_both_ways(&self, read: ReadId) -> bool {
+        let initial = self.history.initial;
+        if initial == Value::NIL || (read.value != initial && read.value != Value::NIL) {
+            return false;
+        }
+        let other = if read.value == initial { Value::NIL } else { initial };
+        let accesses = self.history.accesses(read.reader).iter();
+        for access in accesses.filter(|access| access.key.0 == read.key) {
+            match &access.kind {
+                AccessKind::Write(_) => return false,
+                AccessKind::Read(Some(value)) if *value == other => return true,
+                // The empty list stands for nil.
+                AccessKind::ReadList(Some(_)) if other == Value::NIL => return true,
+                _ => {}
+            }
+        }
+        false
     }
 
     /// The transactions whose write a read of a register may have seen. Fails if there is none.

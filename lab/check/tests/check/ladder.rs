@@ -263,3 +263,24 @@ fn repeated_values_do_not_hide_an_invented_one() {
     let stale = text.replace("99", "null");
     assert_eq!(holds(&reports(&stale, "stale")[0], Level::Eventual), Some(true));
 }
+
+/// Nil and the initial value are one state, so a transaction that reads both has repeatable reads,
+/// also if another transaction writes the initial value again.
+#[test]
+fn nil_and_the_initial_value_are_a_repeatable_read() {
+    for (written, reads, expected) in [
+        (0, r#"["r","x",null],["r","x",0]"#, true),
+        (0, r#"["r","x",0],["r","x",null]"#, true),
+        (1, r#"["r","x",null],["r","x",1]"#, false),
+    ] {
+        let text = format!(
+            r#"{{"synod":"history","version":1,"initial":0}}
+            {{"process":0,"f":"txn","value":[["w","x",{written}]],"start":0,"end":9}}
+            {{"process":1,"f":"txn","value":[{reads}],"start":0,"end":9}}"#
+        );
+        let report = reports(&text, "initial").remove(0);
+        for level in [Level::Linearizable, Level::ReadAtomic] {
+            assert_eq!(holds(&report, level), Some(expected), "{reads}");
+        }
+    }
+}
