@@ -140,8 +140,8 @@ fn smallest_of_units(
     }
     let mut work = WorkLimit::new(WORK_MAX);
     let mut trial = |ops: &[u32]| work.admit(ops.len()) && violates(&history.restricted(ops));
-    // Group again after each round: an element of a set becomes a unit when the reads that contain
-    // it have been removed.
+    // Group again after each round: an element becomes a unit when the reads that returned it have
+    // been removed.
     while Units::of(history, &kept)?.shrink(&mut kept, &mut trial) {}
     Some(kept)
 }

@@ -6,10 +6,9 @@
 //! the units, for the models that [`piece`](super::piece) does not treat as registers:
 //!
 //! - A read, or a dequeue that found nothing, is a unit by itself: it changes nothing.
-//! - In a queue, bag, stack or priority queue, all operations on one element are a unit, because
-//!   the other elements behave the same without it.
-//! - In a set, the operations on one element are a unit only if no remaining read contains that
-//!   element. Without its addition, such a read would look wrong.
+//! - In a set, queue, bag, stack or priority queue, all operations on one element are a unit,
+//!   because the other elements behave the same without it. But an element stays as long as a
+//!   remaining read or drain returns it: without its addition, that reply would look wrong.
 //!
 //! All other operations stay: a dequeue of unknown outcome, which could have taken any element, and
 //! every change of a counter, bank, key-value store or versioned register.
@@ -40,7 +39,7 @@ impl Units {
             }
             _ => return None,
         };
-        let members_read = set_members_read(history, kept);
+        let observed = observed_elements(history, kept);
         let mut groups: Vec<Vec<u32>> = Vec::new();
         let mut group_of: HashMap<Value, usize, foldhash::fast::FixedState> = HashMap::default();
         for &i in kept {
@@ -50,7 +49,7 @@ impl Units {
                 continue;
             }
             let Some(element) = element_of(operation) else { continue };
-            if !has_elements || members_read.contains(&element) {
+            if !has_elements || observed.contains(&element) {
                 continue;
             }
             let group = *group_of.entry(element).or_insert(groups.len());
@@ -85,15 +84,20 @@ impl Units {
     }
 }
 
-/// The elements that any of the `kept` reads of a set contains. Empty for other models.
-fn set_members_read(history: &History, kept: &[u32]) -> HashSet<Value, foldhash::fast::FixedState> {
+/// The elements that the `kept` reads and drains returned. A *drain* is a dequeue of all elements.
+fn observed_elements(
+    history: &History,
+    kept: &[u32],
+) -> HashSet<Value, foldhash::fast::FixedState> {
     let mut all = HashSet::default();
-    if history.model != ModelKind::Set {
-        return all;
-    }
     for &i in kept {
-        if let Some(Reply::Values(members)) = history.operations[i as usize].reply() {
-            all.extend(members.iter().copied());
+        let operation = &history.operations[i as usize];
+        match (&operation.call, operation.reply()) {
+            (_, Some(Reply::Values(elements))) => all.extend(elements.iter().copied()),
+            (Call::Read, Some(Reply::Value(element))) => {
+                all.insert(*element);
+            }
+            _ => {}
         }
     }
     all

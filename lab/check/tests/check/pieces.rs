@@ -6,6 +6,7 @@
 
 use synod_check::budget::Budget;
 use synod_check::explain::{self, piece};
+use synod_check::formats::{Options, read_all};
 use synod_check::history::History;
 use synod_check::linearizable;
 use synod_check::verdict::{Finding, Level, Verdict};
@@ -49,4 +50,22 @@ fn assert_reduced(logs: impl Iterator<Item = History>) {
     sizes.sort_unstable();
     assert!(sizes.len() > 30, "{} bad logs", sizes.len());
     println!("sizes: {sizes:?}");
+}
+
+/// A correct read of a queue is not made to look wrong by removing the enqueue of its element.
+#[test]
+fn a_correct_read_of_a_queue_is_not_accused() {
+    let text = r#"
+{"process":0,"f":"enqueue","value":1,"start":0,"end":1}
+{"process":0,"f":"read","value":1,"start":2,"end":3}
+{"process":0,"f":"enqueue","value":2,"start":4,"end":5}
+{"process":0,"f":"dequeue","value":2,"start":6,"end":7}
+"#;
+    let history = read_all(text.as_bytes(), "queue", &Options::default()).unwrap().remove(0);
+    let Verdict::Violated(evidence) = linearizable::check(&history, &Budget::default()).0 else {
+        panic!("2 overtook 1");
+    };
+    let mut piece = piece::narrowed(&history, Level::Linearizable, &evidence).expect("a piece");
+    piece.operations.sort_unstable();
+    assert_eq!(piece.operations, [0, 2, 3]);
 }
