@@ -273,11 +273,10 @@ fn process_number(cell: &str) -> Option<i64> {
     if is_exact_integer { Some(number as i64) } else { None }
 }
 
-/// Refuses a line that looks like an event with a damaged process or type. After `INFO  jepsen.util
-/// - ` an event has a valid process and a valid type, and the logger's other messages have neither.
-///
-/// So a line with just one of them is refused. A damaged type must still start with a colon, or any
-/// message that begins with a number would be refused.
+/// Refuses a line that looks like an event with a damaged process or type. After the prefix
+/// `INFO  jepsen.util - `, an event has a valid process and a valid type, and the logger's other
+/// messages have neither. So a line with just one of them is refused. A damaged type must still
+/// start with a colon, or any message that begins with a number would be refused.
 fn refuse_damaged_event(text: &str, line: u32) -> Result<(), ImportError> {
     if !text.starts_with("INFO") {
         return Ok(());
