@@ -4,6 +4,7 @@
 //! clients meanwhile.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::task::{Context, Poll, Waker, ready};
@@ -15,6 +16,24 @@ use super::offload;
 
 /// The number of parts in one write: two megabytes in frames of the usual size, each with its head.
 const PARTS_MAX: usize = 257;
+
+/// What a connection does when a background thread has written its whole buffer.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum AfterWrite {
+    Continue,
+    /// It stays asleep until something else wakes it. Polling it only to find nothing would nearly
+    /// double the event loop's time for a watch event. Every source of work must have its waker.
+    Sleep,
+}
+
+/// Is pending once, without registering a waker.
+async fn next_wake_up() {
+    let mut is_woken = false;
+    poll_fn(
+        |_| if std::mem::replace(&mut is_woken, true) { Poll::Ready(()) } else { Poll::Pending },
+    )
+    .await;
+}
 
 /// Complete frames, in the order in which they are sent.
 #[derive(Default)]
@@ -51,16 +70,24 @@ impl Buffer {
     pub(super) async fn write_in_background<S: AsyncWrite + Unpin + Send + 'static>(
         &mut self,
         mut socket: S,
+        after: AfterWrite,
     ) -> io::Result<S> {
         let mut buffer = std::mem::take(self);
+        let task = poll_fn(|context| Poll::Ready(context.waker().clone())).await;
         let writing = offload::submit(buffer.len(), move || {
             // Nobody waits here: the connection flushes the rest with its own waker.
-            let _ = buffer.poll_flush(&mut socket, &mut Context::from_waker(Waker::noop()))?;
+            let flushed = buffer.poll_flush(&mut socket, &mut Context::from_waker(Waker::noop()));
+            if !matches!(flushed, Poll::Ready(Ok(()))) {
+                task.wake();
+            }
+            let _ = flushed?;
             io::Result::Ok((buffer, socket))
         });
-        if !writing.is_empty() {
+        match after {
+            AfterWrite::Sleep => next_wake_up().await,
             // Other tasks get their turn even if the write is over at once.
-            tokio::task::yield_now().await;
+            AfterWrite::Continue if !writing.is_empty() => tokio::task::yield_now().await,
+            AfterWrite::Continue => {}
         }
         let (unwritten, socket) = writing.await.map_err(io::Error::other)??;
         *self = unwritten;
@@ -126,8 +153,6 @@ impl Buffer {
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-
     use tokio::io::AsyncReadExt;
 
     use super::*;
@@ -150,7 +175,7 @@ mod tests {
         for room in [1000, 1 << 20, 4 << 20] {
             let (mut buffer, all) = long();
             let (near, mut far) = tokio::io::duplex(room);
-            let mut near = buffer.write_in_background(near).await.unwrap();
+            let mut near = buffer.write_in_background(near, AfterWrite::Continue).await.unwrap();
             assert_eq!(buffer.len(), all.len().saturating_sub(room));
             assert_eq!(buffer.is_stuck(), room < all.len());
             let writing = async {
@@ -167,7 +192,31 @@ mod tests {
     #[tokio::test]
     async fn a_long_write_can_fail() {
         let (near, _) = tokio::io::duplex(1000);
-        let failed = long().0.write_in_background(near).await.unwrap_err();
+        let failed = long().0.write_in_background(near, AfterWrite::Continue).await.unwrap_err();
         assert_eq!(failed.kind(), io::ErrorKind::BrokenPipe);
+    }
+
+    /// A sleeping connection is woken by a full socket and by an error, but not by a success.
+    #[tokio::test]
+    async fn only_an_incomplete_write_wakes_the_connection() {
+        const WRITE_BYTES: usize = 20_000;
+        let write_and_sleep = |socket| {
+            tokio::spawn(async move {
+                let mut buffer = Buffer::default();
+                buffer.push_long(vec![7; WRITE_BYTES].into());
+                buffer.write_in_background(socket, AfterWrite::Sleep).await?;
+                io::Result::Ok(buffer.len())
+            })
+        };
+        let (roomy, mut reader) = tokio::io::duplex(WRITE_BYTES);
+        let complete = write_and_sleep(roomy);
+        reader.read_exact(&mut vec![0; WRITE_BYTES]).await.unwrap();
+
+        let (narrow, _deaf) = tokio::io::duplex(1000);
+        assert_eq!(write_and_sleep(narrow).await.unwrap().unwrap(), WRITE_BYTES - 1000);
+
+        let (closed, _) = tokio::io::duplex(1000);
+        assert!(write_and_sleep(closed).await.unwrap().is_err());
+        assert!(!complete.is_finished());
     }
 }

@@ -18,6 +18,7 @@ use std::time::Duration;
 use tokio::time::{Instant, Interval, MissedTickBehavior};
 
 use super::arrivals::{Arrival, Arrivals};
+use super::buffer::AfterWrite;
 use super::calls::Calls;
 use super::closing::LingeringClose;
 use super::connection::{Connection, Fault, Job};
@@ -87,7 +88,7 @@ enum Pause {
     /// Everything is written, and nothing more will be.
     Done,
     /// The socket is to be lent to a background thread for one write.
-    Offload,
+    Offload(AfterWrite),
     /// The connection has more to do, after the other tasks have run.
     Yield,
     /// The connection has had its share of the event loop, and needs a turn for more.
@@ -163,7 +164,13 @@ impl<'a> Driver<'a> {
             };
             match pause {
                 Pause::Done => return Ok(socket),
-                Pause::Offload => socket = self.write_in_background(socket).await?,
+                Pause::Offload(after) => {
+                    // The select has not polled `end`, which may be what has woken this task.
+                    if after == AfterWrite::Sleep && poll_once(&mut end).await.is_some() {
+                        return Ok(socket);
+                    }
+                    socket = self.write_in_background(socket, after).await?;
+                }
                 Pause::Yield => tokio::task::yield_now().await,
                 Pause::Busy => self.request_turn().await,
                 Pause::Turn(turn) => use_turn(turn).await,
@@ -189,8 +196,12 @@ impl<'a> Driver<'a> {
 
     /// Lends the socket to a background thread for one write. A turn that comes meanwhile is given
     /// up.
-    async fn write_in_background<S: Stream>(&mut self, socket: S) -> Result<S, Fault> {
-        let mut writing = pin!(self.connection.buffer().write_in_background(socket));
+    async fn write_in_background<S: Stream>(
+        &mut self,
+        socket: S,
+        after: AfterWrite,
+    ) -> Result<S, Fault> {
+        let mut writing = pin!(self.connection.buffer().write_in_background(socket, after));
         if let Some(request) = &mut self.turn_request {
             tokio::select! {
                 biased;
@@ -262,9 +273,13 @@ impl<'a> Driver<'a> {
             answered += calls.ready + streams.ready;
             self.connection.bound_orphans(self.calls.len());
             self.fill_buffer(context);
+            let has_progressed = arrived || calls.ready + streams.ready > 0;
             if self.should_offload_write() {
+                if !has_progressed && !was_full && !self.has_work_after_write() {
+                    return Poll::Ready(Ok(Pause::Offload(AfterWrite::Sleep)));
+                }
                 self.extend_write(context);
-                return Poll::Ready(Ok(Pause::Offload));
+                return Poll::Ready(Ok(Pause::Offload(AfterWrite::Continue)));
             }
             // While the peer does not read, this is pending; other events still wake the task.
             let flushed = self.connection.buffer().poll_flush(socket, context)?;
@@ -287,7 +302,7 @@ impl<'a> Driver<'a> {
             let waited_for_room = was_full || self.connection.has_turns();
             let is_unblocked = flushed.is_ready() && waited_for_room;
             let has_more = is_unblocked || self.lanes.has_new_bodies(&Urgency::ALL);
-            if !arrived && calls.ready + streams.ready == 0 && !has_more {
+            if !has_progressed && !has_more {
                 return Poll::Pending;
             }
         }
@@ -323,7 +338,7 @@ impl<'a> Driver<'a> {
             self.lanes.poll(&Urgency::URGENT, URGENT_STREAMING_MAX, &mut self.connection, context);
         self.fill_buffer(context);
         if self.should_offload_write() {
-            return Poll::Ready(Ok(Pause::Offload));
+            return Poll::Ready(Ok(Pause::Offload(AfterWrite::Continue)));
         }
         let flushed = self.connection.buffer().poll_flush(socket, context)?;
         if self.is_finished() {
@@ -362,6 +377,14 @@ impl<'a> Driver<'a> {
         }
         // Renewals must not wait for the writes of other connections.
         !(self.lanes.was_used(Urgency::Renewals) && background::is_backlogged())
+    }
+
+    /// Whether something is to be done once the buffer is written, for which no waker is registered.
+    fn has_work_after_write(&self) -> bool {
+        self.connection.has_turns()
+            || !self.connection.ready.is_empty()
+            || self.lanes.has_new_bodies(&Urgency::ALL)
+            || self.is_finished()
     }
 
     /// Adds further pieces of response bodies to a write that is about to be offloaded. A round
