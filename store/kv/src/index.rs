@@ -224,7 +224,7 @@ impl Index {
         }
         // The key was put again after the deletion. Its newest version stays, and so does the
         // leaf's summary.
-        let slot = &mut Arc::make_mut(&mut self.branches[place.leaf].leaf).slots[place.slot];
+        let slot = &mut Leaf::make_mut(&mut self.branches[place.leaf].leaf).slots[place.slot];
         let older = slot.older.as_mut().expect("a tombstone follows a version");
         Arc::make_mut(older).insert(earlier, Version { main, at });
     }
@@ -238,7 +238,7 @@ impl Index {
         at: RecordRef,
         before: Version,
     ) {
-        let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
+        let leaf = Leaf::make_mut(&mut self.branches[place.leaf].leaf);
         let slot = &mut leaf.slots[place.slot];
         debug_assert_eq!(slot.head, before.at, "what comes before is the newest");
         match &mut slot.older {
@@ -255,7 +255,7 @@ impl Index {
         if self.branches[place.leaf].leaf.slots.len() >= LEAF_SLOTS_MAX {
             place = self.split(arena, place, key);
         }
-        let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
+        let leaf = Leaf::make_mut(&mut self.branches[place.leaf].leaf);
         leaf.insert(arena, place.slot, key, Slot::one(at));
         leaf.count_head(arena, main, at);
     }
@@ -273,7 +273,7 @@ impl Index {
             self.insert_branch(place.leaf + 1, branch);
             return Place { leaf: place.leaf + 1, slot: 0 };
         }
-        let leaf = Arc::make_mut(&mut full.leaf);
+        let leaf = Leaf::make_mut(&mut full.leaf);
         let boundary = boundary.unwrap_or(leaf.slots.len() / 2);
         let mut right = leaf.split_off(arena, boundary);
         let left_last = arena.record(leaf.slots[boundary - 1].head).key();
@@ -295,7 +295,7 @@ impl Index {
         place: Place,
         change: impl FnOnce(&mut Slot) -> TrimOutcome,
     ) {
-        let leaf = Arc::make_mut(&mut self.branches[place.leaf].leaf);
+        let leaf = Leaf::make_mut(&mut self.branches[place.leaf].leaf);
         let slot = &mut leaf.slots[place.slot];
         let was_live = !slot.head.is_tombstone();
         let outcome = change(slot);

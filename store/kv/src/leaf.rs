@@ -6,6 +6,7 @@
 
 use std::cmp::Ordering;
 use std::ops::Range;
+use std::sync::Arc;
 
 use smallvec::SmallVec;
 
@@ -77,6 +78,17 @@ impl HintSearch<'_> {
 }
 
 impl Leaf {
+    /// As [`Arc::make_mut`]: copies the leaf first if a frozen view shares it.
+    pub(crate) fn make_mut(leaf: &mut Arc<Leaf>) -> &mut Leaf {
+        if Arc::strong_count(leaf) > 1 {
+            // The copy increments a count for each key with older versions, and each increment
+            // waits for its own cache miss. Plain reads have their misses at the same time.
+            let older = leaf.slots.iter().filter_map(|slot| slot.older.as_ref());
+            std::hint::black_box(older.map(Arc::strong_count).sum::<usize>());
+        }
+        Arc::make_mut(leaf)
+    }
+
     /// Begins the search for a slot whose hint equals the hint of `key`. The search compares
     /// neither the prefix nor records, so the slot may hold another key; [`Leaf::find`] is exact.
     pub(crate) fn search(&self, key: &[u8]) -> HintSearch<'_> {
