@@ -38,10 +38,11 @@ main() {
   [ $# = 0 ] || fail "it takes no arguments; set SYNOD_INSTALL_DIR to choose the directory"
   release=${SYNOD_RELEASE_URL:-$own_release}
   [ -n "$release" ] || fail "this copy belongs to no release; set SYNOD_RELEASE_URL"
-  command -v curl >/dev/null || fail "curl is not installed"
+  for tool in curl grep gzip tar; do command -v $tool >/dev/null || fail "$tool is not installed"; done
+  command -v sha256sum >/dev/null || command -v shasum >/dev/null || fail "neither sha256sum nor shasum is installed"
   platform=$(platform)
   directory=${SYNOD_INSTALL_DIR:-$HOME/.local/bin}
-  case $directory in /*) ;; *) directory=$PWD/$directory ;; esac
+  case $directory in /*) ;; \~/*) directory=$HOME/${directory#??} ;; *) directory=$PWD/$directory ;; esac
   [ ! -d "$directory/synod" ] || fail "$directory/synod is a directory; set SYNOD_INSTALL_DIR to another place"
 
   # A rename within one file system replaces even a running program, and never leaves half of one.

@@ -30,7 +30,7 @@ extraFlags: []
 
 storage:
   size: 8Gi
-  className: ""  # The cluster's default.
+  className: ""  # The cluster's default; "-" for a volume without a class.
 
 resources:
   requests: {cpu: 250m, memory: 256Mi}
