@@ -215,6 +215,7 @@ impl<'a> Parser<'a> {
         let has_colon = ahead.eat(&[":", "=", ","]);
         let at_values = ahead;
         // These words may also begin a label, as in `init: w(x,0)` or `initial writer: w(x,0)`.
+        // Of the bare words, only `init` passes for the name of a process.
         let is_process = if has_colon {
             let mut probe = at_values;
             keyword == "init" && ReadOrWrite::parse(&mut probe, self.mapping).is_some()

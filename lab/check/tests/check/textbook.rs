@@ -91,7 +91,8 @@ fn last_reads_without_times_refute_nothing() {
     assert_eq!(verdicts("A: r(k,None) | B: W(k)a--R(k)a"), "?yyy?");
 }
 
-/// An operation that starts when another ends comes after it.
+/// An operation that starts when another ends comes after it, as in a drawing. In a recorded
+/// history the two overlap, because a clock can show the same time for events in either order.
 #[test]
 fn intervals_that_touch_do_not_overlap() {
     assert_eq!(verdicts("P1: w(x,1)[0,2]\nP2: r(x,0)[1,3]"), "yyyyy");

@@ -26,7 +26,9 @@ pub(crate) async fn ensure_authentication(node: &Handle, password: &RootPassword
     while !is_enabled() {
         let outcome = enable(node, password, cost).await;
         if is_enabled() {
-            tracing::info!("enabled authentication with the root password");
+            tracing::info!(
+                "authentication is enabled; root has the password of the member that enabled it"
+            );
             return;
         }
         if let Err(status) = outcome {

@@ -69,7 +69,8 @@ fn adds_without_an_acknowledgement() {
     );
 }
 
-/// An element that was removed may be present or not, but not both.
+/// An element that was removed may be present or not, but not both. The replica that took the
+/// remove may not have seen the add yet, and then many sets keep the element.
 #[test]
 fn final_reads_agree_on_removed_elements() {
     let operations = ["0 add 1", "1 remove 1", "0 read nil -> #{1}", "1 read nil -> #{}"];
