@@ -105,7 +105,7 @@ pub(crate) fn pack(
             compressor.compress_using_cdict(room, plain, prepared)
         }
         None if dictionary::is_short(plain) => compressor.compress(room, plain, LEVEL),
-        _ => compressor.compress(room, plain, LONG_BLOCK_LEVEL),
+        _ => compress_long(compressor, room, plain),
     });
     let frame = compressed.map_err(|code| io::Error::other(zstd_safe::get_error_name(code)))?;
     out.truncate(start + HEADER_BYTES + frame);
@@ -115,6 +115,17 @@ pub(crate) fn pack(
     let sum = checksum(file, offset, &block[4..]);
     block[..4].copy_from_slice(&sum);
     Ok(())
+}
+
+/// Compresses without Huffman codes, unless that saves less than a third. Text such as base64
+/// repeats nothing, and shrinks only with them.
+fn compress_long(
+    compressor: &mut CCtx<'_>,
+    room: &mut [u8],
+    plain: &[u8],
+) -> zstd_safe::SafeResult {
+    let frame = compressor.compress(room, plain, LONG_BLOCK_LEVEL)?;
+    if frame <= plain.len() / 3 * 2 { Ok(frame) } else { compressor.compress(room, plain, LEVEL) }
 }
 
 /// Whether a stored block matches its checksum.
