@@ -381,7 +381,9 @@ impl<'a> Driver<'a> {
 
     /// Whether something is to be done once the buffer is written, for which no waker is registered.
     fn has_work_after_write(&self) -> bool {
-        self.connection.has_turns()
+        // A full buffer hides the streams that wait for room.
+        self.connection.output.is_full()
+            || self.connection.has_turns()
             || !self.connection.ready.is_empty()
             || self.lanes.has_new_bodies(&Urgency::ALL)
             || self.is_finished()
