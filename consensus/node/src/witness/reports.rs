@@ -126,6 +126,8 @@ impl WitnessClient {
             is_ready: state == WitnessState::Both
                 && !rules.may_have_claimed()
                 && !renewals.is_unwritable()
+                // The successor's entry stops both members from claiming until it is committed.
+                && !self.setup.is_finishing()
                 && self.channel.is_reachable(view.now),
             has_moved: registered.has_moved(view),
             rejects: plan == Plan::Retire,

@@ -35,6 +35,8 @@ pub(super) struct Setup {
     refused: BTreeSet<u64>,
     /// The tests that the carrier has passed since its last refusal.
     passes: u32,
+    /// Whether the last step has asked for the registration's entry, which the log has only later.
+    is_appending: bool,
 }
 
 struct Attempt {
@@ -81,11 +83,12 @@ impl Setup {
 
     /// Whether the carrier has passed, so that a registration is about to be appended.
     pub(super) fn is_finishing(&self) -> bool {
-        self.attempt.is_some() && self.test().is_none()
+        self.is_appending || (self.attempt.is_some() && self.test().is_none())
     }
 
     /// Ends the attempt, because no new object is wanted any more.
     pub(super) fn abandon(&mut self) {
+        self.is_appending = false;
         self.attempt = None;
     }
 
@@ -113,6 +116,7 @@ impl Setup {
         rng: &mut Rng,
         out: &mut Effects,
     ) {
+        self.is_appending = false;
         self.note_refusals(view, candidates.peer_note);
         let is_outdated = |attempt: &Attempt| {
             attempt.term != view.status.term || attempt.members != candidates.members
@@ -206,6 +210,7 @@ impl Setup {
         } else if attempt.stage == Stage::Created && may_register {
             let registration = Registration { id, members: candidates.members };
             out.push(Effect::AppendEntry(registration.store()));
+            self.is_appending = true;
             self.pause(view);
         } else if has_failed {
             self.pause(view);
