@@ -21,6 +21,7 @@ use crate::checks::{CheckOutcome, check, keeps_quorum};
 use crate::effects::Origin;
 use crate::machine_watch::MachineGoal;
 use crate::mutants::Mutant;
+use crate::vacancy::Vacancy;
 use crate::waiters::Writer;
 use crate::{
     Application, Decline, Edit, Failure, Guard, Host, MemberChange, MemberReply, MemberRequest,
@@ -322,8 +323,12 @@ impl<M: Application, H: Host<M>> Node<M, H> {
             }
         }
         if let Edit::Demote(id) = first.change.edit
-            && !self.prepare_demotion(now, first, id)?
+            && !self.prepare_demotion(now, id)?
         {
+            return Ok(Progress::Waiting);
+        }
+        if let Some(vacancy) = self.vacancy_that_undoes(&first.change.edit) {
+            self.commit_step(now, first, vacancy.delete());
             return Ok(Progress::Waiting);
         }
         if let Some(command) = self.address_command(&first.change.edit) {
@@ -352,22 +357,18 @@ impl<M: Application, H: Host<M>> Node<M, H> {
         Ok(Progress::Waiting)
     }
 
+    /// The vacancy that would promote a demoted member again, or add a removed member again. A
+    /// leader that restarts before the tombstone cannot tell that a member which never ran has left.
+    fn vacancy_that_undoes(&self, edit: &Edit) -> Option<Vacancy> {
+        let (Edit::Demote(id) | Edit::Remove(id)) = edit else { return None };
+        self.roster.vacancies().find(|vacancy| vacancy.successor == *id)
+    }
+
     /// Takes the next step that must precede the demotion of `id`. Returns true if none is left.
-    fn prepare_demotion(
-        &mut self,
-        now: Time,
-        first: &mut QueuedChange,
-        id: NodeId,
-    ) -> Result<bool, Decline> {
+    fn prepare_demotion(&mut self, now: Time, id: NodeId) -> Result<bool, Decline> {
         // A leader of an older release would take the request for an addition.
         if self.lacks_leadership() {
             return Err(Decline::Unsupported);
-        }
-        // A vacancy that the member has just filled would promote it again.
-        let filled = self.roster.vacancies().find(|vacancy| vacancy.successor == id);
-        if let Some(vacancy) = filled {
-            self.commit_step(now, first, vacancy.delete());
-            return Ok(false);
         }
         if id != self.id() || self.protocol.coordinator != Coordinator::Leader {
             return Ok(true);
