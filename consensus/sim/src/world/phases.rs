@@ -213,6 +213,7 @@ impl<S: Subject> World<S> {
         let end = began + self.plan.answer * LIVENESS_ELECTIONS_MAX;
         while self.now < end && self.violation.is_none() {
             self.run_until((self.now + self.plan.answer / 8).min(end));
+            self.start_due_repairs(core);
             if self.is_recovered(core)
                 && self.removed_but_running().is_empty()
                 && self.unreplaced().is_empty()

@@ -196,6 +196,18 @@ impl<S: Subject> World<S> {
         );
     }
 
+    /// Starts the repair of damage that a client's read has found, as a server's timer does. Until
+    /// then the member takes no snapshot, and so cannot send one to a peer that lags.
+    pub(super) fn start_due_repairs(&mut self, members: &[NodeId]) {
+        for &id in members {
+            let is_its_step =
+                |event: &Event<S>| matches!(event, Event::RepairStep { node, .. } if *node == id);
+            if self.repairs_own_files(id) && self.events.last_at(is_its_step).is_none() {
+                self.schedule_repair_step(id);
+            }
+        }
+    }
+
     /// Runs one step of the repair of a member's values, and executes its effects.
     pub(super) fn repair_step(&mut self, id: NodeId, life: u64) {
         if self.node(id).life != life {

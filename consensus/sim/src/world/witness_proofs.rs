@@ -86,10 +86,17 @@ impl<S: Subject> World<S> {
         self.part(pair[0], pair[1]);
         let holder = self.expect_holder(pair)?;
         let loser = if holder == pair[0] { pair[1] } else { pair[0] };
+        // Without a failure detector, an idle leader has no reason to miss its peer.
+        self.submit(loser);
         self.expect(HOLDER_SHOWS, |world| {
             matches!(world.witness_status(loser).holder, Some(HolderActivity::Writing(_)))
         })?;
 
+        // A forced start is also refused beside any running member, such as a late learner.
+        let others: Vec<_> = self.nodes.iter().map(|node| node.id).collect();
+        for other in others.into_iter().filter(|id| *id != loser) {
+            self.part(loser, other);
+        }
         self.begin_fork(loser, FaultKind::MissedRestore, "is forced to continue alone");
         self.node(loser).is_forced = true;
         self.take_down(loser);

@@ -31,6 +31,22 @@ fn all_faults() {
     assert!(missing.is_empty(), "these never happened: {missing:?}");
 }
 
+/// Each of these seeds has a schedule that a hundred seeds seldom have.
+#[test]
+fn rare_schedules() {
+    let mut seeds = [
+        50_000_354, // An idle leader loses a cut.
+        50_001_080, // A member is forced while it reaches a late learner.
+        50_001_203, // The link is cut while the witness's successor is registered.
+        50_005_459, // The leader restarts just after it has removed a voter that never ran.
+        50_009_498, // The holder needs a snapshot for its peer, and a read has found damage.
+    ]
+    .into_iter();
+    let report = RAFT.campaign(&mut seeds, &pair_options("all", 15), &mut |_, _| Proceed::Yes);
+    let report = report.expect("it runs");
+    assert!(report.failures.is_empty(), "{}", report.table());
+}
+
 /// Only two members of Raft can begin with a witness.
 #[test]
 fn other_clusters_are_refused() {
