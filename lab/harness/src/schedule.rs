@@ -21,7 +21,8 @@ pub use crate::fault::{Aim, Fault, FaultKind};
 /// The most faults of one kind in a drawn schedule of `synod test`.
 const FAULTS_PER_KIND_MAX: usize = 500;
 
-/// The shapes that split the nodes into two groups with no link between them.
+/// The shapes that split the nodes into two groups with no link between them. They are the first
+/// two of `Shape::ALL`: `OneAlone` and `Halves`.
 const COMPLETE_SHAPES: &[Shape] = Shape::ALL.split_at(2).0;
 /// The shapes that leave some links between the groups, or leave them for some of the time.
 const PARTIAL_SHAPES: &[Shape] = Shape::ALL.split_at(2).1;
@@ -69,6 +70,8 @@ impl Schedule {
         let turn = (interval * 2).min(time_limit / (kinds.len() as u32 + 1));
         // A duration is at most 1.5 times its mean, so no fault lasts longer than a turn.
         let mean_duration = turn * 2 / 3;
+        // Each kind draws its place in the round once, and keeps it in all rounds. So no two faults
+        // start in the same turn.
         let mut free_places: Vec<usize> = (0..kinds.len()).collect();
         let mut faults = Vec::new();
         for &kind in kinds {

@@ -101,7 +101,8 @@ impl Clients {
     /// Adds the requests that a command makes at replica `id`, or ends those that it interrupts.
     fn observe_command(&mut self, verb: &str, id: NodeId, arguments: &[&str], cluster: &Cluster) {
         let node = format!("{id:?}");
-        // A replica that is down or paused does not take the request.
+        // A replica that is down or paused does not take the request. The cluster still gives the
+        // request a number, so it is counted below like any other.
         let is_running = cluster.nodes[&id].replica.is_some() && !cluster.nodes[&id].paused;
         let state = if is_running { RequestState::Waiting } else { RequestState::Unanswered };
         let request = |kind, value, name| Request { node: node.clone(), kind, value, state, name };

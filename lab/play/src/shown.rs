@@ -151,6 +151,8 @@ impl Shown for Simulated<Pbft> {
                 picture.put(at.0, "learned".to_owned(), pbft_proposal_text(proposal));
                 picture.decide(at.0);
             }
+            // The cell exists since the pre-prepare, and cells have no state for "prepared". So
+            // this record is shown as the replica's latest promise.
             pbft::Record::Prepared { at, .. } => {
                 picture.promise = format!("prepared number {}", at.0)
             }
@@ -208,6 +210,8 @@ impl Shown for Simulated<Causal> {
     fn draw(record: &causal::Record, picture: &mut Picture) {
         match record {
             causal::Record::Base { vector, .. } => {
+                // The vector counts the dropped casts of each origin. Each cast had one cell, so
+                // their sum is the position of the last dropped cell.
                 let casts_in_snapshot = vector.iter().map(|(_, count)| count).sum();
                 picture.compact_to(casts_in_snapshot);
                 picture.promise = format!("has seen {vector:?}");
@@ -284,6 +288,9 @@ impl Shown for Simulated<Pow> {
 
 /// Moves the block with the hash `tip`, and all of its ancestors, to the main branch.
 fn move_chain_to_main_branch(picture: &mut Picture, tip: String) {
+    // Each block names only its parent, so the chain is followed from the tip downwards. A height
+    // without the wanted block is skipped: a losing fork may be higher than the tip, because the
+    // best chain is the one with the most work.
     let heights: Vec<u64> = picture.cells.keys().map(|(height, _)| *height).collect();
     let mut wanted_hash = tip;
     for height in heights.into_iter().rev() {

@@ -9,6 +9,9 @@
 //! A server that crashes is restarted, because the history may show more. One that keeps exiting,
 //! or does not become ready, is *abandoned*: the run continues without it.
 //!
+//! The *server file* is the file of `--server`, which says how to start a server and when it is
+//! ready. The *load* is the main phase of a run, in which clients send requests and faults occur.
+//!
 //! `how` is always the way in which a process has ended, as in "exited with status 1".
 
 use std::process::Command;
@@ -48,6 +51,7 @@ impl ProgramRun<'_> {
             clocks.preload(&mut command, node);
         }
         command.current_dir(&self.nodes[node].directory);
+        // Only a disk error that this process gets can excuse a fatal line in its log.
         self.servers[node].disk_errors_at_start = self.disk_activity(node).errors;
         self.nodes[node].stage = Stage::Booting;
         let disk = self.nodes[node].disk.as_ref();
@@ -143,8 +147,9 @@ impl ProgramRun<'_> {
         let last_line = self.endpoint(endpoint).log.tail.back();
         self.servers[node].client_last_words = last_line.map_or(how, String::as_str).to_owned();
         self.servers[node].client_exits += 1;
-        // The exit of a further process is no error. It may only mean that the client program
-        // cannot run twice, and the first process still serves.
+        // A node may have several client processes, and the first has the node's number as its
+        // endpoint. The exit of a further process is no error. It may only mean that the client
+        // program cannot run twice, and the first process still serves.
         let is_first_process = endpoint == node;
         if self.phase == Phase::Startup && is_first_process {
             let name = &self.nodes[node].name;
@@ -166,6 +171,8 @@ impl ProgramRun<'_> {
         self.kill_node(node)?;
         self.servers[node].next_attempt = self.now() + RESTART_DELAY;
         self.servers[node].unready_reason = format!("it {how}");
+        // Some servers refuse to run as root. That is no failure: such a server is started again as
+        // the user `nobody`.
         if self.retry_without_root(node)? {
             return Ok(());
         }
@@ -194,6 +201,8 @@ impl ProgramRun<'_> {
             return Err(anyhow!("{name} {how} before the load began; {advice}\n{log}").into());
         }
 
+        // `may-exit` in the server file says that the server exits on purpose and expects a
+        // restart. Death by a fatal signal is not such an exit.
         let is_exit_allowed = file.may_exit && !has_crashed;
         if self.was_interrupted_by_disk(node) {
             let cause = "in a run with disk faults, a signal without SA_RESTART can interrupt a call to a file";
@@ -268,7 +277,9 @@ impl ProgramRun<'_> {
         }
     }
 
-    /// Warns of the first exit of a server with damaged data, and abandons it after several.
+    /// Handles the exit of a server with damaged data. Such a server may refuse every start, so its
+    /// exits count towards abandoning it even during the load. Only the first exit and the last one
+    /// cause a warning.
     fn on_damaged_server_exit(&mut self, node: usize, how: &str) {
         let server = &mut self.servers[node];
         server.counted_exits += 1;

@@ -53,6 +53,7 @@ pub(super) struct Switch {
     pub(super) addresses: Vec<Ipv4Addr>,
     /// It is empty where namespaces are forbidden.
     hosts: Vec<Host>,
+    /// The user and the private temporary directories of each host.
     pub(super) machines: Machines,
     /// For each host, whether it may have sent more frames.
     pub(super) readable: Vec<bool>,
@@ -62,7 +63,9 @@ pub(super) struct Switch {
     hosts_file: PathBuf,
     /// Room for reading one frame.
     buffer: Vec<u8>,
-    /// The delayed frames, by their time of delivery and then by the ID of their envelope.
+    /// The delayed frames, each with its *envelope*: its sender, receiver and time of sending. They
+    /// are ordered by their time of delivery, and then by the envelope's ID, which counts up in the
+    /// order of sending.
     delayed: BTreeMap<(Duration, u64), (Envelope, Vec<u8>)>,
     delayed_bytes: usize,
 }
@@ -77,8 +80,8 @@ pub(super) fn probe_namespaces() -> Result<()> {
     Ok(())
 }
 
-/// So many addresses on loopback, for a run without namespaces in the directory `run`. Runs at the
-/// same time use the same ports, so each takes a random part of 127.0.0.0/8.
+/// Returns `count` addresses on loopback, for a run without namespaces in the directory `run`.
+/// Concurrent runs use the same ports, so each takes a random part of 127.0.0.0/8.
 fn loopback_addresses(count: usize, run: &Path) -> Vec<Ipv4Addr> {
     let [second, third, ..] = RandomState::new().hash_one(run).to_le_bytes();
     // The machine's own services are in 127.0.x.x.

@@ -37,6 +37,7 @@ impl ProgramRun<'_> {
         let mut verdict = self.choose_verdict(ending, &audit)?;
         let is_valid = verdict.validity == Validity::Valid;
         let has_servers = !self.servers.is_empty();
+        // Servers preallocate large files, so the data of many valid runs would fill the disk.
         if is_valid && self.program.discards_valid_data {
             for node in &self.nodes {
                 _ = std::fs::remove_dir_all(&node.directory);
@@ -131,6 +132,8 @@ impl ProgramRun<'_> {
                 findings.push(checked);
             }
         } else if findings.is_empty() {
+            // An empty history is consistent, but has tested nothing. If a server has failed, that
+            // failure is the more useful verdict.
             let sentence = "no request was sent; raise --rate";
             findings.push(TrialVerdict::new(Validity::Unknown, sentence));
         }
@@ -297,6 +300,8 @@ impl ProgramRun<'_> {
             // The server's client program may be to blame instead of the server.
             false
         } else if tally.mismatched > 0 {
+            // A correct program also rejects a compare-and-set that finds another value, so a few
+            // of them prove nothing.
             tally.mismatched >= CONCLUSIVE_MISMATCHES
         } else {
             // Faults may excuse every error.

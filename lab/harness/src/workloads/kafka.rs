@@ -161,6 +161,7 @@ impl Kafka {
         } else {
             positions
         };
+        // The poll counts as stale until one of its keys shows progress below.
         *stale_polls += 1;
 
         let mut result = BTreeMap::new();
@@ -169,6 +170,8 @@ impl Kafka {
             if let Some(&(first, _)) = records.first() {
                 self.checker.check_poll(key, from, first, reply);
             }
+            // Only a message at or after the requested offset is progress. A faulty node that
+            // returns older messages must not move the position back.
             let highest = records.iter().map(|(offset, _)| *offset).max();
             if let Some(highest) = highest
                 && highest >= from
@@ -268,6 +271,7 @@ impl Workload for Kafka {
         if offsets.is_empty() {
             return None;
         }
+        // A commit may take effect although its reply is lost, so it is recorded before it is sent.
         for (key, offset) in &offsets {
             self.checker.record_commit_attempt(key, *offset);
         }

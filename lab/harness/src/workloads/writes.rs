@@ -112,6 +112,9 @@ impl Writes {
             reads.filter(|read| !self.reflects(record, read, value, origin)).collect();
         let Some(first_lacking) = lacking.first() else { return Presence::Everywhere };
 
+        // While one node has the write, the others may still get it. Even if no node has it, all
+        // final reads may merely be stale. That excuse fails if the reads must be current, or if
+        // they have a write that began after this one had ended.
         let is_nowhere = lacking.len() == record.final_reads.len();
         let has_later_survivor = newest_survivor.is_some_and(|start| start > origin.time.end);
         let should_be_visible = self.freshness == Freshness::Current || has_later_survivor;
@@ -262,6 +265,7 @@ impl Ledger for Writes {
         let mut lost = Vec::new();
         for (&key, record) in &self.keys {
             for (&value, write) in &record.writes {
+                // A value without an origin was only read, so there is no write to audit.
                 let Some(origin) = &write.origin else { continue };
                 let presence = self.presence(record, value, origin, newest_survivor);
                 // Without an acknowledgement, only a read shows that the write ever took effect.

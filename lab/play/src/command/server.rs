@@ -35,8 +35,8 @@ const CONTENT_SECURITY_POLICY: &str = concat!(
     "form-action 'none'",
 );
 
-/// The bytes of a request: more than the longest script needs. That holds for commands of ordinary
-/// length. A script in which thousands of commands are near their size limit is refused here.
+/// The largest body of a request, in bytes. A game has at most 5,000 commands, so this leaves about
+/// 200 bytes for each. A script with thousands of longer commands is refused here.
 const BODY_BYTES_MAX: usize = 1 << 20;
 
 /// Scripts that are played at once. Each occupies a thread, and further scripts wait their turn.
