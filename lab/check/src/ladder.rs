@@ -176,10 +176,20 @@ fn or_search_for_linearization(
 }
 
 /// Whether the search for a linearization may decide what the check of dependencies left unknown.
-/// The search does not need to know which write each read saw. It also counts its steps from zero.
+///
+/// The search is worth a try after two of the reasons for an unknown `verdict`:
+/// - `AmbiguousReads`: the check could not tell which write a read saw, for example because two
+///   transactions appended the same element. The search does not need to know that, because it
+///   executes the transactions in each order that it tries.
+/// - `Steps`: the check ran out of steps. The search gets the full number of steps again.
+///
 /// The other limits, such as the deadline or a missing clock, apply to the search as well.
 fn search_may_decide(history: &History, verdict: &Verdict) -> bool {
     let Verdict::Unknown(why) = verdict else { return false };
+    // The check of dependencies also reports `AmbiguousReads` if some operation is not a
+    // transaction, such as a plain read in a history that a caller built by hand. The search's
+    // model cannot execute that operation in any order, and would report a false violation. So the
+    // verdict stays unknown unless all operations are transactions.
     matches!(why.limit, Limit::AmbiguousReads | Limit::Steps)
         && history.operations.iter().all(|operation| matches!(operation.call, Call::Txn(_)))
 }

@@ -141,6 +141,7 @@ fn with_one_argument(
 
 /// `x.write(1)`, `x.read(1)` or `x.read() -> 1`.
 fn as_method(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
+    // A point may be part of a name, so this reads all of `x.write`.
     let name = line.name()?;
     let (key, verb) = name.rsplit_once('.')?;
     let function = function_named(verb, mapping)?;
@@ -179,6 +180,8 @@ fn compact(line: &mut Cursor<'_>, mapping: &Mapping) -> Option<ReadOrWrite> {
         return None;
     }
     let (key, value) = key_and_value.split_at(1);
+    // A word that merely begins with a verb's letter is no operation. Without this check, `Wait5`
+    // would write `it5` to the key `a`.
     if !value.is_empty() && !is_compact_operation(word) {
         return None;
     }

@@ -176,6 +176,8 @@ impl<'a> Parser<'a> {
             let is_plausible = is_first_part
                 || follows_separator
                 || PROCESS_WORDS.contains(&first_word.to_lowercase().as_str());
+            // Even a plausible label must not contain an operation, as `note Wx1 P2:` does. That
+            // write would silently be missing from the history.
             if !is_plausible || words.iter().any(|word| is_compact_operation(word)) {
                 return None;
             }

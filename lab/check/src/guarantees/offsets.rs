@@ -266,10 +266,12 @@ impl<'a> OffsetIndex<'a> {
         let end_of_sends = self.end_of_sends();
         for session in self.history.by_process() {
             let Some(&poll) = session.last() else { continue };
+            // A poll that failed, or whose result was not recorded, would wrongly look empty.
             if !has_result(self.operation(poll)) {
                 continue;
             }
             // A consumer that was assigned earlier may just have stopped before the last sends.
+            // This also rules out that `poll` is a send, since no send follows such an assignment.
             let Some(assignment) = self.assignments_before(poll).last() else { continue };
             if end_of_sends.is_some_and(|end| assignment.invoked <= end) {
                 continue;

@@ -100,6 +100,10 @@ pub(super) fn of_conflict(history: &History, part: &[u32], conflict: &Conflict) 
         Conflict::Between { one: (Some(first), last), other: (other_first, other_last) } => {
             // Real time puts each block before the other. `first` is the first operation of a block
             // to complete, and `last` the last to be invoked.
+            //
+            // The two `WriteOrder` edges each stay within a block, and close the cycle. Nothing can
+            // come between the operations of a block, so an operation that precedes one of them
+            // precedes them all.
             let mut cycle = vec![
                 Edge { before: first, after: other_last, why: Why::RealTime },
                 Edge { before: other_last, after: other_first, why: Why::WriteOrder },

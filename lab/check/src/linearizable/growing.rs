@@ -54,6 +54,9 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             generation += 1;
         }
         shown_so_far += new_elements;
+        // Every member of this read is now counted in `shown_so_far`, so the read is complete
+        // exactly if the two numbers agree. The previous read passed the same test, so it has the
+        // missing member, and the two reads together are the evidence.
         let lacks_an_earlier_member = read.members.len() != shown_so_far;
         if lacks_an_earlier_member {
             let operations = previous_read.into_iter().chain([read.operation]).collect();

@@ -168,6 +168,8 @@ impl<'a> Replay<'a> {
         while store.revision < last_gap {
             self.fill_gap(store, index)?;
         }
+        // The creator may put a key with a lease that has ended, and that a grant of unknown
+        // outcome has created again. That grant must be executed first, or the put would fail.
         if first.role == Role::Creator {
             self.grant_again(store, first.operation, group.deadline);
         }
@@ -333,6 +335,8 @@ impl<'a> Replay<'a> {
             if self.try_candidate(store, only, group) {
                 return Ok(());
             }
+            // The failed attempt may have left the store half changed. The choice below gets no
+            // candidates, so its copy of that store is never used, and the gap is reported.
             untried.clear();
         }
         self.choices.push(Choice {

@@ -58,8 +58,14 @@ pub fn check(
 /// The origin one revision before `origin`, if a transaction may have created the first revision
 /// without saying so. A deletion needs no such origin: it can be replayed without creating a
 /// revision, which a put cannot.
+///
+/// For example, the first reply is that of a transaction at revision 7, and does not say which
+/// branch ran. The function `origin` then starts the store at 7. But if the branch had a put, the
+/// store was at 6, and a replay from 7 would make one revision too many.
 fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Option<Origin> {
+    // A fresh store has no earlier revision.
     let Origin::Unknown(first) = origin else { return None };
+    // A transaction is *open* here if its reply leaves open whether it changed the store.
     let is_open_transaction = |ranked: &Ranked| {
         let call = &history.operations[ranked.operation as usize].call;
         ranked.role == Role::PossibleCreator
@@ -69,6 +75,7 @@ fn earlier_origin(history: &History, ranking: &Ranking, origin: Origin) -> Optio
     if !at_first.any(is_open_transaction) {
         return None;
     }
+    // Before revision 2 comes revision 1, at which a store is new and certainly has no keys.
     Some(if first == 2 { Origin::Fresh } else { Origin::Unknown(first - 1) })
 }
 
