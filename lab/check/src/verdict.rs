@@ -198,6 +198,9 @@ impl Level {
             Serializable => {
                 matches!(weaker, SnapshotIsolation | RepeatableRead | ReadAtomic | ReadCommitted)
             }
+            // Neither implies the other. Snapshot isolation allows write skew. Repeatable read, as
+            // it is defined, allows anomalies of predicates, so it does not imply serializable
+            // either, although the two agree on histories without predicates.
             SnapshotIsolation | RepeatableRead => matches!(weaker, ReadAtomic | ReadCommitted),
             ReadAtomic => weaker == ReadCommitted,
             // It does not imply monotonic reads: each read may order concurrent writes differently.

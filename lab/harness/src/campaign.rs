@@ -32,7 +32,7 @@ use crate::{junit, page, report, shrink};
 /// the whole time limit.
 const REPLAYS: usize = 5;
 
-// The exit status for each verdict.
+// The exit status for each verdict. Status 2 is taken: it means that the test could not run.
 const EXIT_VALID: u8 = 0;
 const EXIT_INVALID: u8 = 1;
 const EXIT_UNKNOWN: u8 = 3;

@@ -166,6 +166,7 @@ fn count_requests(
 
 /// What the user can change about a fault that had no effect.
 fn remedy(fault: &InjectedFault) -> &'static str {
+    // A fault that hit nothing records its target as, for example, "no node (down already)".
     let found_no_target = fault.target.starts_with("no node");
     if found_no_target {
         return "give it another time or target, or raise --nemesis-interval";
@@ -240,6 +241,7 @@ fn missing_failover(
     let target = fault.row?;
     let has_other_nodes = fault.nodes.len() > 1;
     let needs_proof = match fault.planned.kind {
+        // A paused node answers nobody, so it is out of the cluster like an isolated one.
         FaultKind::Pause => true,
         // A `leader` fault moves only when another node has taken over, which is proof enough.
         FaultKind::Leader => !has_moved(fault, all_faults),

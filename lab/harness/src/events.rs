@@ -112,7 +112,9 @@ impl EventLog {
         self.push(Event { at, kind, row, to: None, took: Duration::ZERO, text: excerpt(text) });
     }
 
-    /// Records that the node of a row was down. Call it in the order of the periods' starts.
+    /// Records that the node of a row was down. Call it in the order of the periods' starts,
+    /// because the page draws the node as running from the end of one period to the start of the
+    /// next.
     pub fn down(&mut self, row: usize, from: Duration, to: Duration) {
         self.downtimes.push((row, from, to));
     }

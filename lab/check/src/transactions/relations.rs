@@ -57,6 +57,8 @@ impl<'a> Relations<'a> {
     pub(super) fn of(history: &'a History, facts: &'a Facts, level: Level) -> Relations<'a> {
         let count = facts.len();
         let is_list = facts.list_keys();
+        // Reads of lists are left out here. A list shows its version order, so `add_list` adds
+        // their dependencies without any inference.
         let mut register_reads = Vec::new();
         for reader in 0..count as u32 {
             for &read in facts.reads.row(reader).iter().filter(|read| !is_list[read.key as usize]) {
@@ -196,7 +198,8 @@ impl<'a> Relations<'a> {
 
     /// Orders versions as they were written, wherever the reads do not contradict that. A person
     /// expects this order: a test's initial load of the rows comes before their updates.
-    /// `committed_by` has, for each position, the time by which it had certainly taken effect.
+    /// `committed_by` has, for each operation of the history, the time by which it had certainly
+    /// taken effect.
     pub(super) fn order_as_written(&mut self, committed_by: &[Time]) {
         let committed = |one: u32| committed_by[self.facts.position[one as usize] as usize];
         let pairs = match self.history.clock {
@@ -218,10 +221,13 @@ impl<'a> Relations<'a> {
                 && let Some(key) = self.common_key(older, newer)
             {
                 let step = Step::new(older, newer, Why::WriteOrder, Some(Key(key)));
+                // `add` keeps only the first step of a kind. So a step that is new after an
+                // inference rests on that inference, and the older steps stay unmarked.
                 self.add(Step { inferred: self.has_inferred, ..step });
             }
         }
         for (reader, read) in self.register_reads.clone() {
+            // `add_register_reads` has added the anti-dependencies of these reads already.
             if read.from == INITIAL {
                 continue;
             }
@@ -240,6 +246,7 @@ impl<'a> Relations<'a> {
         // sessions, so neither snapshot isolation nor serializability implies it. A level that does
         // require sessions has their steps already.
         let weakest_first: &[Level] = match self.level {
+            // A read may return any committed value, so it forces no order of writes.
             Level::ReadCommitted => &[],
             Level::ReadAtomic => &[Level::ReadAtomic],
             Level::Causal => &[Level::ReadAtomic, Level::Causal],
@@ -248,6 +255,8 @@ impl<'a> Relations<'a> {
         };
         for &rules in weakest_first {
             let mut pairs = self.required_version_pairs(rules);
+            // A pair that is known in this order adds nothing. A pair that is known in the opposite
+            // order would make the version order cyclic.
             pairs.retain(|&(one, other)| self.are_unordered(one, other));
             // If both orders of a pair follow, the order of invocation is the more likely one.
             // Transactions are numbered in that order.
@@ -269,6 +278,8 @@ impl<'a> Relations<'a> {
         let happens_before = self.happens_before(rules);
         let mut pairs = Vec::new();
         // A write that was visible to a read is older than the write that the read returned.
+        // Nothing can be older than the initial value, so its reads give no pair. The reader's own
+        // write is left out, because it comes after the read.
         for &(reader, read) in self.register_reads.iter().filter(|(_, read)| read.from != INITIAL) {
             for writer in self.writers(read.key) {
                 if writer != reader && happens_before.has(commit(writer), start(reader)) {
@@ -289,7 +300,8 @@ impl<'a> Relations<'a> {
         pairs
     }
 
-    /// Which starts and commits precede which, by the known steps and the rules of a level.
+    /// Which starts and commits precede which, by the known steps and the rules of a level. A write
+    /// is *visible* to a read if the writer's commit precedes the reader's start.
     fn happens_before(&self, rules: Level) -> Matrix {
         let mut order = Matrix::new(2 * self.count as usize);
         for transaction in 0..self.count {
@@ -308,6 +320,8 @@ impl<'a> Relations<'a> {
                 (Level::Causal, Why::ReadsFrom | Why::Session) => {
                     order.link(commit(before), start(after));
                 }
+                // At these levels no other step makes a write visible. For example, a transaction
+                // can overwrite a value without having seen it.
                 (Level::ReadAtomic | Level::Causal, _) => {}
                 // The reader took its snapshot before the write that it missed was committed.
                 (_, Why::Overwrites) => order.link(start(before), commit(after)),

@@ -325,6 +325,8 @@ impl Search<'_, '_> {
                 }
                 &Reason::Choice { alternative, transactions } => {
                     conflict.transactions.extend(transactions);
+                    // The older edges remain as the reason for the alternative. The heap may still
+                    // hold duplicates of the undone edge, whose index is about to be reused.
                     conflict.added_edges = newest_first.into_vec();
                     conflict.added_edges.retain(|&other| other != edge);
                     self.reasons.truncate(edge as usize);

@@ -12,12 +12,12 @@ use std::collections::VecDeque;
 
 use super::rows::Rows;
 
-/// How many moments are tried as the start of a cycle. A moment is a node of a transaction. More
-/// starts may find a shorter cycle; the verdict is the same.
+/// How many nodes of transactions are tried as the start of a cycle. More starts may find a shorter
+/// cycle; the verdict is the same.
 const STARTS_MAX: usize = 1000;
 
-/// How many moments all the searches together may look at. If the graph includes real time, each
-/// node leads to all later ones, so a single search can cover most of the graph.
+/// How many nodes all the searches together may look at. If the graph includes real time, each node
+/// leads to all later ones, so a single search can cover most of the graph.
 const LOOKS_MAX: usize = 10_000_000;
 
 /// The shortest cycle that was found among the nodes `candidates`, in the order of its edges and

@@ -102,6 +102,8 @@ pub(super) fn describe(
     if cycle.needs_time {
         note.push_str(words::AS_WRITTEN);
     }
+    // If a value was written twice, the cycle assumes one of its writers. Without a note, the other
+    // writer would look like a way out.
     if !facts.ambiguous.is_empty() {
         note.push_str(words::AMBIGUOUS);
     }
@@ -174,6 +176,8 @@ impl Finder<'_> {
         if versions == Versions::AsWritten {
             relations.order_as_written(self.committed);
         }
+        // `fallback` says which cycles are accepted if none deserves its name. The first round
+        // searches before any inference, and each further round after one more.
         let mut fallback = Names::Any;
         for _ in 0..=INFERENCES_MAX {
             relations.add_version_dependencies();
@@ -229,6 +233,7 @@ impl Finder<'_> {
     /// transactions. And under snapshot isolation it allows two anti-dependencies in a row,
     /// although that level forbids two concurrent writers of one key.
     fn lost_update(&self, relations: &Relations<'_>, names: Names) -> Option<Vec<Step>> {
+        // These levels allow two transactions to write one key without seeing each other.
         let is_allowed =
             matches!(self.level, Level::Causal | Level::ReadAtomic | Level::ReadCommitted);
         if is_allowed {
@@ -236,6 +241,7 @@ impl Finder<'_> {
         }
         for &step in &relations.anti_dependencies {
             let reverse = Step { before: step.after, after: step.before, ..step };
+            // The list has both directions of a mutual pair, so only one of them is examined.
             let is_mutual =
                 step.before < step.after && relations.anti_dependencies.contains(&reverse);
             if is_mutual && self.accepts_name(&[step, reverse], names) {
@@ -253,7 +259,9 @@ impl Finder<'_> {
         search.steps_left -= 1;
         let relations = search.relations;
         let is_last_step = search.path.len() + 1 == search.length;
-        // Each cycle is found once, from its lowest transaction.
+        // Each cycle is found once, from its lowest transaction. The path returns to `start`
+        // exactly at its last step, since other lengths have their own searches. It visits no
+        // transaction twice, because it would then contain a shorter cycle.
         for next in start..relations.count {
             let closes_cycle = next == start;
             if closes_cycle != is_last_step || search.path.iter().any(|step| step.after == next) {
@@ -324,7 +332,9 @@ fn forbids(level: Level, cycle: &[Step]) -> bool {
         // A reader missed a write in its causal past. Only reads and sessions lead into that past:
         // a transaction can overwrite a value without having seen it.
         (Level::Causal, 1) => count_steps(cycle, Why::WriteOrder) == 0,
+        // These levels allow a reader to miss a write in all other cases.
         (Level::ReadCommitted | Level::ReadAtomic | Level::Causal, _) => false,
+        // The other levels need one serial order of the transactions, which any cycle rules out.
         _ => true,
     }
 }

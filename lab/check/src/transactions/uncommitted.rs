@@ -130,6 +130,9 @@ fn index_writes(history: &History) -> Map<(Key, Value), Writes> {
             let writes =
                 index.entry((*key, value)).or_insert(Writes { count: 0, installed_by: None });
             writes.count += 1;
+            // A value that was written twice does not show which write a read saw. And only a
+            // successful transaction is known to have committed: at this level, a read of its value
+            // does not prove that.
             let identifies_writer = writes.count == 1 && is_version && operation.is_ok();
             writes.installed_by = identifies_writer.then_some(writer);
         }
@@ -182,6 +185,8 @@ impl Graph<'_> {
             if is_default_zero || is_initial(history, value) {
                 continue;
             }
+            // A transaction that read another's version and then wrote the key has replaced that
+            // version. A read of its own write says nothing about other transactions.
             if let Some(writer) = self.writes_of(key, value, transaction)?.installed_by
                 && writer != transaction
                 && let Some(&own_value) = later_writes.get(&key)
@@ -206,6 +211,8 @@ impl Graph<'_> {
                 let fault = " more often than it was appended: duplicate element";
                 return Err(self.bad_read(key, value, reader, fault));
             }
+            // An element without one certain, committed writer is skipped. `previous` stays,
+            // because the elements on both sides of it are still in order.
             let Some(writer) = writes.installed_by else { continue };
             let later = Version { writer, value };
             if let Some(earlier) = previous

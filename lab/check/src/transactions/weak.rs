@@ -115,11 +115,14 @@ fn add_list_prefixes(
         let mut previous_length = 0;
         for same_length in reads.chunk_by(|one, other| one.length == other.length) {
             let length = same_length[0].length as usize;
+            // A reader of the empty list has seen no writer.
             if length == 0 {
                 continue;
             }
             let helper = *nodes;
             *nodes += 1;
+            // The helpers of one list have consecutive numbers, so `helper - 1` stands for its next
+            // shorter prefix. The list's first helper has no such predecessor.
             if previous_length > 0 {
                 edges.add(helper - 1, helper);
             }

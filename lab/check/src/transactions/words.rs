@@ -245,6 +245,9 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
     match step.why {
         Why::ReadsFrom => new_read(phrases, step).map(|_| Support::Shown),
         Why::WriteOrder => {
+            // Appends of two transactions can alternate, so the first of one is compared with the
+            // last of the other. A read of a list shows their order directly. Without such a read,
+            // only the order of the two transactions can support the step.
             let older = *phrases.written(step.before, key).first()?;
             let newer = last_write(phrases, step)?;
             let in_lists = order_in_lists(history, key, older, newer);
@@ -254,6 +257,7 @@ fn support(phrases: &Phrases<'_>, step: &Step) -> Option<Support> {
             let missed = last_write(phrases, step)?;
             let reads = phrases.external_reads(step.before, key);
             let read = reads.iter().find(|read| !read.values.contains(&missed))?;
+            // A list keeps all its elements, so an element that it lacks was appended later.
             if read.is_list {
                 return Some(Support::Shown);
             }

@@ -27,7 +27,8 @@ pub(super) struct Record<'a> {
     runs: Vec<RangeInclusive<i64>>,
     /// The revisions for which a reply shows all changes.
     complete: HashSet<i64, foldhash::fast::FixedState>,
-    /// Each stream that has events, with the revisions from its first event to its last.
+    /// Each stream that has events, with the revisions from its first event to its last. Within
+    /// those, a reliable stream has reported every change of the keys that it watches.
     coverage: Vec<(&'a WatchStream, RangeInclusive<i64>)>,
     /// A sentence about the first change of which two reports disagree.
     pub(super) conflict: Option<String>,
@@ -151,6 +152,7 @@ impl<'a> Record<'a> {
     pub(super) fn is_watched(&self, key: Key, stream: &WatchStream) -> bool {
         let bytes = |key: Key| match self.key_name(key) {
             Datum::Text(text) => text.as_bytes(),
+            // The importers of etcd histories store every key as text.
             _ => b"",
         };
         match stream.end {
@@ -192,6 +194,9 @@ impl<'a> Record<'a> {
     /// Whether a change of `key` between two recorded revisions may be missing from the record.
     /// This can take a step for each revision in between.
     pub(super) fn may_lack_change(&self, key: Key, after: i64, before: i64) -> bool {
+        // The record has what happened to this key at a revision in two cases: a reply lists all
+        // changes of that revision, or a stream that watches the key covers the revision, and would
+        // have reported a change.
         let is_covered = |revision: i64| {
             self.coverage.iter().any(|(stream, revisions)| {
                 revisions.contains(&revision) && self.is_watched(key, stream)
@@ -203,6 +208,8 @@ impl<'a> Record<'a> {
 
     /// Whether the record has no change at all for some revision from `first` to `last`.
     fn has_gap(&self, first: i64, last: i64) -> bool {
+        // There is no gap only if one run contains both ends. The only candidate is the first run
+        // that reaches `last`.
         let index = self.runs.partition_point(|run| *run.end() < last);
         self.runs.get(index).is_none_or(|run| *run.start() > first)
     }
@@ -215,6 +222,8 @@ fn shows_all_changes(request: &Request, body: &ReplyBody) -> bool {
         (Request::Delete(range), ReplyBody::Deleted(1)) => range.end == RangeEnd::Single,
         (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
             let branch = if *succeeded { &txn.then } else { &txn.otherwise };
+            // A transaction that changes nothing creates no revision. Its reply has the revision of
+            // an earlier request, whose changes it does not show.
             let mut has_change = false;
             for (index, step) in branch.iter().enumerate() {
                 match (step, replies.get(index)) {
@@ -224,6 +233,7 @@ fn shows_all_changes(request: &Request, body: &ReplyBody) -> bool {
                         TxnOp::Delete(DeleteRange { end: RangeEnd::Single, .. }),
                         Some(TxnReply::Deleted(1)),
                     ) => has_change = true,
+                    // This deletion may have removed keys that the reply does not name.
                     (TxnOp::Delete(_), _) => return false,
                 }
             }

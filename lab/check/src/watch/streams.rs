@@ -139,6 +139,8 @@ fn bookmarkable(stream: &WatchStream, record: &Record<'_>) -> Option<String> {
             continue;
         }
         let progress = response.revision;
+        // If a stream "from now on" has had no event yet, it may have started after all changes up
+        // to `progress`. So it owes only the later ones.
         let start = *start.get_or_insert(progress + 1);
         // The revisions up to `promised` were checked at an earlier notification.
         let newly_promised = start.max(promised + 1)..=progress;

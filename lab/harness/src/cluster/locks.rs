@@ -82,6 +82,8 @@ fn lock_and_write(session: &mut Session<'_>, lease: &Lease, key: &str) -> bool {
 /// created the holder's key; `None` if the write has failed or the key was gone.
 fn write_as_holder(session: &mut Session<'_>, lease: &Lease, key: &str) -> Option<i64> {
     let steps = [RequestPut(put("holder", lease.id)), RequestRange(list(DIRECTORY))];
+    // The condition keeps a client whose lease has expired from writing. If it fails, the
+    // transaction reads nothing, so the client's own key is not found below.
     let response = session.execute(&txn(Some(exists(key)), steps, None)).ok()?;
     let Some(own) = pairs_read(&response).find(|pair| pair.key == key) else {
         // A slow client rightly loses the lock when its lease expires, but not earlier.

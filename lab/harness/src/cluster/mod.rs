@@ -79,8 +79,8 @@ impl Subject for ClusterTest {
 
     fn fault_kinds(&self) -> &[FaultKind] {
         // `Members` is the fault that replaces a member. PBFT, the only protocol that needs keys,
-        // cannot do that, because the keys fix its members. It also needs three voters: with fewer,
-        // the voters that remain after a removal are no majority of the old ones.
+        // cannot do that, because the keys fix its members. A replacement also needs three voters:
+        // with fewer, the voters that remain after a removal are no majority of the old ones.
         let has_fixed_members = self.program.needs_keys || self.voters < 3;
         if has_fixed_members {
             &[FaultKind::Partition, FaultKind::Kill, FaultKind::Pause]

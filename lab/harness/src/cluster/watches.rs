@@ -41,7 +41,8 @@ pub(super) fn run(session: &mut Session<'_>, reached: &AtomicI64) {
         // Of ten streams, three start in the past, one in the future, and six resume exactly. The
         // shares are arbitrary.
         match session.rng.below(10) {
-            // Start in the past, so that the member must catch up while new writes arrive.
+            // Start in the past, so that the member must catch up while new writes arrive. The
+            // revision is at least 1, because 0 would mean "from now on".
             0..3 => watch(session, (next - distance).max(1), reached),
             // Start in the future. That skips events, so this stream must not advance `reached`.
             // After the faults the writes end, and the revision might never come.
