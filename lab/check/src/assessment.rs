@@ -110,9 +110,11 @@ fn require_final_reads(eventual: &mut Finding, recording: &Recording) {
     }
 }
 
-/// Improves the evidence against a bank whose reads have different totals. The ladder cannot know
-/// which of those reads is wrong, but the total that the user declared says so. If all reads agree
-/// with one another, the violation has another cause, and keeps its evidence.
+/// Improves the evidence against a bank whose reads have different totals. In the *bank* workload,
+/// transfers only move money between accounts, so every read of all balances must have the same
+/// total. The ladder cannot know which of those reads is wrong, but the total that the user
+/// declared says so. If all reads agree with one another, the violation has another cause, and
+/// keeps its evidence.
 fn blame_wrong_total(
     violation: &mut Finding,
     recording: &Recording,
@@ -129,8 +131,10 @@ fn blame_wrong_total(
     }
 }
 
-/// Judges the consistency levels. A log, an echo, and IDs with a duplicate are judged only for
-/// linearizability, by their own rules; all other workloads go through the [`ladder`].
+/// Judges the consistency levels. A Kafka-style log and an echo service have no model, and the
+/// model of unique IDs would miss a duplicate. So a log, an echo, and IDs with a duplicate are
+/// judged only for linearizability, by their own rules. All other workloads go through the
+/// [`ladder`].
 fn judge_levels(
     recording: &Recording,
     guarantees: &[GuaranteeFinding],
@@ -222,6 +226,7 @@ impl<'a> Assessment<'a> {
     /// workload, or if the history shows too little: no read or no write succeeded, or a reply does
     /// not match its call.
     pub fn decided(&self, requirement: Requirement) -> Option<bool> {
+        // A history in which nothing succeeded violates nothing, so even a dead store would pass.
         if without_success(&self.recording.history).is_some() {
             return None;
         }
@@ -355,6 +360,8 @@ impl<'a> Assessment<'a> {
         if is_transactional(self.recording.history.model) {
             return transactions::next(&self.report);
         }
+        // Eventual consistency is the least that a set or counter promises, so its violation comes
+        // first.
         let is_violated = |finding: &&Finding| finding.verdict.decided() == Some(false);
         if let Some(divergence) = self.convergence().filter(is_violated) {
             return Some(divergence);

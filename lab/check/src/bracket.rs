@@ -14,6 +14,11 @@ use crate::guarantees::Guarantee;
 /// Each row has Elle's name of a model, a level that implies the model, and the levels that the
 /// model implies. For transactions, "linearizable" means strict serializable, and "sequential"
 /// means strong session serializable.
+///
+/// The checker's "causal" includes the order of each process's transactions, and its
+/// "snapshot-isolation" does not. So the two strong forms of snapshot isolation, which do keep that
+/// order, list both levels. And `causal-cerone`, which lacks that order, follows from "causal" but
+/// does not imply it.
 const BRACKETS: [(&str, &str, &[&str]); 19] = [
     ("strong-serializable", "linearizable", &["linearizable"]),
     ("conflict-serializable", "serializable", &["serializable"]),

@@ -97,6 +97,8 @@ impl Builder {
     /// outcome is unknown.
     pub fn push(&mut self, mut operation: Operation) {
         let Operation { invoked, completed, .. } = operation;
+        // An operation of unknown outcome may take effect even after its client gave up, so it must
+        // not precede any later operation.
         if operation.is_unknown() {
             operation.completed = NEVER;
         } else if completed < invoked {
@@ -130,6 +132,8 @@ impl Builder {
         let Invocation { process, key, call, time, id, line } = invocation;
         let time = self.event_time(time, line);
         let id = self.id(id);
+        // A completion names only its process, so from now on it belongs to the new call. The
+        // earlier call can get no reply, but may still have taken effect.
         if let Some(earlier) = self.open_calls.remove(&process.0) {
             let name = self.history.process(process).clone();
             self.warn(WarningKind::OverlappingProcess, line, || {

@@ -154,6 +154,8 @@ pub fn last_reads_agree(history: &History) -> bool {
 /// For each key, the time after which its reads are at rest. That is [`NEVER`] if a write of the
 /// key has an unknown outcome.
 fn rest_times(history: &History) -> Vec<Time> {
+    // `Time::MIN` puts every read at rest. That is right for a key without writes, and is assumed
+    // for all keys if the times of different processes cannot be compared.
     let mut rest_times = vec![Time::MIN; history.keys.len()];
     if history.clock == Clock::PerProcess {
         return rest_times;
@@ -214,6 +216,9 @@ fn staleness(history: &History, reads_from: &ReadsFrom) -> Option<Staleness> {
             Source::Initial => Time::MIN,
             Source::Write(write) => operation(history, reads_from, write).completed,
         };
+        // The initial value counts as written at `Time::MIN`, so every write replaces it. A read is
+        // fresh unless its value was certainly replaced before the read began. Equal times do not
+        // order two events, so an age of 0 is fresh too.
         let replaced = replacements.first_after(reads_from.key(read), written);
         let age = operation(history, reads_from, read).invoked.saturating_sub(replaced);
         if replaced == NEVER || age <= 0 {

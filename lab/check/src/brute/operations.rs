@@ -5,7 +5,7 @@
 
 use crate::history::{Call, History, Operation, Outcome, Reply, Time, Value};
 
-/// The number of operations in a history that is tried. The checks take exponential time.
+/// The largest number of operations that is checked, because the checks take exponential time.
 pub const OPERATIONS_MAX: usize = 16;
 
 /// A read, a write, or a successful compare-and-set, which does both.
@@ -121,7 +121,8 @@ pub(super) fn settle_unknown(all: &[RegisterOperation]) -> Vec<RegisterOperation
     for index in 0..settled.len() {
         // A write of unknown outcome may have taken effect after later operations of its process.
         // So it moves to a process of its own, with a number that no real process has, and is then
-        // free of their program order.
+        // free of their program order. The last operation of a process stays, because it still
+        // follows the earlier ones, and there is no later one that it could be wrongly put before.
         let process = settled[index].process;
         let has_successor = settled[index + 1..].iter().any(|later| later.process == process);
         if settled[index].is_optional && has_successor {

@@ -134,7 +134,8 @@ impl Read<'_> {
     }
 
     /// Whether the process, in its operations up to and including `last`, read `write` or a later
-    /// write of the same writer.
+    /// write of the same writer. `last` itself counts, because an operation has seen the write that
+    /// it returns.
     fn has_seen_by(&self, write: usize, last: usize) -> bool {
         self.own_reads_before(last + 1)
             .filter_map(|read| self.sources[read])
@@ -154,6 +155,8 @@ impl Read<'_> {
     }
 
     /// The last write of this read's key by `writer`, among those for which `is_wanted` is true.
+    /// The guarantees consider only this write: if an earlier write of `writer` is newer than the
+    /// source, then so is the last.
     fn last_write_by(&self, writer: u32, is_wanted: impl Fn(usize) -> bool) -> Option<usize> {
         let key = self.all[self.index].key;
         (0..self.all.len()).rfind(|&index| {

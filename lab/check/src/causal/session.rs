@@ -198,6 +198,8 @@ impl<'a> Process<'a> {
             return None;
         }
         let sighting = self.first_sighting(source)?;
+        // If the process learned of the source only after its own write, the source may be the
+        // newer of the two.
         if sighting > write {
             return None;
         }
@@ -244,7 +246,8 @@ impl Process<'_> {
             }
             let prefix = self.known_prefix(writer, read);
             let Some(skipped) = key_writes.last_within(reads_from, group, prefix) else { continue };
-            // To miss a write that it has read before violates monotonic reads instead.
+            // If the process has read this write before, missing it violates monotonic reads
+            // instead. If this very read returns the write, nothing is missed.
             let was_read = self.if_own(self.last_read_of_write[skipped as usize]).is_some();
             if was_read || reads_from.source_write(read) == Some(skipped) {
                 continue;
@@ -287,6 +290,8 @@ impl Process<'_> {
         let source = reads_from.source_write(read)?;
         let first = self.if_own(self.last_read_of_write[source as usize])?;
         let between = self.if_own(self.last_read_of_key[reads_from.key(read) as usize])?;
+        // If the previous read of the key returned the same value, this read only repeats it. A
+        // return to that value would have been found at an earlier read.
         if reads_from.source_write(between) == Some(source) {
             return None;
         }
@@ -304,6 +309,7 @@ impl Process<'_> {
     /// knows.
     fn misses_cause(&self, read: Op) -> Option<BadPattern> {
         let reads_from = self.reads_from;
+        // A cyclic causal order has no clocks. `violations` has reported the cycle already.
         let Ok((clocks, _)) = &self.analysis.causal else { return None };
         let key_writes = &self.analysis.key_writes;
         for StaleRead { newer, .. } in overwritten(reads_from, key_writes, clocks, read) {

@@ -44,6 +44,8 @@ impl Drains {
         takes.sort_unstable();
 
         let mut drains = Drains { next_take: HashMap::default(), earliest: HashMap::default() };
+        // Operations of other processes may lie between two takes of a drain, so each take is
+        // compared with the previous take of its own process.
         let mut last_by_process: Vec<Option<(u32, Time)>> = vec![None; history.processes.len()];
         for (take, mut earliest) in takes {
             let operation = &history.operations[take as usize];

@@ -89,6 +89,7 @@ fn blockers<'a>(
     if !queue.unknown_takes.is_empty() {
         return None;
     }
+    // Without such takes, an element that no take returned stays for ever, and is evidence too.
     Some(covering_chain(candidates, window).unwrap_or_default())
 }
 

@@ -49,6 +49,8 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
     let mut empty_items = Vec::with_capacity(queue.container.empty_takes.len());
     for &take in &queue.container.empty_takes {
         let mut window = Interval::of(&history.operations[take as usize]);
+        // The empty take that ends a drain has the times of the whole call, but it can take effect
+        // only after the drain's other takes.
         if let Some(after_drained_elements) = drains.earliest_moment(take) {
             window.start = after_drained_elements;
         }
@@ -58,6 +60,7 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
         removed = removed.max(empty.removed_leftovers);
         empty_items.push(Item::empty_take(take, empty.moment));
     }
+    // In an unordered queue any element may be taken next, so nothing can be overtaken.
     if !is_ordered {
         return Checked::Order(Vec::new());
     }
@@ -110,6 +113,9 @@ impl Queue<'_> {
     /// Step 1: counts the leftovers that have a taken element behind them. It is a violation if one
     /// of them has no unknown take that was invoked by its deadline.
     fn count_overtaken_leftovers(&self) -> Result<usize, Checked> {
+        // A leftover must be gone before any element behind it is taken, so its deadline is the
+        // earliest completion among those takes. With `taken` sorted by the start of the put, the
+        // elements that are certainly behind a leftover are a suffix.
         let mut taken = self.container.taken_elements();
         sort::by_key(&mut taken, |element| element.put_time.start);
         // `first_out[i]` is the element of `taken[i..]` whose take completes first.
@@ -211,6 +217,8 @@ impl Queue<'_> {
         }
 
         // At each moment that no taken element covers, the leftovers outnumber the unknown takes.
+        // So the evidence needs all three: the leftovers, the unknown takes, and the taken elements
+        // whose stays overlap the window.
         let inside = self.first_leftovers(self.leftovers_before(window.end));
         let mut operations = operations_of(&inside);
         operations.extend(&self.container.unknown_takes[..unknown_takes]);

@@ -99,7 +99,9 @@ fn linearize(
         match step {
             Step::Push(index) => {
                 let element = staying[index as usize];
-                // A pop can find nothing only between two periods.
+                // A pop can find nothing only between two periods. At height 0 this element is the
+                // bottom of the next period, and the end of its push lies in that period. So the
+                // free moments up to that end all come before the period.
                 while height == 0
                     && let Some((moment, pop)) =
                         empty_pops.next_if(|&(moment, _)| moment <= element.put_time.end)
@@ -143,6 +145,8 @@ fn no_bottom(history: &History, period: &[&Element]) -> Checked {
         let reason = out_of_turn(history, pop, above, [below, above]);
         return Checked::impossible(operations_of(&[below, above]), reason);
     }
+    // Otherwise cite the two elements whose stays begin and end the period. A bottom would have to
+    // be pushed by the start of the first stay, and popped no earlier than the end of the last.
     let first_in = period.iter().copied().min_by_key(|element| element.put_time.end);
     let last_out = period.iter().copied().max_by_key(|element| element.take_time.start);
     let (Some(first_in), Some(last_out)) = (first_in, last_out) else {
@@ -167,6 +171,10 @@ fn no_bottom(history: &History, period: &[&Element]) -> Checked {
 /// `below`, the push of `above`, the pop of `below`, and the pop of `above`. The elements of
 /// `period` are sorted by the end of their push.
 fn find_pop_from_below<'a>(period: &[&'a Element]) -> Option<(&'a Element, &'a Element)> {
+    // Trying all pairs would take quadratic time. Instead, each of the three precedences has its
+    // own filter. A sweep over the pushes admits the elements that were pushed before `above`.
+    // Their *rank*, the place in the order of pop ends, makes those that were popped before `above`
+    // a prefix. And a tree finds in that prefix a pop that starts late enough.
     let mut by_pop_end: Vec<usize> = (0..period.len()).collect();
     sort::by_key(&mut by_pop_end, |&index| period[index].take_time.end);
     let mut pop_rank = vec![0; period.len()];

@@ -59,7 +59,8 @@ pub(super) fn nest<'a>(elements: &[&'a Element]) -> Result<Vec<Step>, Vec<&'a El
         };
         if let Some(free) = remaining.cover.first_free_inside(span) {
             // These are several periods, so split them at the free moment. Tasks are taken from the
-            // end of the list, so the earlier half is added last, and ordered first.
+            // end of the list, so the earlier half is added last, and ordered first. A stay that
+            // starts before the free moment also ends by then, so the split is one index.
             let middle = elements.partition_point(|element| element.put_time.end < free).max(first);
             tasks.push(Task::Nest(middle..range.end));
             tasks.push(Task::Nest(first..middle));

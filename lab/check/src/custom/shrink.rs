@@ -9,7 +9,9 @@
 //! - if its reply fitted an earlier state, as a stale read's does, it still does.
 //!
 //! For example, `write 1`, `write 2`, `read 1` keeps all three. Without `write 1`, the read would
-//! no longer be stale, but a read of a value that was never written.
+//! no longer be stale, but a read of a value that was never written. And `write 1`, `read 7` keeps
+//! the write: without it, the read would meet the initial state, which it cannot meet in the whole
+//! history.
 //!
 //! The *search* tries the orders of the operations that respect real time. An operation *meets* a
 //! state if some order tries it in that state, and its reply *fits* the state if the model allows
@@ -103,6 +105,7 @@ pub(super) fn shrink<M: Model>(
     };
     let mut operations = trials.smallest(&after_skipped, remaining);
     let mut start = None;
+    // If the skipped operations lead back to the initial state, no starting state need be shown.
     if after_skipped != model.initial() {
         // For a reader, an operation is easier to follow than a starting state. So try to put the
         // last skipped change in place of that state. Often that change alone leads to it, as a

@@ -12,7 +12,8 @@
 use super::{register, words};
 use crate::history::{History, Operation, Value};
 
-/// Among more operations than this no pattern is looked for. A set of operations is one `u64`.
+/// The largest number of cited operations among which patterns are looked for. A set of operations
+/// is stored as the bits of one `u64`.
 const OPERATIONS_MAX: usize = 64;
 
 /// The cited operations and their causal order. All methods take indexes into `positions`.
@@ -144,6 +145,7 @@ impl<'a> Cited<'a> {
     fn replaces(&self, write: usize, read: usize) -> bool {
         let seen = self.value_seen(read);
         let Some(written) = self.operation(write).value_written() else { return false };
+        // A compare-and-set both reads and writes, but its own write does not make its read stale.
         if write == read || Some(written) == seen {
             return false;
         }
@@ -215,6 +217,8 @@ impl<'a> Cited<'a> {
         let times_there = self.writers(one).count() + usize::from(value == self.history.initial);
         let changes_it =
             |i: usize| self.operation(i).value_written().is_some_and(|new| new != value);
+        // Both can succeed if the value was there a second time, or if one of them wrote the same
+        // value back.
         if times_there != 1 || !changes_it(one) || !changes_it(other) {
             return None;
         }

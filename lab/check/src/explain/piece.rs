@@ -61,6 +61,7 @@ pub fn narrowed(history: &History, level: Level, evidence: &Evidence) -> Option<
     let mut violates =
         |history: &History| linearizable::check(history, &budget).0.decided() == Some(false);
     let whole = history.restricted(&part);
+    // `smallest` handles only registers, and returns `None` for the other models.
     let piece = smallest(&whole, last_completion(history, evidence), &mut violates)
         .or_else(|| smallest_of_units(&whole, &mut violates))?;
     let operations = translate(&piece, &part);
@@ -118,6 +119,8 @@ fn first_impossible(history: &History, violates: &mut dyn FnMut(&History) -> boo
 /// The history as it stood when the first `count` of its `replies` had arrived.
 fn as_of_reply(history: &History, replies: &[u32], count: usize) -> History {
     let now = history.operations[replies[count - 1] as usize].completed;
+    // A call whose reply came later was in flight then, and may have taken effect already. Removing
+    // it could make a correct read of its value look wrong, so only its reply is removed.
     let mut earlier = history.clone();
     for &i in &replies[count..] {
         let in_flight = &mut earlier.operations[i as usize];
@@ -179,7 +182,7 @@ pub fn smallest(
 
     let all: Vec<u32> = (0..history.operations.len() as u32).collect();
     // Start from the answered operations. Writes of unknown outcome are added only where those need
-    // them.
+    // them. This start is only a guess, so if it does not violate, start from all operations.
     let early = positions_where(history, |operation| operation.is_ok() && operation.invoked <= end);
     let mut kept = with_needed_writes(history, &all, early);
     if !trial(&kept) {
