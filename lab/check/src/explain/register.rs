@@ -13,8 +13,9 @@
 //!
 //! An *observation* is a read or a successful compare-and-set, and its *sources* are the writes
 //! that it can have seen. A *rival* is another value of the register, which may have replaced the
-//! observed one. Operations are named by their positions in the history. Most patterns scan the
-//! register's operations once for each suspect.
+//! observed one. An answered operation *shows* the value that it wrote or read: the register
+//! certainly held that value at some moment during the operation. Operations are named by their
+//! positions in the history. Most patterns scan the register's operations once for each suspect.
 
 use smallvec::{SmallVec, smallvec};
 
@@ -61,9 +62,11 @@ struct Rival {
 
 /// The two operations, often the same, that prove that a rival had replaced an observed value.
 struct Witnesses {
-    /// Shows the rival's value, and completed before the observation was called.
+    /// Proves that the rival was there in time: it shows the rival's value, and completed before
+    /// the observation was called.
     of_presence: u32,
-    /// Shows the rival's value, and comes after the observation's sources.
+    /// Proves that the rival is the newer value: it wrote or read the rival's value, and comes
+    /// after the observation's sources.
     of_order: u32,
 }
 
@@ -293,6 +296,8 @@ impl Register<'_> {
 
     /// An observation of a value that had been replaced, as a write or else other reads show.
     fn stale(&self, observations: &[Observation], suspects: &[u32]) -> Option<Description> {
+        // Pattern 2 comes first, because a completed write leaves no doubt about which value is
+        // old. In pattern 3 two reads may accuse each other, so all accusations are compared.
         if let Some(description) = observations.iter().find_map(|old| self.overwritten(old)) {
             return Some(description);
         }
@@ -331,21 +336,39 @@ impl Register<'_> {
 
     /// A value that a rival had replaced, as the operations that saw the rival show (pattern 3).
     /// Returns the description, and how doubtful it is.
+    ///
+    /// The comments below use this example, in which each operation is called after the one above
+    /// it has completed or timed out:
+    ///
+    /// ```text
+    /// write 1               the source of `old`
+    /// write 2 (timed out)   `writer`, which wrote the rival
+    /// read 2                `first_shown`, and both witnesses
+    /// read 1                `old`, the stale observation
+    /// ```
     fn outdated(&self, old: &Observation, rival: &Rival) -> Option<(Doubt, Description)> {
         if rival.value == old.value {
             return None;
         }
+        // Unless the rival was shown before `old` was called, it may have been written after `old`.
         let first_shown = self.shown_before(old, rival).min_by_key(|&i| self.at(i).completed)?;
         let Witnesses { of_presence, of_order } = self.witnesses(old, rival, first_shown)?;
-        // Of the writes that can have put the rival there, cite the last to complete.
+
+        // The proof names a write of the rival. A write that was called after `read 2` had
+        // completed cannot be the one that it saw. Of the other writes, the last to complete is
+        // cited, because an earlier one may have completed before `write 1`, and not replaced it.
         let writers = rival.writers.iter().copied();
         let in_time = writers.filter(|&writer| !self.precedes(of_presence, writer));
         let writer = in_time.max_by_key(|&writer| self.at(writer).completed)?;
 
-        // If every write of the rival certainly comes after the old value, the observation is
-        // certainly stale. Otherwise the rival may be the older value, and the reads of the rival
-        // the wrong ones. The doubt is then the number of observations that this accusation
-        // declares stale: all that saw the old value after the rival was first shown.
+        // If every write of the rival certainly comes after the old value, as in the example, the
+        // observation is certainly stale. Otherwise the rival may be the older value, and the reads
+        // of the rival the wrong ones. The doubt is then the number of observations that this
+        // accusation declares stale: all that saw the old value after the rival was first shown.
+        //
+        // Suppose that the two writes overlap and complete, and that reads then return 2, 1, 2, 2.
+        // If 1 is the old value, one reply is wrong. If 2 is the old value, three replies are
+        // wrong. So the read of 1 is the less doubtful one to accuse.
         let is_order_certain = rival.writers.iter().all(|&writer| self.is_newer(old, writer));
         let wrong_replies = if is_order_certain {
             0
@@ -354,11 +377,19 @@ impl Register<'_> {
         };
         let doubt = Doubt { wrong_replies, needs_two_witnesses: of_presence != of_order };
 
-        // The sentence says "after 2 had replaced it, as ... shows". To name the write of 2 there
-        // again would add nothing, so the other witness is preferred.
+        // The sentence ends with "after 2 had replaced it, as ... shows", which names one witness.
+        // That is the witness of order, unless it is `write 2` itself: "as the write of 2 shows"
+        // would only repeat the claim.
         let witness = if of_order == writer { of_presence } else { of_order };
         let proof = words::the(self.history, self.at(witness));
         let sentence = format!("{}, as {proof} shows", self.replaced_by(old, rival.value));
+
+        // The steps of the proof, in the order in which they are added:
+        // 1. `write 1` comes before `read 2`, so 2 is the newer value.
+        // 2. `read 2` saw `write 2`, so that write took effect. A witness that is the write itself
+        //    needs no such step.
+        // 3. `read 2` had completed before `read 1` was called.
+        // 4. But `read 1` returned the old value, as if it came before `write 2`.
         let mut cycle = self.proof_of_newer(old, of_order)?;
         if witness != writer {
             cycle.push(edge(writer, witness, Why::ReadsFrom));
@@ -417,6 +448,7 @@ impl Register<'_> {
     /// A value whose only source is a compare-and-set that cannot have succeeded in time, because
     /// the value that it expected had not been written.
     fn impossible_source(&self, observation: &Observation) -> Option<Description> {
+        // With another source, the value would be explained even if this one is impossible.
         if observation.source_count != 1 {
             return None;
         }

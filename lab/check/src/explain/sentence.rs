@@ -52,13 +52,15 @@ pub(crate) fn of_order(history: &History, earlier: u32, later: u32) -> String {
     let completed_first = &history.operations[later as usize];
     let did = words::clause(history, earlier);
     match (&called_last.call, &completed_first.call) {
-        // A read from the future: "process 1 read 2 before process 0 wrote 2".
+        // A read from the future: "process 1 read 2 before process 0 wrote 2". The sentence shows a
+        // contradiction only if the read returned the value of this write.
         (Call::Write(_) | Call::Cas { .. }, Call::Read)
             if value_read(history, completed_first) == called_last.value_written() =>
         {
             format!("{} before {did}", words::clause(history, later))
         }
-        // A stale read: "process 1 read 1 after 2 had replaced it".
+        // A stale read: "process 1 read 1 after 2 had replaced it". If the read returned the value
+        // of this write, the sentence would claim that 2 had replaced 2.
         (Call::Read, Call::Write(new) | Call::Cas { new, .. })
             if value_read(history, called_last) != Some(*new) =>
         {

@@ -221,6 +221,8 @@ impl Set<'_> {
 
     /// An element that is absent although its addition had completed.
     fn missing(&self, read: &Read<'_>) -> Option<Description> {
+        // An addition that overlaps the read may take effect after it. If even the first addition
+        // to complete does not precede the read, no other does.
         let (add, value) = self.first_lacking(read)?;
         if !self.precedes(add, read.by) {
             return None;
@@ -251,6 +253,8 @@ impl Set<'_> {
     /// A read with one element, but without another that was added before it. The read may overlap
     /// both additions, but no single moment has the second without the first.
     fn reordered(&self, read: &Read<'_>) -> Option<Description> {
+        // Only the first of the lacking additions to complete is tried. If any of them precedes the
+        // addition of a member, that one does too.
         let (first, lacking) = self.first_lacking(read)?;
         for &present in read.members {
             let Some(second) = self.element(present).first_add else { continue };

@@ -68,8 +68,9 @@ pub fn smallest(
     remove_unneeded(reads_from, &mut best, &mut trial);
 
     // That is only a local minimum, and the history may have a smaller violation elsewhere. So if
-    // the result is too long to read, start again from a window of the history. That is not tried
-    // if no operation at all could be removed.
+    // the result is too long to read, start again from a *window*, which is a range of the
+    // history's operations. That is pointless if no operation at all could be removed: either the
+    // violation needs the whole history, or a limit has been reached.
     if best.len() > READABLE_MAX && best.len() < reads_from.len() {
         let mut other = violating_window(reads_from, &mut trial);
         remove_unneeded(reads_from, &mut other, &mut trial);

@@ -127,7 +127,9 @@ fn detect_json(content: &[u8]) -> Format {
         return Format::Dbcop;
     }
     let text = String::from_utf8_lossy(content);
-    // A long first line is taken for a whole object. Otherwise all of the head is searched.
+    // A long first line is taken for a whole object, as in JSON lines, so a name inside a later
+    // operation cannot match. A short one, such as `{`, starts an object whose end is not known
+    // without parsing, so all of the head is searched.
     let first_object = match text.split_once('\n') {
         Some((line, _)) if line.len() > SHORT_LINE_BYTES => line,
         _ => &*text,

@@ -23,8 +23,9 @@ pub(super) fn choose(builder: &mut Builder, by_user: Option<&Datum>, by_file: Op
     if !matches!(history.model, ModelKind::Register | ModelKind::TxnRegister) {
         return;
     }
-    // Only the user's option selects Knossos's rule for reads of nil. If the file itself declares
-    // the initial value, such reads are checked like any other.
+    // In Knossos, a read of nil agrees with every state. Its histories cannot declare an initial
+    // value, so only the user's option selects that rule. A file that declares the value itself is
+    // in another format, and its reads of nil are checked like any other read.
     if by_user.is_some_and(|initial| *initial != Datum::Nil) {
         ignore_nil_reads(builder);
         return;

@@ -68,6 +68,7 @@ impl Interpretation {
             is_model_declared: declared_model.is_some(),
             workload,
             is_keyed: keys == Keys::Each,
+            // If a model without transactions is declared, `[[:r x 1]]` is a value like any other.
             values_are_accesses: survey.values_are_accesses(keys)
                 && declared_model.is_none_or(has_accesses),
             key_by_value: Vec::new(),

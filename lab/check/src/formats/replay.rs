@@ -161,7 +161,9 @@ impl Replay {
         let is_refused_cas = event.refusal.is_some()
             && matches!(self.builder.open_call(process), Some((_, Call::Cas { .. })));
         // A refusal for an absent key shows that the register held nil, which says more than that
-        // the comparison failed. Only for plain registers is it stored as a read of nil.
+        // the comparison failed. Only for plain registers is it stored as a read of nil: a read of
+        // a versioned register, for example, replies with `[version value]`. The other models get
+        // the failed comparison, which says less but is still true.
         let is_read_of_nil = event.refusal == Some(Refusal::Absent)
             && self.interpretation.model == ModelKind::Register;
         let (corrected_call, outcome) = if !is_refused_cas {

@@ -114,7 +114,8 @@ fn balances(builder: &mut Builder, returned: RawValue) -> Result<Box<[(Key, i64)
         let account = account.into_value(builder);
         let name = key_name(builder.history_mut().value(account).clone());
         match balance {
-            // The account is left out of the reply. The line 0 means that no line is named.
+            // The account is left out of the reply, and the bank's model takes a missing account
+            // for an empty one. The line 0 means that the warning names no line.
             RawValue::One(Value::NIL) => builder.warn(WarningKind::Assumption, 0, || {
                 format!("a read returned nil as the balance of account {name}; it is counted as 0")
             }),

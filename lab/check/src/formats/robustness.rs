@@ -205,7 +205,8 @@ impl Robustness {
         } else {
             self.reply_body(request, output)
         };
-        // 0 stands for a revision that was not recorded.
+        // The tests record -1 as the revision of a response that is not linearizable, such as the
+        // response to a defragmentation. It becomes 0, which means that no revision was recorded.
         let revision = int(output, "Revision", 0).max(0);
         Outcome::Ok(AnyReply::Etcd(Box::new(Reply { revision, body })))
     }

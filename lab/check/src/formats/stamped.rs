@@ -55,6 +55,7 @@ fn values_read_but_in_no_call(history: &History) -> BTreeSet<(Key, Value)> {
     let mut values = BTreeSet::new();
     for read in &history.operations {
         let Some(value) = read.value_read() else { continue };
+        // Nil and the initial value need no write to explain them, so they are not stamped values.
         if value != Value::NIL && value != history.initial {
             values.insert((read.key, value));
         }

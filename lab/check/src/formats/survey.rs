@@ -336,6 +336,8 @@ impl Survey {
         } else if self.has(Txn) || shapes.is_accesses() {
             ModelKind::TxnRegister
         } else if self.has(TakeMin) || (self.has(Insert) && has_any(&[Dequeue, Pop, Drain])) {
+            // A priority queue's history may call its removals `pop` or `dequeue`, so this rule
+            // must come before the rules for stacks and queues.
             ModelKind::PriorityQueue
         } else if has_any(&[Push, Pop]) {
             ModelKind::Stack
