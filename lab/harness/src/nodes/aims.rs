@@ -59,6 +59,8 @@ impl ProgramRun<'_> {
         self.nemesis.started[predecessor].report.to = now;
         self.end_faults(now)?;
         fault.duration = deadline.saturating_sub(now);
+        // The target is `leader` instead of `node`, because the acknowledgement that has triggered
+        // the move may come from a follower that forwards requests.
         self.start_fault(&fault, leader)
     }
 

@@ -54,6 +54,7 @@ type CommandResult = Result<&'static str, String>;
 /// would count as a fault that took effect.
 fn strict_script(script: &str) -> String {
     let plain = format!("set -e; {script}");
+    // `||` is the shell's "or", and does not make a pipeline.
     let has_pipeline = script.replace("||", "").contains('|');
     if !has_pipeline {
         return plain;

@@ -75,6 +75,8 @@ impl ProgramRun<'_> {
                 return Ok(());
             }
             for ReplicaRead { node, value } in reads {
+                // Only two different answers of one node show that it is catching up. A failed read
+                // does not, and neither does the node's first answer.
                 let Some(value) = value else { continue };
                 if previous[node].as_ref().is_some_and(|before| *before != value) {
                     last_change = Some((node, self.now()));
@@ -91,6 +93,7 @@ impl ProgramRun<'_> {
             }
             self.wait(COMPARISON_INTERVAL)?;
         }
+        // If no replica has changed at all, replication is stuck, and the final reads decide.
         let Some((node, changed_at)) = last_change else { return Ok(()) };
         let has_changed_lately = self.now() - changed_at <= (self.now() - start) / 3;
         if has_changed_lately {

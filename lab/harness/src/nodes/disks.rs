@@ -127,6 +127,7 @@ impl ProgramRun<'_> {
     /// affect. Starts a power loss that waits for a sync, if its target is syncing.
     pub(super) fn update_disks(&mut self) -> Step {
         let is_sync_awaited = self.nemesis.armed.iter().any(awaits_sync);
+        // The target is the busiest node, because that node is probably the leader.
         let sync_target = if is_sync_awaited { self.busiest() } else { None };
         for node in 0..self.nodes.len() {
             let Some(disk) = &self.nodes[node].disk else { continue };
@@ -209,6 +210,8 @@ impl ProgramRun<'_> {
     pub(super) fn cut_power(&mut self, node: usize, fault_index: usize) -> Step {
         self.kill_node_by_fault(node, fault_index)?;
         let activity = self.disk_activity(node);
+        // The machine boots again. Earlier I/O errors no longer excuse an exit of the node, and its
+        // temporary directories are emptied.
         self.nodes[node].errors_at_boot = activity.errors;
         self.switch.machines.reboot(node)?;
         let now = self.now();
@@ -253,6 +256,8 @@ impl ProgramRun<'_> {
         let removed = self.erase_files(node)?;
         let fault = &mut self.nemesis.started[fault_index];
         fault.disk_calls += removed;
+        // Wiping an empty directory destroys nothing. It must not count as an effect, because an
+        // effect excuses the server's later exits.
         if fault.disk_calls > 0 {
             fault.report.effect = Some("emptied its directory".to_owned());
         }

@@ -56,11 +56,13 @@ fn words_as_paths(command: &str, file: &ServerFile) -> Vec<PathBuf> {
 
 /// Whether a word names a variable that is set, and that may configure a server.
 fn is_setting(word: &str) -> bool {
+    // This skips words such as the `1` of `$1`, and the shell's own variable `_`.
     let is_name = word.starts_with(|letter: char| letter.is_ascii_alphabetic());
     if !is_name || AMBIENT.split(' ').any(|name| name == word) {
         return false;
     }
-    // The variables that name a proxy are removed from a server's environment.
+    // `http_proxy`, `https_proxy` and `all_proxy` are removed from a server's environment, so they
+    // cannot shape a run. Any name with that ending is taken for such a variable.
     std::env::var_os(word).is_some() && !word.to_ascii_lowercase().ends_with("_proxy")
 }
 

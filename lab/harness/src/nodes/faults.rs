@@ -45,6 +45,7 @@ impl ProgramRun<'_> {
                 None => self.start_fault(&fault, None)?,
             }
         }
+        // This may postpone the deadlines of armed faults, so it comes before they are checked.
         self.cut_power_after_acks(now)?;
         // A fault whose moment has not come starts anyway. The exception is an entry with a
         // `predecessor`: it only waits to move a started `leader` fault to the next leader, and is
@@ -255,6 +256,7 @@ impl ProgramRun<'_> {
         let kind = fault.kind;
         let targets = fault.targets.clone();
         self.recovery.faults_ended = now;
+        // The disks must be free of this fault before a node restarts on them below.
         self.update_disks()?;
         if kind == FaultKind::Clock {
             self.explain_clock_fault(fault_index);

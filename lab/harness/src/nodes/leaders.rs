@@ -91,6 +91,8 @@ impl Leaders {
         let last = std::mem::replace(&mut sender.last, message);
         let is_broadcast = last.label == label && last.to != to && now - last.time < BROADCAST_GAP;
         if is_broadcast {
+            // A node that broadcasts another type, such as a vote request, has probably stepped
+            // down. Its next heartbeat may then make it the leader again.
             if label != self.broadcasts.heartbeat {
                 sender.acts_as_leader = false;
             }

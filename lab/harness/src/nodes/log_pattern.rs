@@ -44,7 +44,8 @@ impl Setting {
     }
 }
 
-/// Whether a pattern sets the flag `x`, with which it may span several lines.
+/// Whether a pattern sets the flag `x`, as `(?x)` or `(?ix:...)` does. With that flag, white space
+/// is ignored, so one pattern may span several lines.
 fn is_verbose(pattern: &str) -> bool {
     for group in pattern.split("(?").skip(1) {
         let mut flags = group.chars().take_while(char::is_ascii_lowercase);
@@ -61,6 +62,7 @@ fn is_verbose(pattern: &str) -> bool {
 pub(super) fn is_folded(file: &str) -> bool {
     let mut lines = file.lines().skip_while(|line| !line.starts_with("fatal-log:"));
     let Some((_, first)) = lines.next().and_then(|line| line.split_once(':')) else { return false };
+    // The value continues until the next key, which starts in the first column.
     let below_key = lines.take_while(|line| line.is_empty() || line.starts_with([' ', '#']));
     let mut value = Vec::new();
     for line in std::iter::once(first).chain(below_key).map(str::trim) {
@@ -149,6 +151,7 @@ impl LogPattern {
         if self.is_found_in(line) {
             return true;
         }
+        // Spaces before a final color code would keep a pattern that ends in `$` from matching.
         line.contains('\x1b') && self.is_found_in(without_colors(line).trim_end())
     }
 

@@ -239,6 +239,7 @@ impl Subject for Program {
         // The default interval between faults is 10 s. It is shortened for a short run, which would
         // otherwise see hardly any fault.
         let interval = interval.unwrap_or((time_limit / 5).min(Duration::from_secs(10)));
+        // `startup-power` happens before the load, so it is drawn separately below.
         let (at_startup, during_load): (Vec<FaultKind>, Vec<FaultKind>) =
             kinds.iter().partition(|kind| **kind == FaultKind::StartupPower);
         // Servers need seconds to recover, and would never serve under many kinds at once. So with

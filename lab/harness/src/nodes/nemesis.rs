@@ -86,6 +86,8 @@ impl StartedFault {
             FaultKind::Wipe | FaultKind::Corrupt | FaultKind::Clock | FaultKind::Command(_) => {
                 self.report.effect.clone()
             }
+            // A kill or a power loss erases the node's memory, so it has had an effect even if all
+            // its counts are 0.
             FaultKind::Kill if has_targets => {
                 Some(format!("erased its memory, interrupted {requests}, dropped {messages}"))
             }
@@ -96,6 +98,7 @@ impl StartedFault {
             FaultKind::SlowDisk if has_hit_disk => {
                 Some(format!("delayed {}", counted(self.disk_calls, "sync")))
             }
+            // If a call has failed, this fault ends with a power loss, which is the "reboot".
             FaultKind::DiskError if has_hit_disk => {
                 Some(format!("failed {calls}; the reboot lost {writes} and {names}"))
             }
@@ -172,6 +175,8 @@ impl Nemesis {
         let mut disturbance = Disturbance::default();
         for &fault_index in &self.active {
             let fault = &mut self.started[fault_index];
+            // These three kinds hit messages by chance, in both directions on the links of their
+            // targets. Partitions are applied later, in `passes`.
             let is_random =
                 matches!(fault.kind, FaultKind::Loss | FaultKind::Duplicate | FaultKind::Reorder);
             if !is_random || !fault.targets.iter().any(|node| [from, to].contains(node)) {

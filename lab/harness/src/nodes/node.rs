@@ -226,6 +226,8 @@ impl NodeProcess {
     /// Whether there is output left for which no further event will come.
     pub(super) fn has_output(&self) -> bool {
         let Some(process) = &self.process else { return false };
+        // The messages of a paused node are not read. If they counted here, the event loop would
+        // spin until the pause ends.
         let has_messages = process.stdout.readable && !self.paused;
         has_messages || process.stderr.readable
     }

@@ -54,6 +54,8 @@ impl ProgramRun<'_> {
 
     /// Passes a frame to the host that it is addressed to, or to all others if it is a broadcast.
     fn route_frame(&mut self, from: usize, frame: &[u8]) -> Step {
+        // `destination` is `None` for a broadcast. `packet` is `None` for ARP, by which a host asks
+        // for the hardware address of another.
         let (destination, packet) = match Frame::parse(frame) {
             Some(Frame::Arp(address)) => (Some(address), None),
             // The kernel closes the connections of a killed process. A machine without power cannot
@@ -162,6 +164,7 @@ impl ProgramRun<'_> {
     /// Keeps a dropped TCP segment until a fault ends. It replaces the earlier one of its flow.
     fn keep_dropped_segment(&mut self, link: (usize, usize), packet: &Packet<'_>, frame: &[u8]) {
         let Some(flow) = tcp_flow(link, packet) else { return };
+        // The earlier segment is removed first, so that it is replaced even if the table is full.
         let segments = &mut self.switch.dropped_segments;
         segments.remove(&flow);
         if segments.len() < DROPPED_SEGMENTS_MAX {

@@ -125,8 +125,8 @@ impl ProgramRun<'_> {
         // Only the faults during the load can harm the clients' data, so those of the startup are
         // forgotten.
         self.recovery.faults_ended = Duration::ZERO;
-        // Installations rarely sync, and need not: on a real machine the kernel has written their
-        // files long before a power loss.
+        // A server rarely syncs the files that it creates at its first start, and need not: on a
+        // real machine the kernel has written them long before a power loss.
         for disk in self.nodes.iter().filter_map(|node| node.disk.as_ref()) {
             disk.sync();
         }
@@ -184,12 +184,15 @@ impl ProgramRun<'_> {
         let time_limit = FINAL_READS_TIME_MAX.max(self.trial.time_limit);
         loop {
             let incomplete_reads = self.final_reads(readers, time_limit)?;
+            // Incomplete reads get no further pass, because each failed read was retried already.
             let may_repeat = incomplete_reads.is_none()
                 && self.program.workload.allows_stale_final_reads()
                 && !self.has_passed(deadline);
             if !may_repeat {
                 return Ok(incomplete_reads);
             }
+            // A *late* write is missing on some node, and a *lost* one on all of them. A stale read
+            // can cause either, so another pass may still find the write.
             let audit = self.audit();
             if audit.lost + audit.late == 0 {
                 return Ok(None);
@@ -281,7 +284,9 @@ impl ProgramRun<'_> {
         Ok(verdict.is_invalid())
     }
 
-    /// Whether all nodes are ready or given up, and no request is in flight.
+    /// Whether all nodes are ready or given up, and no request is in flight. The extra client
+    /// processes must have tried to start too, or the next phase would begin with fewer clients. A
+    /// ready node that still awaits its `startup-power` fault is about to go down again.
     fn is_settled(&self) -> bool {
         self.clients.are_idle()
             && !self.awaits_extra_clients()
@@ -309,6 +314,7 @@ impl ProgramRun<'_> {
         }
         self.nemesis.plan(&faults, start);
         self.advance_faults(start)?;
+        // With `--rate 0` no request is ever due, and the loop only lets the faults occur.
         let mut next_send = if rate > 0.0 { start } else { end };
         loop {
             let now = self.now();
@@ -406,13 +412,19 @@ impl ProgramRun<'_> {
     /// works again, or until the time for that is over.
     fn await_recovery(&mut self, deadline: Deadline) -> Step {
         for round in 0.. {
+            // A type of request that has never succeeded keeps the run from passing, so it gets
+            // more chances here.
             let lacks_success = self.history.tallies.values().any(|tally| tally.ok == 0);
             let has_recovered = !lacks_success && !self.recovery.needs_more_requests();
+            // Requests are random, so a missing type may just not have come up yet. While nothing
+            // fails, a few rounds may therefore exceed the deadline.
             let has_spare_round = round < SPARE_ROUNDS && !self.recovery.has_failures();
             let is_late = self.has_passed(deadline) && !has_spare_round;
             if has_recovered || is_late {
                 break;
             }
+            // A node may refuse requests at once. Without a pause, the rounds would then fill the
+            // history with failures.
             let next_round = self.now() + ROUND_INTERVAL;
             self.send_round(|_| true)?;
             self.wait(next_round.saturating_sub(self.now()))?;

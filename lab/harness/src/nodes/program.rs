@@ -97,6 +97,7 @@ impl Program {
             discards_valid_data: is_server && (is_parallel || common.test_count.is_some()),
             fault_kinds: Vec::new(),
             arguments: arguments.iter().map(|word| absolute_if_file(word)).collect(),
+            // This is Maelstrom's default. For servers, `Program::new` replaces it.
             clients: common.concurrency.unwrap_or(Concurrency::PerNode(1)).clients(nodes.len())?,
             rate: common.rate.unwrap_or(if is_server { 50.0 } else { 5.0 }),
             timeout: args.timeout.unwrap_or(timeout),
@@ -241,14 +242,16 @@ fn numbered_names(first: usize, count: usize) -> Vec<String> {
 }
 
 fn check_node_name(name: &str) -> anyhow::Result<()> {
-    // The name becomes part of paths, and is written into JSON without escaping.
+    // The name becomes part of paths, and is written into JSON without escaping. A leading dot is
+    // refused, because `..` would lead out of the data directory.
     let is_plain =
         name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_.".contains(letter));
     ensure!(
         is_plain && !name.starts_with('.'),
         "invalid node name {name:?}; use letters, digits, - and _"
     );
-    // A message to such a name would have two receivers, and the page two rows of one name.
+    // A message to such a name would have two receivers, and the diagram in `run.html` would have
+    // two rows of one name.
     let is_reserved =
         name == CLIENTS_ROW || message::client_number(name).is_some() || SERVICES.contains(&name);
     ensure!(!is_reserved, "the node name {name} belongs to a client or a service; choose another");

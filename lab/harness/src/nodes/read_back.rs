@@ -56,7 +56,8 @@ impl ProgramRun<'_> {
         Some(TrialVerdict::new(Validity::Unknown, sentence))
     }
 
-    /// The counts of the writes that are gone, in words; `None` if there are none.
+    /// The counts of the writes that are gone, in words; `None` if there are none. A *vanished*
+    /// write was never acknowledged, but was read once, and no node has it any more.
     pub(super) fn describe_losses(&self, audit: &Audit) -> Option<String> {
         let Audit { acknowledged, lost, vanished, .. } = *audit;
         if lost + vanished == 0 {

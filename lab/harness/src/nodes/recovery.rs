@@ -174,7 +174,9 @@ impl Recovery {
             }
         }
 
-        // Faults cannot lose data that is written only after them.
+        // Faults cannot lose data that is written only after them. If no write has succeeded at
+        // all, `first_write` is `None` and this check is skipped: the verdict objects to any type
+        // of request that has never succeeded.
         let had_faults = !self.faults_ended.is_zero();
         if had_faults && self.first_write > Some(self.faults_ended) {
             let sentence = "no write succeeded before the last fault ended, so the faults had no data to harm; raise --time-limit and --nemesis-interval";

@@ -149,7 +149,9 @@ impl ProgramRun<'_> {
         self.count_stray(sender, body)
     }
 
-    /// Handles a message that matches no request. It is kept, because it may explain a timeout.
+    /// Handles a *stray*: a message that matches no request. It is kept, because it may explain a
+    /// timeout. A message without an `endpoint` comes from a service, which replies to a client if
+    /// a node has named that client as `src`. No process is blamed for such a message.
     fn on_stray(&mut self, envelope: &Envelope, body: &str) -> Step {
         let Some(sender) = envelope.endpoint else { return Ok(()) };
         self.endpoint_mut(sender).last_stray = excerpt(body);
@@ -402,6 +404,7 @@ impl ProgramRun<'_> {
             return self.restart_client(endpoint, &what);
         }
 
+        // The first unanswered request is kept, because it shows since when the node is silent.
         if process.unanswered.is_none() {
             let body = excerpt(&pending.request.body.to_string());
             let request = UnansweredRequest { sent: pending.sent, body };
@@ -416,7 +419,7 @@ impl ProgramRun<'_> {
     }
 }
 
-/// A completed operation in words, for the page: `c7@n2 read key 1: ok 5`.
+/// A completed operation in words, for the run's page, `run.html`: `c7@n2 read key 1: ok 5`.
 fn describe_operation(process: &str, request: &Request, completion: &Completion) -> String {
     let name = request.function.unwrap_or(request.kind);
     let key = request.key.map(|key| format!(" key {key}")).unwrap_or_default();

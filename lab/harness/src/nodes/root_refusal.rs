@@ -13,6 +13,7 @@ use crate::events::Kind;
 /// root of a tree.
 fn refuses_root(line: &str) -> bool {
     let line = line.to_lowercase();
+    // Keeping `/`, `_` and `-` inside words makes `/root` and `root_dir` differ from `root`.
     let is_separator = |letter: char| !letter.is_alphanumeric() && !"/_-".contains(letter);
     let names_root = line.split(is_separator).any(|word| word == "root");
     // These are parts of words in complaints such as "cannot be run as root". The list is generous,
@@ -29,6 +30,7 @@ impl ProgramRun<'_> {
         let is_root = rustix::process::geteuid().is_root()
             && self.switch.machines.user(node) == User::Unchanged;
         let has_complained = self.servers[node].log.tail.iter().any(|line| refuses_root(line));
+        // The retry erases the node's files, so it is allowed only before the load has stored data.
         if self.phase != Phase::Startup || !is_root || !has_complained {
             return Ok(false);
         }

@@ -142,6 +142,8 @@ impl<'a> ProgramRun<'a> {
     pub(super) fn new(program: &'a Program, trial: &'a Trial) -> anyhow::Result<ProgramRun<'a>> {
         let mut rng = Rng::new(trial.seed).fork();
         let mut events = EventLog::default();
+        // The rows of the page are numbered in the order of their creation. Other modules rely on
+        // each node having the row of its position, and the clients the row after those.
         for name in program.nodes.iter().map(String::as_str).chain([CLIENTS_ROW]) {
             events.row(name);
         }
@@ -428,6 +430,8 @@ impl<'a> ProgramRun<'a> {
         })?;
         let mut show_client = |line: &str| show(&format!("client: {line}"));
         self.nodes[node].read_log(limit, &mut show_client)?;
+        // The extra clients go to the nodes in turn. With three nodes, the second node has those at
+        // the positions 1, 4, 7 and so on.
         let extra_clients_of_node =
             self.extra_clients.iter_mut().skip(node).step_by(self.nodes.len());
         for client in extra_clients_of_node {

@@ -95,6 +95,7 @@ impl ServerFile {
     /// Whether a line of a server's log contains `ready-log`, with or without its colors.
     pub(super) fn announces_readiness(&self, line: &str) -> bool {
         let Some(text) = &self.ready_log else { return false };
+        // A YAML block ends with a newline, which no log line has, so the text is trimmed.
         line.contains(text.trim()) || without_colors(line).contains(text.trim())
     }
 

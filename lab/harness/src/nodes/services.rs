@@ -98,7 +98,8 @@ fn error(code: u32, text: &str) -> ReplyFields {
 /// A text that is the same for equal JSON values, whatever their spacing and order of fields.
 fn canonical(json: &str) -> String {
     match serde_json::from_str(json) {
-        // Parsing would round a long integer, and make different numbers equal.
+        // Parsing would round an integer of more than 64 bits, and make different numbers equal.
+        // Only a bare number is spared that; one inside an array or object is rounded.
         Ok(Value::Number(_)) | Err(_) => json.to_owned(),
         Ok(value) => Value::to_string(&value),
     }
