@@ -214,6 +214,7 @@ class Figures:
             "bench-sizes": f"With 30 GB a restart takes {self.cell('size-30', 'Synod', RESTART)} s, "
             f"and the member then has {self.cell('size-30', 'Synod', MEMORY_RESTARTED)} MiB of memory",
             "bench-peak": f"Puts from h2load: {self.both('h2load', RATE, 'a second')}",
+            "bench-operations": "See [the tables](loads.md#every-operation)",
             "failover-table": f"When the leader is killed, the longest wait on Synod is {self.wait('kill', 'Synod')}. "
             f"On etcd it is {self.wait('kill', 'etcd')}",
         }
