@@ -168,6 +168,8 @@ fn check_level_alone(recording: &Recording, level: Level, budget: &Budget<'_>) -
                 decided => Some(decided),
             }
         }
+        // Of the models of transactions only the bank gets this far. It has a checker of its own,
+        // which the assessment runs.
         (Level::Linearizable, model) if !is_transactional(model) => {
             let (verdict, _algorithm) = linearizable::check(history, budget);
             Some(verdict)
@@ -184,9 +186,12 @@ fn guarantee_verdict(
     budget: &Budget<'_>,
 ) -> Option<Verdict> {
     let history = &recording.history;
+    // This guarantee needs a search of its own, so `Assessment::of` would leave it out.
     if guarantee == Guarantee::StrongSessionSnapshotIsolation {
         return Some(judge_session_snapshots(recording, budget)?.verdict);
     }
+    // `guarantees::check` leaves out read uncommitted, because it may follow from a level. Judging
+    // it directly spares the checks of all levels.
     let has_transactions = is_transactional(history.model) && recording.has_model();
     if guarantee == Guarantee::ReadUncommitted && has_transactions {
         // No level has been judged, so none can imply the verdict.

@@ -52,7 +52,9 @@ struct Register<'a> {
     blocks: u32,
 }
 
-/// Places the operations `part` of one register in blocks.
+/// Places the operations `part` of one register in blocks. The error is a contradiction among the
+/// replies, or `Declined` if this algorithm does not apply. After `Declined`, the general search
+/// tries the orders of the operations.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
     let mut register = Register::with_writers(history, part)?;
     register.mark_seen_values(part)?;
@@ -65,6 +67,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             (Call::Write(value) | Call::Cas { new: value, .. }, _) => *value,
             _ => continue,
         };
+        // No reply depends on a write that nobody saw, so assume that it never took effect.
         if operation.is_unknown() && register.values[&value].seen_by.is_none() {
             continue;
         }
@@ -84,6 +87,7 @@ impl<'a> Register<'a> {
     fn with_writers(history: &'a History, part: &[u32]) -> Result<Self, Unplaced> {
         // The capacity is only a guess: that half of the operations write.
         let mut values = HashMap::with_capacity_and_hasher(part.len() / 2, FixedState::default());
+        // Block 0 is reserved for the initial value, and comes before all other blocks.
         let link = Some(Link { block: 0, depth: 0 });
         values.insert(history.initial, ValueUse { link, ..ValueUse::default() });
         for &i in part {

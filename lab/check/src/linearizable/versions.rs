@@ -82,7 +82,9 @@ struct Register<'a> {
     unknown_writes: Vec<u32>,
 }
 
-/// Places the operations `part` of one register in one block.
+/// Places the operations `part` of one register in one block. The error is a contradiction among
+/// the replies, or `Declined` if this algorithm cannot decide. After `Declined`, the general search
+/// tries the orders of the operations.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
     let initial = Version { value: Some(Value::NIL), ..Version::UNKNOWN };
     let mut register = Register {
@@ -216,6 +218,8 @@ impl Register<'_> {
     /// Lists the gaps, ascending. Afterwards `versions` has an entry for each of them.
     fn list_gaps(&mut self) -> Vec<Gap> {
         let mut gaps = Vec::new();
+        // Whoever saw version 5 proves that version 4 existed by then too. So go from the last
+        // version down, and carry the earliest time along.
         let mut deadline = NEVER;
         for version in (1..=self.last_version()).rev() {
             let known = self.versions.entry(version).or_insert(Version::UNKNOWN);
@@ -246,6 +250,8 @@ impl Register<'_> {
             };
             let write = self.unknown_writes.remove(index);
             self.placed.push(Placed { operation: write, version: gap.version, is_read: false });
+            // The chosen write fixes the value of the gap, and a compare-and-set can fill the next
+            // gap only if it expects that value.
             if let Some(known) = self.versions.get_mut(&gap.version)
                 && known.value.is_none()
             {

@@ -424,6 +424,9 @@ impl Store {
     /// Ends a lease that a refusal reports as missing. The model has no clock, so any lease may
     /// have expired unnoticed. Later replies must agree that the lease and its keys are gone.
     fn note_expiry(&mut self, lease: i64) -> Effect {
+        // The refusal shows an expiry only if the lease is known to have existed: it was granted,
+        // or a key is attached to it. Any other lease may never have existed. The ID 0 stands for
+        // no lease.
         let is_granted = lease != 0 && self.leases.get(&lease) == Some(&Lease::Granted);
         if is_granted || self.expirable().contains(&lease) {
             self.end_lease(lease)

@@ -38,6 +38,9 @@ pub(super) fn registers(history: &History) -> Registers {
     for (position, operation) in (0..).zip(&history.operations) {
         Conversion { changes: &changes, registers: &mut registers, position, operation }.run();
     }
+    // The checkers expect operations in the order of invocation. No sort is needed, because each
+    // converted operation keeps the invocation time of its request. Without a shared clock, the
+    // times of different processes cannot be compared.
     debug_assert!(
         history.clock == Clock::PerProcess
             || registers.history.operations.is_sorted_by_key(|operation| operation.invoked)
@@ -65,6 +68,7 @@ impl KnownChanges {
         }
         for changes in known.by_key.values_mut() {
             changes.sort_unstable_by_key(|(revision, _)| *revision);
+            // A put and every read of its pair prove the same change.
             changes.dedup();
         }
         known
@@ -173,6 +177,7 @@ impl Conversion<'_> {
     fn answered(&mut self, request: &Request, reply: &Reply) {
         let revision = reply.revision;
         match (request, &reply.body) {
+            // etcd refuses a put without naming a revision, so `put` counts a refusal as a loss.
             (Request::Put(put), _) => self.put(put, revision),
             (Request::Range(range), ReplyBody::Range(found)) => self.range(range, found, revision),
             (Request::Delete(range), ReplyBody::Deleted(count)) => {

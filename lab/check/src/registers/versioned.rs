@@ -99,6 +99,8 @@ impl<'a> Converter<'a> {
             }
             // A compare-and-set that created a version has read the version before it.
             (Call::Cas { expected, .. }, Outcome::Ok(Reply::Number(version))) => {
+                // A faulty reply may have a version below 1. `max` makes that a read of version 0,
+                // and keeps the subtraction from overflowing.
                 let seen = self.convert_seen(operation.key, (*version).max(1) - 1, *expected);
                 let new = self.intern(Datum::Int(*version));
                 let Some(expected) = seen else {
@@ -140,6 +142,8 @@ impl<'a> Converter<'a> {
         match self.unknown_writes.get(&(key, value)).map(Vec::as_slice) {
             // No write explains the read. Keep it, so that the checkers report the violation.
             None | Some([]) => Some(seen),
+            // Only this write can have created the version, so `finish` makes it write that
+            // version.
             Some([only_write]) => {
                 self.revealed.insert(*only_write, seen);
                 Some(seen)

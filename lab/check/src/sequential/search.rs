@@ -58,6 +58,7 @@ pub(crate) fn search(
     loop {
         let executed_before = execution.executed();
         execution.run_forced();
+        // The extra step is for the choice or the deadlock that follows the forced operations.
         steps += (execution.executed() - executed_before) as u64 + 1;
         most_executed = most_executed.max(execution.executed());
         if steps >= next_check {
@@ -83,6 +84,7 @@ pub(crate) fn search(
         let no_good = waits::explain_deadlock(&execution, &no_goods);
         // Undoing an earlier choice than the latest would discard work that may be right.
         let latest_choice = no_good.iter().map(|choice| execution.place(choice.first)).max();
+        // A deadlock that depends on no choice occurs in every order.
         let Some(latest_choice) = latest_choice else { return Ok(Ending::Impossible) };
         steps += execution.executed() as u64 - u64::from(latest_choice);
         no_goods.learn(no_good);
@@ -90,7 +92,8 @@ pub(crate) fn search(
     }
 }
 
-/// The write of the lowest rank that can be executed now, and completes no no-good.
+/// The write of the lowest rank that can be executed now, and completes no no-good. The caller has
+/// executed all forced operations, so whatever can still be executed is a write.
 fn choose_write(execution: &Execution<'_>, no_goods: &NoGoods, rank: &[u64]) -> Option<Op> {
     let sessions = 0..execution.reads_from.sessions();
     sessions

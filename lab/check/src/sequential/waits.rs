@@ -87,7 +87,8 @@ fn blocking_choice(execution: &Execution<'_>, write: Op) -> Option<Choice> {
     }
     let mut first = execution.current_write(reads_from.key(write))?;
     // No write can come between a compare-and-set and its source. So the choice was made at the
-    // plain write with which the chain of compare-and-sets began.
+    // plain write with which the chain of compare-and-sets began. If the chain began at the initial
+    // value, it precedes every plain write, and nothing was chosen.
     while reads_from.reads(first) {
         first = reads_from.source_write(first)?;
     }
@@ -127,6 +128,7 @@ fn cheapest_cycle(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Choice>> {
         }
     }
 
+    // Walk the cheapest cycle backwards, from the wait that returns to `start`.
     let mut choices = Vec::new();
     let mut wait = reached_by[start]?;
     loop {

@@ -82,6 +82,8 @@ impl SeenWriters {
         }
         for (index, &prefix) in reader.lists.iter().enumerate() {
             for &writer in reader.writers_in(prefix) {
+                // A list may contain the reader's own appends, but the rule is about other
+                // transactions.
                 if writer != reader.number {
                     self.add(reader.number, writer, list_bit(index));
                 }
@@ -151,6 +153,8 @@ impl Reader<'_> {
         }
         let written = self.facts.writes.row(writer);
         let from_others = self.reads.iter().filter(|read| read.from != writer);
+        // The two loops below find the same reads, one from the side of the reader and one from the
+        // side of the writer. `READS_PER_WRITE` chooses between them for speed.
         if self.reads.len() <= READS_PER_WRITE * written.len() {
             for read in from_others {
                 if self.facts.wrote(writer, read.key) && self.is_register(read.key) {

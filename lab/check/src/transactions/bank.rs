@@ -18,8 +18,8 @@ use crate::linearizable;
 use crate::model::{Model, bank_of};
 use crate::verdict::{Exhausted, Level, Limit, Verdict, Witness};
 
-/// Above so many operations nothing is searched without real time, which is what keeps that search
-/// short. Without real time any operation may come next, so the orders to try grow much faster. A
+/// Serializability is searched only in histories of up to this many operations. Without real time
+/// any operation may come next, so the orders to try grow much faster than for linearizability. A
 /// higher limit would spend more time on histories that probably stay unknown.
 const OPERATIONS_MAX: usize = 500;
 
@@ -61,6 +61,8 @@ fn unknown(limit: Limit, progress: &str) -> (Verdict, String) {
 /// The history with all operations at the same time, so that real time orders none of them.
 fn all_concurrent(history: &History) -> History {
     let mut concurrent = history.clone();
+    // The general search refuses a history without a shared clock. The times are replaced here, so
+    // it does not matter which clocks they came from.
     concurrent.clock = Clock::Shared;
     for operation in &mut concurrent.operations {
         operation.invoked = 0;

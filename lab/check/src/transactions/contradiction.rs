@@ -93,6 +93,8 @@ impl Case<'_> {
     /// "process 1 read x=1, but process 0 wrote x=1 and then wrote x=2 in one transaction".
     fn intermediate(&self) -> Option<String> {
         let written = self.phrases.written(self.other, self.key);
+        // Others may see a transaction's earlier writes of a key only together with its last one.
+        // If it appended 1 and 2, a read of `[1 2]` is right, and a read of `[1]` is the wrong one.
         let last = *written.last()?;
         let (read, value) =
             self.find_read(|read, value| written.contains(&value) && !read.values.contains(&last))?;

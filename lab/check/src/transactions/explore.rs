@@ -19,12 +19,13 @@ use crate::budget::Budget;
 use crate::history::History;
 use crate::verdict::{Exhausted, Level, Limit};
 
-/// How often what is read may be explained in another way before the matter is left open. A higher
-/// limit gives fewer unknown verdicts, and takes longer to give up.
+/// The number of attempts after which the verdict is unknown. An attempt judges the level with one
+/// more choice of a writer for an ambiguous read. A higher limit gives fewer unknown verdicts, and
+/// takes longer to give up.
 const EXPLANATIONS_MAX: usize = 2_000;
 
-/// How many operations all the attempts to explain reads in other ways may look at. Each attempt
-/// processes the whole history, so a long history gets fewer attempts.
+/// How many operations all attempts together may look at. Each attempt processes the whole history,
+/// so a long history gets fewer attempts.
 const EXPLAINED_OPERATIONS_MAX: usize = 20_000_000;
 
 /// Search steps for each trial with a piece. A piece is a small part of a violating history. To
@@ -89,6 +90,7 @@ impl Explorer<'_, '_> {
     /// Judges the level with the writers chosen so far, from which `facts` were derived.
     fn judge(&mut self, facts: &Facts) -> Outcome {
         let found = match self.level {
+            // For these levels the reads determine all required edges, so no search is needed.
             Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
                 weak::check(self.history, facts, self.level, self.budget)
             }

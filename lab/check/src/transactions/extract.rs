@@ -145,8 +145,11 @@ impl<'a> Extractor<'a> {
         let read = ReadId { reader, key, value };
         let from = match self.possible_writers(read)? {
             PossibleWriters::One(writer) => writer,
-            // Only the initial state explains both reads with one writer. Any other choice is a
-            // non-repeatable read, and does not help read committed either.
+            // A key that was never written may be read as nil or as the initial value, say 0.
+            // Suppose that one transaction reads both x=nil and x=0, and another writes x=0. Taking
+            // that writer for the read of 0 would report a non-repeatable read, although the
+            // initial state explains both reads. Read committed allows such a read, but gains
+            // nothing from that writer, so the writer need not be tried.
             PossibleWriters::Several(_) if self.reads_initial_both_ways(read) => INITIAL,
             PossibleWriters::Several(writers) => {
                 let writer = match self.chosen.get(&read) {

@@ -251,6 +251,8 @@ impl<'a, 'b> Extender<'a, 'b> {
     fn plan_decisions(&self, gap: &mut Gap<'_>, horizon: Time) -> Bounds {
         gap.concurrent
             .sort_by_key(|one| self.accounts(one.transfer).map(|[from, to]| from.min(to)));
+        // An account is settled by the last transfer that touches it, which is the first one that a
+        // pass from the end meets.
         let mut is_touched = vec![false; gap.residual.len()];
         for concurrent in gap.concurrent.iter_mut().rev() {
             let Some(accounts) = self.accounts(concurrent.transfer) else { continue };
@@ -265,6 +267,7 @@ impl<'a, 'b> Extender<'a, 'b> {
         let last_invocation = self.operation(gap.read).invoked;
         let mut bounds =
             Bounds { last_invocation, first_completion: horizon, surpluses: 0, deficits: 0 };
+        // An account that no concurrent transfer touches is settled before the first decision.
         for (&residual, is_touched) in gap.residual.iter().zip(is_touched) {
             if !is_touched {
                 bounds.count_settled(residual);
@@ -295,10 +298,14 @@ impl<'a, 'b> Extender<'a, 'b> {
         };
         let transfer = self.operation(concurrent.transfer);
 
+        // Outside the gap, the transfer follows the read, so nothing in the gap may have been
+        // invoked after the transfer completed.
         let mut outside = bounds.after_deciding(concurrent, &gap.residual);
         outside.first_completion = outside.first_completion.min(transfer.completed);
         self.decide(gap, next + 1, outside, longer);
 
+        // Inside the gap, the transfer precedes all that is left for later, so none of those
+        // operations may have completed before the transfer was invoked.
         self.choose(gap, concurrent.transfer);
         let mut inside = bounds.after_deciding(concurrent, &gap.residual);
         inside.last_invocation = inside.last_invocation.max(transfer.invoked);

@@ -138,6 +138,7 @@ impl<'a> Search<'a, '_> {
         let mut attempt = 0;
         while placed < reads {
             if placed % READS_PER_CHECKPOINT == 0 {
+                // After a return to a checkpoint, the later ones belong to the abandoned attempt.
                 checkpoints.truncate(placed / READS_PER_CHECKPOINT);
                 checkpoints.push(beam.clone());
                 self.extender.effort.add_memory(beam.iter().map(estimated_bytes).sum());
@@ -264,7 +265,9 @@ impl<'a> Search<'a, '_> {
         prefix.parent = Some(self.trail.len() - 1);
     }
 
-    /// The order of a prefix that has all reads, followed by the remaining successful transfers.
+    /// The order of a prefix that has all reads, followed by the remaining successful transfers. No
+    /// read sees those transfers, so their order need only respect real time, as the order of
+    /// invocation does.
     fn whole_order(&self, prefix: &Prefix) -> Vec<u32> {
         let mut backwards: Vec<&[u32]> = vec![&self.successful[prefix.opened..], &prefix.open];
         let mut next = prefix.parent;

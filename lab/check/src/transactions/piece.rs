@@ -27,9 +27,10 @@ const WORK_MAX: usize = 2_000_000;
 /// Each transaction in a trial counts as so many additional accesses, for its fixed costs.
 const WORK_PER_TRANSACTION: usize = 4;
 
-/// How often others are looked for who wrote the same values as those in a piece. Each round scans
-/// the whole history, and the writers that it adds bring reads of their own. After the last round,
-/// reads whose writers are still missing are erased, so the piece may fail to show the violation.
+/// How many rounds `Piece::of` spends on adding the other writers of values that a piece reads.
+/// Each round scans the whole history, and the writers that it adds bring reads of their own. After
+/// the last round, reads whose writers are still missing are erased, so the piece may fail to show
+/// the violation.
 const ROUNDS_MAX: usize = 4;
 
 /// A piece of this size is not reduced a second time. The longest of the common anomalies has four
@@ -85,7 +86,8 @@ impl Piece {
             }
         }
 
-        // Find all writes, in the whole history, of the values that the piece read.
+        // Find all writes, in the whole history, of the values that the piece read. A failed write
+        // cannot be the source of a read, so removing it must not erase the value.
         let mut counts = values_read(&part.operations);
         let mut written_inside: Vec<(Key, Value)> = Vec::new();
         let mut written_outside: Vec<(u32, Key, Value)> = Vec::new();

@@ -59,8 +59,9 @@ pub(super) fn register_reads(facts: &Facts) -> Rows<RegisterRead> {
 }
 
 impl PrecedenceGraph {
-    /// Builds the graph for a level. Real time orders the transactions that are marked in `timely`,
-    /// and none if that is `None`. `reads` and `writers` have a row for each key.
+    /// Builds the graph for a level. `timely` marks the transactions that must respect real time:
+    /// each follows the marked ones that completed before it was invoked. If it is `None`, real
+    /// time is ignored. `reads` and `writers` have a row for each key.
     pub(super) fn of(
         history: &History,
         facts: &Facts,
@@ -167,6 +168,8 @@ impl PrecedenceGraph {
         for pair in list.order.windows(2) {
             self.add_dependency(pair[0], pair[1]);
         }
+        // The appends now form a chain, so an edge to the first missed append puts a reader before
+        // all later ones too. The reader's own appends do not count as missed.
         let mut readers_of_all = Vec::new();
         for &ListRead { reader, length } in &list.reads {
             let missed = &list.order[length as usize..];
@@ -187,6 +190,8 @@ impl PrecedenceGraph {
                 self.add_dependency(newest, writer);
             }
         }
+        // Only the readers that missed no known append need edges to the unread ones. The other
+        // readers reach them through the chain.
         let is_unread_writer = |reader: u32| !is_shown(reader) && facts.wrote(reader, list.key);
         self.add_all_anti_dependencies(&readers_of_all, &unread, &is_unread_writer);
     }

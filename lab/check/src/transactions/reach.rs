@@ -60,6 +60,9 @@ impl Interval {
     /// The interval for one read. `certain` has the transfers that the read must include, and
     /// `possible` has those and the ones that it may include.
     fn of_read(read: u32, balance: i128, certain: Flow, possible: Flow) -> Interval {
+        // The account gained the most if all possible transfers into it took effect, and only the
+        // certain ones out of it. The larger the gain, the lower the initial balance must have
+        // been.
         let largest_gain = possible.incoming - certain.outgoing;
         let smallest_gain = certain.incoming - possible.outgoing;
         Interval {
