@@ -33,8 +33,15 @@ impl Choice {
 pub(super) struct Forbidden<'a> {
     /// The no-good that the write would complete.
     pub(super) no_good: &'a [Choice],
-    /// The other write, which must go first.
-    pub(super) waits_for: Op,
+    /// The other write, which must go first. It is `None` if any one of several would do.
+    pub(super) waits_for: Option<Op>,
+}
+
+impl Forbidden<'_> {
+    /// The choices that are made already, and because of which `write` must wait.
+    pub(super) fn causes(&self, write: Op) -> Vec<Choice> {
+        self.no_good.iter().copied().filter(|choice| choice.first != write).collect()
+    }
 }
 
 /// All no-goods so far. None is ever forgotten, which is why the search terminates.
@@ -76,13 +83,16 @@ impl NoGoods {
             let no_good = &self.all[index as usize];
             // Executing the write now would put it before each write that is not executed yet.
             let would_make =
-                |choice: &&Choice| choice.first == write && !execution.is_executed(choice.second);
-            let Some(own) = no_good.iter().find(would_make) else { continue };
-            let others_are_made =
-                no_good.iter().all(|choice| choice.first == write || choice.is_made(execution));
-            if others_are_made {
-                return Some(Forbidden { no_good, waits_for: own.second });
+                |choice: &Choice| choice.first == write && !execution.is_executed(choice.second);
+            if !no_good.iter().all(|choice| would_make(choice) || choice.is_made(execution)) {
+                continue;
             }
+            let mut own = no_good.iter().filter(|choice| choice.first == write);
+            let waits_for = match (own.next(), own.next()) {
+                (Some(only), None) => Some(only.second),
+                _ => None,
+            };
+            return Some(Forbidden { no_good, waits_for });
         }
         None
     }

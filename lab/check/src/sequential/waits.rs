@@ -9,11 +9,15 @@
 //! The choices along a cycle cannot all be right. They form a *no-good*, a combination that the
 //! search avoids from then on. A no-good with fewer choices rules out more executions. So a
 //! shortest-path search from each session looks for the cycle with the fewest choices.
+//!
+//! Rarely, a no-good makes a write wait for any one of several writes. A cycle through one of them
+//! proves nothing, because another could end the wait, so such a wait is no edge. If no cycle is
+//! left, the causes of all sessions' waits together are the no-good.
 
 use std::collections::VecDeque;
 
 use super::execution::Execution;
-use super::no_goods::{Choice, Forbidden, NoGoods};
+use super::no_goods::{Choice, NoGoods};
 use crate::reads_from::Op;
 
 /// An edge from a waiting session.
@@ -40,7 +44,31 @@ pub(super) fn explain_deadlock(execution: &Execution<'_>, no_goods: &NoGoods) ->
     sessions
         .filter_map(|session| cheapest_cycle(&waits, session))
         .min_by_key(Vec::len)
-        .expect("every session that is not finished waits for one that is not finished")
+        .unwrap_or_else(|| causes_of_all(execution, no_goods, &waits))
+}
+
+/// The choices behind one wait of each unfinished session. While they all hold, no session can be
+/// the first to continue.
+fn causes_of_all(
+    execution: &Execution<'_>,
+    no_goods: &NoGoods,
+    waits: &[Vec<Wait>],
+) -> Vec<Choice> {
+    let mut choices = Vec::new();
+    for (session, own_waits) in waits.iter().enumerate() {
+        let Some(op) = execution.next_of(session) else { continue };
+        match own_waits.iter().min_by_key(|wait| wait.because.len()) {
+            Some(wait) => choices.extend(&wait.because),
+            None => {
+                let forbidden =
+                    no_goods.forbidding(execution, op).expect("in a deadlock, every session waits");
+                choices.extend(forbidden.causes(op));
+            }
+        }
+    }
+    choices.sort_unstable();
+    choices.dedup();
+    choices
 }
 
 /// Everything that the next operation of a session waits for.
@@ -70,9 +98,10 @@ fn waits_of(execution: &Execution<'_>, no_goods: &NoGoods, session: usize) -> Ve
         }
     }
     // A write that would complete a no-good waits because of that no-good's other choices.
-    if let Some(Forbidden { no_good, waits_for }) = no_goods.forbidding(execution, op) {
-        let others = no_good.iter().copied().filter(|choice| choice.first != op);
-        wait_for(waits_for, others.collect());
+    if let Some(forbidden) = no_goods.forbidding(execution, op)
+        && let Some(other) = forbidden.waits_for
+    {
+        wait_for(other, forbidden.causes(op));
     }
     waits
 }
@@ -141,4 +170,44 @@ fn cheapest_cycle(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Choice>> {
     choices.sort_unstable();
     choices.dedup();
     Some(choices)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::causal::order::{Extra, Readers};
+    use crate::generate::Script;
+    use crate::reads_from::ReadsFrom;
+
+    /// A no-good says that x=1 cannot go before both x=2 and x=3. That x=2 can never go first does
+    /// not rule out every order: x=3 can, once the choice between the writes of z is undone.
+    #[test]
+    fn a_write_that_waits_for_one_of_two_needs_only_one() {
+        let history = Script::new()
+            .write("p", "x", 1)
+            .read("p", "z", 1)
+            .write("p", "y", 1)
+            .read("q", "y", 1)
+            .write("q", "x", 2)
+            .write("r", "z", 2)
+            .write("r", "x", 3)
+            .write("s", "z", 1)
+            .history();
+        let reads_from = ReadsFrom::of(&history).unwrap();
+        let op = |position| reads_from.ops().find(|&op| reads_from.origin(op) == position).unwrap();
+        let [x1, x2, z2, x3, z1] = [0, 4, 5, 6, 7].map(op);
+        let mut no_goods = NoGoods::default();
+        no_goods.learn(vec![Choice { first: x1, second: x2 }, Choice { first: x1, second: x3 }]);
+        let readers = Readers::of(&reads_from);
+        let extra = Extra::new(reads_from.len());
+        let mut execution = Execution::new(&reads_from, &readers, &extra);
+
+        execution.execute(z1);
+        assert_eq!(explain_deadlock(&execution, &no_goods), [Choice { first: z1, second: z2 }]);
+
+        execution.undo_to(0);
+        execution.execute(z2);
+        execution.execute(x3);
+        assert!(no_goods.forbidding(&execution, x1).is_none());
+    }
 }
