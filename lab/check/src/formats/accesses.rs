@@ -203,7 +203,8 @@ pub(super) fn single_access(call: &Call) -> Option<&Access> {
 fn register_reply(reply: &Reply) -> Reply {
     let Reply::Txn(accesses) = reply else { return Reply::Done };
     match accesses.first().map(|access| &access.kind) {
-        Some(AccessKind::Read(value)) => Reply::Value(value.unwrap_or(Value::NIL)),
+        Some(AccessKind::Read(Some(value))) => Reply::Value(*value),
+        // This is a write, or a read whose result was not recorded, which is not a read of nil.
         _ => Reply::Done,
     }
 }

@@ -284,3 +284,14 @@ fn nil_and_the_initial_value_are_a_repeatable_read() {
         }
     }
 }
+
+/// A transaction of one read whose result was not recorded has not read nil.
+#[test]
+fn a_read_without_a_recorded_result_is_not_stale() {
+    let text = "
+        {:process 0 :type :invoke :f :txn :value [[:w :x 1]]}
+        {:process 0 :type :ok :f :txn :value [[:w :x 1]]}
+        {:process 0 :type :invoke :f :txn :value [[:r :x nil]]}
+        {:process 0 :type :ok :f :txn}";
+    assert_eq!(holds(&reports(text, "unrecorded")[0], Level::Linearizable), Some(true));
+}
