@@ -43,6 +43,8 @@ struct Converter<'a> {
     registers: Registers,
     /// Each key with each version that the reply to a write reported.
     acknowledged: hashbrown::HashSet<(Key, i64), foldhash::fast::FixedState>,
+    /// The same, each with the value of that write.
+    written: hashbrown::HashSet<(Key, i64, Value), foldhash::fast::FixedState>,
     /// The keys whose versions do not identify their writes.
     untracked: hashbrown::HashSet<Key, foldhash::fast::FixedState>,
     /// The positions of the writes of unknown outcome, by key and value.
@@ -55,12 +57,17 @@ impl<'a> Converter<'a> {
     /// Indexes the writes first, because a read may come before the write that it saw.
     fn new(history: &'a History) -> Converter<'a> {
         let mut acknowledged = hashbrown::HashSet::default();
+        let mut written = hashbrown::HashSet::default();
         let mut untracked = hashbrown::HashSet::default();
         let mut unknown_writes: Map<(Key, Value), Vec<u32>> = Map::default();
         for (position, operation) in (0..).zip(&history.operations) {
             match (&operation.call, &operation.outcome) {
-                (Call::Write(_) | Call::Cas { .. }, Outcome::Ok(Reply::Number(version))) => {
+                (
+                    Call::Write(value) | Call::Cas { new: value, .. },
+                    Outcome::Ok(Reply::Number(version)),
+                ) => {
                     acknowledged.insert((operation.key, *version));
+                    written.insert((operation.key, *version, *value));
                 }
                 (Call::Write(value) | Call::Cas { new: value, .. }, Outcome::Unknown) => {
                     unknown_writes.entry((operation.key, *value)).or_default().push(position);
@@ -77,6 +84,7 @@ impl<'a> Converter<'a> {
             history,
             registers,
             acknowledged,
+            written,
             untracked,
             unknown_writes,
             revealed: Map::default(),
@@ -126,6 +134,13 @@ impl<'a> Converter<'a> {
     fn convert_read(&mut self, key: Key, reply: &[Value]) -> Option<Value> {
         let [version, value] = *reply else { return None };
         let Datum::Int(version) = *self.history.value(version) else { return None };
+        // The version alone would hide that the read returned another value than was written.
+        if self.acknowledged.contains(&(key, version))
+            && !self.written.contains(&(key, version, value))
+        {
+            let text = format!("{} at version {version}", self.history.value(value));
+            return Some(self.intern(Datum::text(text)));
+        }
         self.convert_seen(key, version, value)
     }
 

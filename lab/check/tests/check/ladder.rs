@@ -295,3 +295,18 @@ fn a_read_without_a_recorded_result_is_not_stale() {
         {:process 0 :type :ok :f :txn}";
     assert_eq!(holds(&reports(text, "unrecorded")[0], Level::Linearizable), Some(true));
 }
+
+/// A read of a versioned register must return the value that was written at its version.
+#[test]
+fn the_right_version_does_not_excuse_a_wrong_value() {
+    let causal = |result: &str| {
+        let text = format!(
+            "{STALE_VERSION}
+            {{:process 0 :type :invoke :f :read :value [nil nil]}}
+            {{:process 0 :type :ok :f :read :value {result}}}"
+        );
+        holds(&reports(&text, "versions")[0], Level::Causal)
+    };
+    assert_eq!(causal("[1 5]"), Some(true));
+    assert_eq!(causal("[1 6]"), Some(false));
+}
