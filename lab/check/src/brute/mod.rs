@@ -64,7 +64,7 @@ fn holds_without_real_time(history: &History, all: &[RegisterOperation], level: 
 /// and `None` if the history is too large or has other operations.
 pub fn last_reads_agree(history: &History) -> Option<bool> {
     let all = operations::of_history(history)?;
-    let reads: Vec<&RegisterOperation> = all.iter().filter(|op| op.read.is_some()).collect();
+    let reads: Vec<&RegisterOperation> = all.iter().filter(|op| has_surely_read(op)).collect();
     Some(last_of_each_process_agree(&reads))
 }
 
@@ -77,7 +77,7 @@ fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
         return false;
     }
     let mut reads_at_rest = Vec::new();
-    for read in all.iter().filter(|op| op.read.is_some()) {
+    for read in all.iter().filter(|op| has_surely_read(op)) {
         let mut writes = all.iter().filter(|op| op.write.is_some() && op.key == read.key);
         if history.clock == Clock::PerProcess || writes.all(|write| write.completed < read.invoked)
         {
@@ -85,6 +85,11 @@ fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
         }
     }
     last_of_each_process_agree(&reads_at_rest)
+}
+
+/// A compare-and-set of unknown outcome has returned nothing, so it is not its process's last read.
+fn has_surely_read(op: &RegisterOperation) -> bool {
+    op.read.is_some() && !op.is_optional
 }
 
 /// Whether, for each key, the last of these reads in each process returned the same value.

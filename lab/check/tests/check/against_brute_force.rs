@@ -9,8 +9,8 @@ use synod_check::brute;
 use synod_check::budget::Budget;
 use synod_check::causal;
 use synod_check::eventual;
-use synod_check::generate::{Random, tiny};
-use synod_check::history::{Call, History};
+use synod_check::generate::{Random, Script, tiny};
+use synod_check::history::{Call, History, NEVER, Outcome};
 use synod_check::reads_from::ReadsFrom;
 use synod_check::sequential;
 use synod_check::verdict::Level;
@@ -120,4 +120,15 @@ agreement! {
     monotonic_reads_agrees_with_its_definition MonotonicReads by_patterns;
     monotonic_writes_agrees_with_its_definition MonotonicWrites by_patterns;
     writes_follow_reads_agrees_with_its_definition WritesFollowReads by_patterns;
+}
+
+/// A compare-and-set that timed out has not seen the value that it expected.
+#[test]
+fn an_unanswered_compare_and_set_is_no_last_read() {
+    let mut history =
+        Script::new().write("p", "x", 1).cas("q", "x", 0, 2).read("r", "x", 1).history();
+    history.operations[1].outcome = Outcome::Unknown;
+    history.operations[1].completed = NEVER;
+    assert_eq!(by_last_reads(&history, Level::Eventual), Some(true));
+    assert_eq!(brute::holds(&history, Level::Eventual), Some(true));
 }
