@@ -11,6 +11,7 @@ use std::path::{Path, PathBuf};
 
 use super::program::Program;
 use super::server_file::ServerFile;
+use super::variables::PROXY_VARIABLES;
 
 /// How much of a script `synod test` searches for the names of environment variables.
 const SCRIPT_BYTES_MAX: u64 = 1 << 20;
@@ -38,7 +39,11 @@ impl Program {
         let is_separator = |letter: char| !letter.is_ascii_alphanumeric() && letter != '_';
         let words: BTreeSet<&str> =
             texts.iter().flat_map(|text| text.split(is_separator)).collect();
-        words.into_iter().filter(|word| is_setting(word)).map(str::to_owned).collect()
+        words
+            .into_iter()
+            .filter(|word| is_setting(word) && std::env::var_os(word).is_some())
+            .map(str::to_owned)
+            .collect()
     }
 }
 
@@ -54,16 +59,14 @@ fn words_as_paths(command: &str, file: &ServerFile) -> Vec<PathBuf> {
     paths
 }
 
-/// Whether a word names a variable that is set, and that may configure a server.
+/// Whether a variable of this name may configure a server.
 fn is_setting(word: &str) -> bool {
     // This skips words such as the `1` of `$1`, and the shell's own variable `_`.
     let is_name = word.starts_with(|letter: char| letter.is_ascii_alphabetic());
-    if !is_name || AMBIENT.split(' ').any(|name| name == word) {
-        return false;
-    }
-    // `http_proxy`, `https_proxy` and `all_proxy` are removed from a server's environment, so they
-    // cannot shape a run. Any name with that ending is taken for such a variable.
-    std::env::var_os(word).is_some() && !word.to_ascii_lowercase().ends_with("_proxy")
+    let is_ambient = AMBIENT.split(' ').any(|name| name == word);
+    // A server does not get these, so they cannot shape its run.
+    let is_proxy = PROXY_VARIABLES.iter().any(|name| name.eq_ignore_ascii_case(word));
+    is_name && !is_ambient && !is_proxy
 }
 
 /// The text of a file; `None` if there is no such file, or if it is a compiled program.
@@ -79,4 +82,15 @@ fn read_script(path: &Path) -> Option<String> {
         return None;
     }
     Some(String::from_utf8_lossy(&bytes).into_owned())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::is_setting;
+
+    #[test]
+    fn only_the_removed_proxy_variables_are_no_settings() {
+        assert!(is_setting("USE_PROXY"));
+        assert!(!is_setting("HTTPS_PROXY"));
+    }
 }

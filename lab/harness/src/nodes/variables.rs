@@ -7,6 +7,10 @@ use std::process::Command;
 use super::program::Program;
 use super::server_file::ServerFile;
 
+/// These are removed from a server's environment, also in upper case: a node's own network has no
+/// route to a proxy, and the test's traffic must not go to one.
+pub(super) const PROXY_VARIABLES: [&str; 3] = ["http_proxy", "https_proxy", "all_proxy"];
+
 /// Sets the variables for a command on `node`. `addresses` has the address of each node.
 pub(super) fn set_variables(
     command: &mut Command,
@@ -28,8 +32,7 @@ pub(super) fn set_variables(
     command.env("PEERS", peers.join(","));
     command.env("SYNOD_WORKLOAD", program.workload.name.to_string());
     command.env("HERE", &file.directory).env("SYNOD", std::env::current_exe()?);
-    // A node's own network has no route to a proxy, and the test's traffic must not go to one.
-    for name in ["http_proxy", "https_proxy", "all_proxy"] {
+    for name in PROXY_VARIABLES {
         command.env_remove(name).env_remove(name.to_uppercase());
     }
     Ok(())
