@@ -62,6 +62,7 @@ impl Requirement {
     /// Whether the requirement applies only to transactions.
     pub fn is_isolation_level(self) -> bool {
         match self {
+            // `Level::ALL` lists only the levels that single operations have.
             Requirement::Level(level) => !Level::ALL.contains(&level),
             Requirement::Guarantee(guarantee) => matches!(
                 guarantee,
@@ -124,6 +125,8 @@ fn blame_wrong_total(
     {
         return;
     }
+    // The totals differ, so at least one is not the declared total, and this finding is a violation
+    // too.
     let constant_total =
         guarantees.iter().find(|finding| finding.guarantee == Guarantee::ConstantTotal);
     if let Some(constant_total) = constant_total {
@@ -188,7 +191,9 @@ impl<'a> Assessment<'a> {
             isolation = findings;
             guarantees.push(uncommitted);
         } else if is_transactional(history.model) && recording.has_model() {
-            // Read uncommitted is an isolation level, and is listed before a bank's guarantees.
+            // A Kafka-style log is stored as transactions on lists, but has no isolation levels,
+            // which `has_model` excludes. Read uncommitted is an isolation level, and so is listed
+            // before a bank's guarantees.
             guarantees.insert(0, transactions::uncommitted::judge(history, &report, budget));
         } else if history.model == ModelKind::Set && guarantees.is_empty() {
             // A set that has a guarantee already stands for unique IDs, and is never read.
@@ -273,6 +278,8 @@ impl<'a> Assessment<'a> {
             };
         }
         let brief = || explain::in_brief(history, &self.report);
+        // This summary may read as a pass, so it gets the exception. The summaries below report a
+        // violation, and need none.
         if self.report.decided(Level::Linearizable) != Some(false) {
             return format!("{}{}", brief(), self.exception());
         }
@@ -299,7 +306,8 @@ impl<'a> Assessment<'a> {
     /// reads succeeded". It adds what the levels alone would hide, and may be empty.
     fn exception(&self) -> String {
         let linearizable = self.report.decided(Level::Linearizable);
-        // If linearizability is unknown for lack of a success, the summary has said so already.
+        // A history in which every operation failed is linearizable, which alone would mislead. If
+        // linearizability is unknown for lack of a success, the summary has said so already.
         if linearizable.is_some()
             && let Some(Verdict::Unknown(why)) = without_success(&self.recording.history)
         {

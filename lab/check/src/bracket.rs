@@ -55,8 +55,8 @@ pub struct Bracket {
 }
 
 impl Bracket {
-    /// The model of that name. Case and a leading colon do not matter; dashes and underscores are
-    /// alike.
+    /// The model of that name; `None` if neither Elle nor this checker has it. Case and a leading
+    /// colon, as in a Clojure keyword, do not matter. Dashes, underscores and spaces are alike.
     pub fn by_name(name: &str) -> Option<Bracket> {
         let name =
             name.trim().trim_start_matches(':').replace(['_', ' '], "-").to_ascii_lowercase();
@@ -65,6 +65,7 @@ impl Bracket {
             let exact = Requirement::by_name(&name)?;
             return Some(Bracket { name, stronger: exact, weaker: vec![exact] });
         };
+        // The table names only requirements that the checker has, so these lookups succeed.
         let stronger = Requirement::by_name(stronger)?;
         let mut weaker = Vec::new();
         for weaker_name in *weaker_names {

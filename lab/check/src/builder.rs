@@ -188,6 +188,8 @@ impl Builder {
         line: u32,
     ) {
         let time = self.event_time(time, line);
+        // Unlike `complete`, this needs no warning: the caller passes a completion without an open
+        // call to `complete` instead.
         let Some(drain) = self.open_calls.remove(&process.0) else { return };
         for &value in taken.iter().chain([&Value::NIL]) {
             let take = OpenCall { call: drain.call.clone(), ..drain };
@@ -248,6 +250,8 @@ impl Builder {
     pub fn finish(mut self) -> History {
         self.close_open_calls();
         let mut history = self.history;
+        // The sort must be stable: the takes of a drain have the same times, and only their
+        // positions record the order in which the drain returned the elements.
         if !history.operations.is_sorted_by_key(|operation| operation.invoked) {
             history.operations.sort_by_key(|operation| operation.invoked);
         }

@@ -20,7 +20,8 @@ fn is_read(access: &Access) -> bool {
     matches!(access.kind, AccessKind::Read(_) | AccessKind::ReadList(_))
 }
 
-/// Whether an operation counts as an attempt to observe the store.
+/// Whether an operation counts as an attempt to observe the store. A dequeue counts, because it
+/// returns an element.
 fn has_read(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => accesses.iter().any(is_read),
@@ -32,7 +33,8 @@ fn has_read(operation: &Operation) -> bool {
 }
 
 /// Whether an operation counts as an attempt to put data into the store. Requests to etcd are not
-/// inspected: all of them count as writes, and none as a read.
+/// inspected: all of them count as writes, and none as a read. So `one_sided` never casts doubt on
+/// a history of etcd.
 fn has_write(operation: &Operation) -> bool {
     match &operation.call {
         Call::Txn(accesses) => !accesses.iter().all(is_read),
@@ -40,7 +42,9 @@ fn has_write(operation: &Operation) -> bool {
     }
 }
 
-/// A warning if nearly all operations, reads or writes have failed or timed out.
+/// A warning if nearly all operations, reads or writes have failed or timed out. Reads and writes
+/// are also counted separately, because many successful reads would hide that nearly all writes
+/// failed, and the other way round.
 pub(crate) fn few_successes(history: &History) -> Option<Warning> {
     let message = few_successes_among(history, "operations", |_| true)
         .or_else(|| few_successes_among(history, "writes", has_write))
@@ -62,8 +66,9 @@ fn few_successes_among(
             succeeded += usize::from(operation.is_ok());
         }
     }
-    // A group without any success gets no warning. It is left to `one_sided`, which decides whether
-    // the verdict itself must mention it.
+    // A group without any success gets no warning, because the verdict itself must mention that.
+    // `one_sided` decides it for the reads and the writes, and `evidence::without_success` for all
+    // operations.
     if succeeded == 0 || succeeded * ATTEMPTS_PER_SUCCESS > attempts {
         return None;
     }

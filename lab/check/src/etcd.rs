@@ -177,7 +177,9 @@ pub struct KeyValue {
     pub lease: i64,
 }
 
-/// Stands for a number that the input did not record, and that is therefore not checked.
+/// Stands for a number that the input did not record, and that is therefore not checked. It cannot
+/// be 0, which is a valid lease and a valid count. Only the revision in a header uses 0 instead,
+/// because a store's revisions start at 1.
 pub const UNRECORDED: i64 = -1;
 
 /// The store's reply to a [`Request`].
@@ -196,7 +198,7 @@ pub enum ReplyBody {
     Nothing,
     /// The result of a read.
     Range(RangeReply),
-    /// How many keys were removed.
+    /// How many keys were removed, or [`UNRECORDED`].
     Deleted(i64),
     /// A transaction's branch, and the answer of each of its operations.
     Txn {
@@ -218,7 +220,7 @@ pub enum ReplyBody {
 pub struct RangeReply {
     /// The pairs, in key order.
     pub pairs: Box<[KeyValue]>,
-    /// The number of keys in the range, independent of the limit; -1 where not recorded.
+    /// The number of keys in the range, independent of the limit, or [`UNRECORDED`].
     pub count: i64,
 }
 

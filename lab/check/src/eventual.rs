@@ -39,7 +39,7 @@ use crate::verdict::{Evidence, Exhausted, Limit, Staleness, Verdict};
 const ALGORITHM: &str = "last reads at rest";
 
 /// Checks convergence, and measures staleness if the history has one clock and determines which
-/// write each read saw.
+/// write each read saw. It needs no search, and so ignores the budget.
 ///
 /// ```
 /// use synod_check::{budget::Budget, eventual, generate::Script};
@@ -279,7 +279,8 @@ impl<'a> Replacements<'a> {
     }
 }
 
-/// The upper bound of an age's bucket: the smallest power of two that is not below the age.
+/// The upper bound of an age's bucket: the smallest power of two that is not below the age. Above
+/// 2^62 no such power fits into an `i64`, so the bound is `i64::MAX`.
 fn bucket_bound(age: i64) -> i64 {
     age.cast_unsigned()
         .checked_next_power_of_two()

@@ -8,7 +8,8 @@ use crate::reading;
 use crate::verdict::{Evidence, Exhausted, Limit, Verdict};
 
 /// An unknown verdict if no operation succeeded and no watch was recorded; otherwise `None`. Such a
-/// history violates nothing, so even a dead store would pass without this rule.
+/// history violates nothing, so even a dead store would pass without this rule. A watch counts,
+/// because its responses can be judged even if no request succeeded.
 pub(crate) fn without_success(history: &History) -> Option<Verdict> {
     let shows_something =
         history.operations.iter().any(Operation::is_ok) || !history.watches.is_empty();

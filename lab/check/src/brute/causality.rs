@@ -87,6 +87,7 @@ impl<'a> CausalOrder<'a> {
             return (0..self.all.len()).all(|index| self.reads_last_write(index, order));
         }
         for write in remaining.iter() {
+            // The order must respect causality, so the writes in the past of this one come first.
             let must_wait = self.past[write].intersection(remaining) != Set::EMPTY;
             if must_wait {
                 continue;
@@ -110,6 +111,7 @@ impl<'a> CausalOrder<'a> {
                 return self.all[write].write == Some(value);
             }
         }
+        // The past of the read has no write of its key.
         value == self.history.initial
     }
 }

@@ -72,6 +72,9 @@ pub fn last_reads_agree(history: &History) -> Option<bool> {
 /// key agree if they began after all its writes had completed. Without a shared clock that cannot
 /// be told, so the run is assumed to have ended idle, and every read counts.
 fn is_eventual(history: &History, all: &[RegisterOperation]) -> bool {
+    // Only here are the unknown outcomes settled. Below, a write of unknown outcome must remain: it
+    // never completes, and so no read of its key is *at rest*, that is, invoked after all writes of
+    // the key.
     let reads_unwritten_value = sources(&settle_unknown(all), history.initial).is_none();
     if reads_unwritten_value {
         return false;

@@ -79,6 +79,8 @@ pub(super) fn of_history(history: &History) -> Option<Vec<RegisterOperation>> {
             (_, Outcome::Failed) | (Call::Read, Outcome::Unknown) => continue,
             (Call::Read, Outcome::Ok(Reply::Value(value))) => (Some(*value), None),
             (Call::Write(value), _) => (None, Some(*value)),
+            // A compare-and-set of unknown outcome whose comparison was false changed nothing. That
+            // is the same as if it had not happened, so it counts as an optional success.
             (
                 Call::Cas { expected, new },
                 Outcome::Unknown | Outcome::Ok(Reply::Flag(true) | Reply::Done),
@@ -107,6 +109,8 @@ pub(super) fn settle_unknown(all: &[RegisterOperation]) -> Vec<RegisterOperation
     loop {
         let before = happened;
         for (index, write) in all.iter().enumerate() {
+            // Every operation that is not in `happened` writes, because `of_history` drops the
+            // reads of unknown outcome. So this never compares `None` with `None`.
             let reads_it =
                 |reader: usize| all[reader].key == write.key && all[reader].read == write.write;
             if !happened.contains(index) && happened.iter().any(reads_it) {

@@ -80,6 +80,8 @@ impl Search<'_> {
             let others = remaining.without(index);
             let must_wait = others.iter().any(|other| (self.must_precede)(other, index));
             let current = self.registers[op.key as usize];
+            // An operation outside `checked` may read anything. For example, in one process's order
+            // for PRAM, the compare-and-set of another process counts only as a write.
             let reads_wrong_value =
                 self.checked.contains(index) && op.read.is_some_and(|value| value != current);
             if must_wait || reads_wrong_value {

@@ -34,7 +34,8 @@ pub(super) fn holds(history: &History, all: &[RegisterOperation], level: Level) 
         }
         _ => match CausalOrder::of(history, all) {
             Some(causal) => reads.any(|read| read.misses_causal_write(&causal)),
-            // Causality has a cycle. That counts as a violation of this guarantee alone.
+            // Causality has a cycle. It must lead from a read to a later write of the same process,
+            // and writes follow reads is the only guarantee about that order.
             None => true,
         },
     };
@@ -62,6 +63,7 @@ impl Read<'_> {
     /// the process had read the missed write itself, the violation is one of monotonic reads
     /// instead.
     fn misses_earlier_write_of_seen_process(&self) -> bool {
+        // A missed write of the process itself violates read your writes instead.
         for writer in self.processes().filter(|&writer| writer != self.process) {
             if let Some(write) = self.last_write_by(writer, |write| self.knows(write))
                 && self.is_newer_than_source(write)

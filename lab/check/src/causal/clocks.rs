@@ -133,6 +133,7 @@ impl Clocks {
     pub fn follow(&mut self, reads_from: &ReadsFrom, op: Op) -> bool {
         let Some(previous) = reads_from.previous(op) else { return false };
         let previous_row = self.row[previous as usize];
+        // With the same row, `op` has the whole past of its predecessor already.
         if previous_row == self.row[op as usize] {
             return false;
         }
@@ -163,6 +164,7 @@ impl Clocks {
     /// Resets all clocks to those of [`zero`](Self::zero), and keeps the memory.
     pub fn clear(&mut self) {
         self.row.fill(ZERO_ROW);
+        // Only `ZERO_ROW` stays in use. It is `SHARED`, so nothing has written into it.
         self.row_count = 1;
         self.owner.truncate(1);
     }
@@ -196,7 +198,6 @@ impl Clocks {
     /// Appends a copy of the row `original`, and returns the number of the copy.
     fn add_row(&mut self, original: u32, owner: u32) -> u32 {
         let number = self.row_count as u32;
-        self.owner.truncate(self.row_count);
         self.owner.push(owner);
         self.row_count += 1;
         let (chunk, offset) = self.locate(number);
@@ -216,6 +217,7 @@ impl Clocks {
     /// Raises each entry in the row of `b` to that in the row of `a`. Returns whether any grew.
     fn join_rows(&mut self, reads_from: &ReadsFrom, a: Op, b: Op) -> bool {
         let row_of_a = self.row[a as usize];
+        // The same row, or a row of zeros, has nothing to add.
         if row_of_a == self.row[b as usize] || row_of_a == ZERO_ROW {
             return false;
         }

@@ -73,7 +73,8 @@ impl Extra {
     }
 
     /// The edges that leave an operation and are older than the edge `number`, newest first. Each
-    /// comes with its own number.
+    /// comes with its own number. The proof of a derived edge may use only older edges, or it could
+    /// be circular.
     pub fn after_until(&self, op: Op, number: usize) -> impl Iterator<Item = (usize, &Derived)> {
         let mut at = self.out_head[op as usize];
         std::iter::from_fn(move || {

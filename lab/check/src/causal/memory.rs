@@ -71,6 +71,8 @@ pub(super) fn causal_memory(
 /// that it saw. Saturation would derive an edge between these two writes.
 fn orders_concurrent_writes(analysis: &Analysis, clocks: &Clocks, read: Op) -> bool {
     let reads_from = analysis.reads_from;
+    // A read of the initial value has no write of its key in its causal past, because weak
+    // causality holds.
     let Some(source) = reads_from.source_write(read) else { return false };
     for group in analysis.key_writes.groups(reads_from.key(read)) {
         let writer = group.session as usize;
@@ -89,7 +91,8 @@ fn orders_concurrent_writes(analysis: &Analysis, clocks: &Clocks, read: Op) -> b
     false
 }
 
-/// Searches for the patterns of pipelined memory.
+/// Searches for the patterns of pipelined memory. Unlike causal memory, it does not need weak
+/// causality or the causal order, because it ignores the reads of other processes.
 pub(super) fn pipelined(
     analysis: &Analysis,
     budget: &Budget,
@@ -127,6 +130,7 @@ fn is_plainly_pipelined(analysis: &Analysis, session: usize, seen: &mut [u32]) -
     for op in reads_from.session(session) {
         if let Some(source) = reads_from.source_write(op) {
             let writer = reads_from.session_of(source);
+            // To read its own later write is a cycle, which the saturation will report.
             let reads_own_future = writer == session && source >= op;
             if reads_own_future {
                 return false;

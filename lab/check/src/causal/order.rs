@@ -105,6 +105,8 @@ pub fn topological(
         let op = order[visited];
         visited += 1;
         let mut release = |successor: Op| {
+            // A successor may lie outside the view. A predecessor cannot, because a causal past
+            // contains the past of each of its operations. So the counts above need no such test.
             if view.contains(reads_from, successor) {
                 waits_for[successor as usize] -= 1;
                 if waits_for[successor as usize] == 0 {
@@ -207,7 +209,7 @@ fn ends_of_runs(reads_from: &ReadsFrom, cycle: &[Op]) -> Vec<Op> {
         let previous = cycle[(i + len - 1) % len];
         let next = cycle[(i + 1) % len];
         let is_inside_run =
-            len > 2 && reads_from.next(previous) == Some(op) && reads_from.next(op) == Some(next);
+            reads_from.next(previous) == Some(op) && reads_from.next(op) == Some(next);
         if !is_inside_run {
             ends.push(op);
         }

@@ -83,8 +83,8 @@ pub(super) fn overwritten<'a>(
 }
 
 /// The newest write that is causally before `read` in a *group*, the writes of one session to one
-/// key. Returns `None` also if the clocks show at once that this write is causally before the
-/// read's source, and so cannot matter.
+/// key. Returns `None` also if the clocks show at once that this write is the read's source or
+/// causally before it, and so cannot matter.
 fn newest_before(
     reads_from: &ReadsFrom,
     key_writes: &KeyWrites,
@@ -94,12 +94,9 @@ fn newest_before(
 ) -> Option<Op> {
     let session = group.session as usize;
     let prefix = clocks.seen_before(reads_from, read, session);
-    // Save the binary search if the source had seen as much of that session as the read has. To
-    // exempt the source's own session is merely cautious: the search then finds the source or an
-    // earlier write, and the callers ignore both.
+    // Save the binary search if the source had seen as much of that session as the read has.
     if let Some(source) = reads_from.source_write(read)
         && prefix <= clocks.seen(reads_from, source, session)
-        && session != reads_from.session_of(source)
     {
         return None;
     }
@@ -131,6 +128,8 @@ fn stale_read_pattern(analysis: &Analysis, clocks: &Clocks, stale: StaleRead) ->
         let name = "WriteCOInitRead: a write causally precedes a read of the initial value";
         return BadPattern::of(name, steps);
     };
+    // Here `newer` itself is cited, because an earlier write of its session need not come after the
+    // source.
     let mut steps = causal_path(reads_from, clocks, source, newer);
     steps.extend(causal_path(reads_from, clocks, newer, read));
     steps.push(Step { before: read, after: newer, why: Why::Overwrites });
@@ -146,6 +145,8 @@ fn nearest_write(analysis: &Analysis, clocks: &Clocks, read: Op, newest: Op) -> 
     let reads_from = analysis.reads_from;
     let session = reads_from.session_of(newest);
     let groups = analysis.key_writes.groups(reads_from.key(read));
+    // `newest` is a write of this key, so its session has a group, and both fallbacks to `newest`
+    // below go unused.
     let Some(group) = groups.iter().find(|group| group.session as usize == session) else {
         return newest;
     };
@@ -220,6 +221,7 @@ pub(crate) fn convergence(analysis: &Analysis) -> Option<BadPattern> {
     let mut steps = Vec::new();
     let mut justification = Vec::new();
     for (before, after) in edges_of_cycle(&cycle) {
+        // Two neighbours without a conflict edge are joined by causality.
         let Some(conflict) = conflicts.after(before).find(|edge| edge.after == after) else {
             steps.extend(causal_path(reads_from, clocks, before, after));
             continue;
@@ -241,6 +243,8 @@ fn conflict_edges(analysis: &Analysis, clocks: &Clocks) -> Extra {
     let key_writes = &analysis.key_writes;
     let mut conflicts = Extra::new(reads_from.len());
     for read in reads_from.ops() {
+        // A read of the initial value orders no writes. A write in its past would be
+        // WriteCOInitRead, which the caller has excluded.
         let Some(source) = reads_from.source_write(read) else { continue };
         for group in key_writes.groups(reads_from.key(read)) {
             if let Some(newest) = newest_before(reads_from, key_writes, clocks, read, group)
@@ -280,7 +284,7 @@ fn short_cycle(
             // One edge may end at the very write at which the other starts.
             let mut cycle = vec![one.before, one.after, other.before, other.after];
             cycle.dedup();
-            if cycle.len() > 1 && cycle.first() == cycle.last() {
+            if cycle.first() == cycle.last() {
                 cycle.pop();
             }
             return Some(cycle);

@@ -158,6 +158,8 @@ impl<'a> Saturation<'a> {
                             return Ok(Some(Ending::LateInitialRead { read: op, write }));
                         }
                     }
+                    // A value that was never written has no source to order. The callers report
+                    // such a read before they saturate.
                     Source::Nothing | Source::ThinAir => {}
                 }
             }
@@ -201,7 +203,9 @@ impl<'a> Saturation<'a> {
         for group in self.key_writes.groups(reads_from.key(read)) {
             let prefix = self.clocks.seen_before(reads_from, read, group.session as usize);
             if let Some(last) = self.key_writes.last_within(reads_from, group, prefix) {
-                // Any write of the prefix would do; the explanation cites the first.
+                // Any write of the prefix would do; the explanation cites the first. For all three
+                // levels the past of `read` lies within the view, so `first_within` finds that
+                // write, and `last` is only a fallback.
                 return Some(self.first_within(view, group, prefix).unwrap_or(last));
             }
         }

@@ -36,6 +36,8 @@ use crate::verdict::{Level, Why};
 pub(super) fn violations(analysis: &Analysis) -> SessionViolations {
     let reads_from = analysis.reads_from;
     let mut violations = SessionViolations::default();
+    // A cycle must lead from a read to a later write of the same process, and writes follow reads
+    // is the only guarantee about that order.
     if let Err(placed) = &analysis.causal {
         violations.insert(Level::WritesFollowReads, cyclic_causality(reads_from, placed));
     }
@@ -124,6 +126,7 @@ impl<'a> Process<'a> {
     fn learn_from(&mut self, read: Op) {
         let Some(source) = self.reads_from.source_write(read) else { return };
         let writer = self.reads_from.session_of(source);
+        // The process knows its own operations by their positions: see `known_prefix`.
         if writer == self.session {
             return;
         }
@@ -241,6 +244,7 @@ impl Process<'_> {
         let key_writes = &self.analysis.key_writes;
         for group in key_writes.groups(reads_from.key(read)) {
             let writer = group.session as usize;
+            // A missed write of the process itself violates read your writes instead.
             if writer == self.session {
                 continue;
             }
@@ -253,6 +257,7 @@ impl Process<'_> {
                 continue;
             }
             let Some(mut steps) = self.proof_of_newer(read, skipped) else { continue };
+            // `skipped` lies in the known prefix of its session, so it has a sighting.
             let Some(sighting) = self.first_sighting(skipped) else { continue };
             let sighted = reads_from.source_write(sighting).expect("a sight is a read of a write");
             steps.push(Step { before: skipped, after: sighted, why: Why::Session });
@@ -287,6 +292,7 @@ impl Process<'_> {
     /// the newer one, some read went backwards.
     fn returns_to_value(&self, read: Op) -> Option<BadPattern> {
         let reads_from = self.reads_from;
+        // A return to the initial value is found by `reads_older_value`.
         let source = reads_from.source_write(read)?;
         let first = self.if_own(self.last_read_of_write[source as usize])?;
         let between = self.if_own(self.last_read_of_key[reads_from.key(read) as usize])?;
@@ -320,6 +326,7 @@ impl Process<'_> {
             if knows_write && self.proof_of_newer(read, newer).is_some() {
                 continue;
             }
+            // Every write comes after the initial value, which needs no steps.
             let mut steps = match reads_from.source_write(read) {
                 Some(source) => causal_path(reads_from, clocks, source, newer),
                 None => Vec::new(),

@@ -89,8 +89,9 @@ pub(crate) fn unfold(
             BadPattern::of(cycle_name, steps.collect())
         }
         &Ending::LateInitialRead { read, write } => {
-            // This path proves no derived edge, so it may use all of them.
+            // This path is not the proof of a derived edge, so it may use all derived edges.
             let all_edges = saturation.extra.edges().len();
+            // The path exists, but is left out if finding it takes more than `VISITS_MAX`.
             let mut steps = unfolding.path(write, read, all_edges).unwrap_or_default();
             steps.push(Step { before: read, after: write, why: Why::Overwrites });
             BadPattern::of(late_read_name, steps)
@@ -109,7 +110,8 @@ fn starts_at_its_read(edge: Derived) -> bool {
 }
 
 impl Unfolding<'_> {
-    /// Adds the proof of a derived edge to a pattern.
+    /// Adds the proof of a derived edge to a pattern. If `VISITS_MAX` is used up, no path is found,
+    /// and the proof lacks its path. The verdict does not depend on the proof.
     fn prove(&mut self, number: usize, pattern: &mut BadPattern) {
         let edge = self.extra.edges()[number];
         let read = edge.because;
@@ -135,7 +137,9 @@ impl Unfolding<'_> {
         if starts_at_its_read(edge) { Why::Overwrites } else { Why::WriteOrder }
     }
 
-    /// The step between two neighbours of a cycle. It uses a derived edge only if it must.
+    /// The step between two neighbours of a cycle. It uses a derived edge only if it must. It
+    /// returns `None` only if no edge joins the two, which does not happen in a cycle that the
+    /// saturation found.
     fn direct_step(&mut self, before: Op, after: Op) -> Option<Step> {
         let reads_from = self.reads_from;
         let is_same_session = reads_from.session_of(before) == reads_from.session_of(after);

@@ -18,6 +18,8 @@ impl Impossible {
     }
 
     /// A contradiction whose sentence is left to [`describe`](crate::explain::sentence::describe).
+    /// The operations are not sorted here, because `of_contradiction` sorts them when it builds the
+    /// evidence.
     pub(crate) fn among(operations: Vec<u32>) -> Impossible {
         Impossible { operations, reason: String::new() }
     }

@@ -71,8 +71,10 @@ pub(super) fn covering_chain<'a>(
                 longest_end = stay.end;
             }
         }
+        // If no stay covers this moment, the moment is free.
         chain.push(longest?);
         first_uncovered = longest_end;
+        // A stay does not cover its own end, so it must reach beyond the end of the window.
         if first_uncovered > window.end {
             return Some(chain);
         }

@@ -21,7 +21,9 @@ use crate::history::Time;
 pub(super) struct CoverCounts {
     /// Ascending and distinct. The leaf of `moments[i]` is node `leaves + i`.
     moments: Vec<Time>,
-    /// The number of leaves, which is a power of two.
+    /// The number of leaves, which is a power of two. The leaves beyond the last moment have a
+    /// count of 0, but are never reported as free, because queries ask only for indexes of
+    /// `moments`.
     leaves: usize,
     /// For each node, the amount that was added to all its moments at once.
     added: Vec<i32>,
@@ -34,6 +36,7 @@ impl CoverCounts {
     pub(super) fn of(elements: &[&Element]) -> CoverCounts {
         let mut moments = Vec::with_capacity(2 * elements.len());
         for element in elements {
+            // These are the start and the end of the stay.
             moments.extend([element.put_time.end, element.take_time.start]);
         }
         moments.sort_unstable();
@@ -75,7 +78,9 @@ impl CoverCounts {
         let first_leaf = low;
         // The stay may contain no tracked moment, and `high` then equals `low`.
         let last_leaf = (high - 1).max(low);
-        // Climb from both ends. A node at an end gets the amount if its sibling is out of range.
+        // Climb from both ends of `low..high`. An odd `low` is a right child, and an odd `high`
+        // follows a left child. The sibling of that child is out of range, so the child gets the
+        // amount instead of its parent.
         while low < high {
             if low % 2 == 1 {
                 self.add_to_node(low, amount);

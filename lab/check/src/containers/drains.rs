@@ -53,6 +53,7 @@ impl Drains {
             if let Some((previous, previous_earliest)) = *last
                 && are_one_call(&history.operations[previous as usize], operation)
             {
+                // A take of a drain cannot take effect before the take that precedes it.
                 earliest = earliest.max(previous_earliest);
                 drains.next_take.insert(previous, take);
                 drains.earliest.insert(take, earliest);
@@ -110,7 +111,7 @@ impl Drains {
             }
             drained.extend(item.operations());
         }
-        // No two neighbours show the violation, so cite all drains.
+        // No two neighbours show the violation, so cite every element that a drain took.
         let reason = "elements were drained in another order than they went in";
         Checked::impossible(drained, reason.to_string())
     }

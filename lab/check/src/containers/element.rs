@@ -11,7 +11,7 @@ use crate::history::{Time, Value};
 pub(super) const NEVER_TAKEN: Interval = Interval::at(Time::MAX);
 
 /// When a take of unknown outcome counts as complete: after all answered takes, and before
-/// [`NEVER_TAKEN`].
+/// [`NEVER_TAKEN`]. The element that it removed thus leaves before the leftovers that stay.
 const UNKNOWN_TAKE_END: Time = Time::MAX - 1;
 
 /// A value that was in the container.

@@ -27,6 +27,7 @@ type Pairs = HashMap<Value, Pair, FixedState>;
 /// Gathers the operations `part`. The error is the result of the whole check: a violation, or the
 /// reason why the algorithms for containers do not apply.
 pub(super) fn container(history: &History, part: &[u32]) -> Result<Container, Checked> {
+    // Typically half of the operations are puts.
     let mut pairs = Pairs::with_capacity_and_hasher(part.len() / 2 + 1, FixedState::default());
     let mut container = Container::default();
     for &i in part {
@@ -103,6 +104,8 @@ fn elements(history: &History, part: &[u32], pairs: &Pairs) -> Vec<Element> {
             take_time.start = take_time.start.max(put_time.start);
             put_time.end = put_time.end.min(take_time.end);
         }
+        // A put of unknown outcome has no end of its own, but is kept only with a take, which has
+        // just given it one. The checks rely on that when they add 1 to the end of a put.
         debug_assert!(put_time.end < NEVER, "an element that did not surely go in came out");
         elements.push(Element { value, put: i, take, put_time, take_time });
     }
@@ -125,6 +128,7 @@ fn taken_before_put(history: &History, put: u32, take: u32) -> Checked {
 fn never_put(history: &History, part: &[u32], value: Value, take: u32) -> Checked {
     let took = words::clause(history, take);
     let (put_verb, _) = words::container_verbs(history);
+    // Any put of this value has failed, or else the value would have a pair.
     let failed_put =
         part.iter().find(|&&i| history.operations[i as usize].call == Call::Enqueue(value));
     let Some(&failed_put) = failed_put else {

@@ -54,7 +54,9 @@ impl MaxTree {
         let mut low = self.leaves + range.start;
         let mut high = self.leaves + range.end;
         let mut greatest = ABSENT;
-        // Climb from both ends. A node at an end counts by itself if its sibling is out of range.
+        // Climb from both ends of `low..high`. An odd `low` is a right child, and an odd `high`
+        // follows a left child. The sibling of that child is out of range, so the child counts
+        // instead of its parent.
         while low < high {
             if low % 2 == 1 {
                 greatest = greatest.max(self.nodes[low]);
@@ -75,7 +77,9 @@ impl MaxTree {
         if range.is_empty() {
             return None;
         }
-        // Move right, through ever larger subtrees, until one contains such a number.
+        // Move right, through ever larger subtrees, until one contains such a number. A right child
+        // has no sibling to its right, so each move first climbs to a left child. The walk ignores
+        // the end of the range; the result is compared with it afterwards.
         let mut node = self.leaves + range.start;
         while self.nodes[node] < limit {
             while node % 2 == 1 {

@@ -37,6 +37,8 @@ pub(super) fn judge(history: &History, queue: &Container) -> Checked {
             };
             return not_least(history, element, take, &chain);
         }
+        // An element that no take returned is assumed to stay. If the history passes even so, it is
+        // linearizable, because a take of unknown outcome need not have taken effect.
         if let Some(stay) = element.stay() {
             cover.add(stay);
         }
@@ -89,7 +91,8 @@ fn blockers<'a>(
     if !queue.unknown_takes.is_empty() {
         return None;
     }
-    // Without such takes, an element that no take returned stays for ever, and is evidence too.
+    // Without such takes, an element that no take returned stays for ever, and is evidence too. The
+    // caller found no free moment among the stays of all candidates, so this chain exists.
     Some(covering_chain(candidates, window).unwrap_or_default())
 }
 

@@ -65,6 +65,7 @@ pub(super) fn judge(history: &History, mut container: Container) -> Checked {
         return Checked::Order(Vec::new());
     }
 
+    // The other leftovers can stay, because an unknown take need not have taken effect.
     queue.remove_leftovers(removed);
     let mut items: Vec<Item> = queue.container.elements.iter().map(Item::of).collect();
     items.append(&mut empty_items);
@@ -163,7 +164,8 @@ impl Queue<'_> {
             if inside <= self.unknown_takes_until(moment) {
                 return Some(EmptyMoment { moment, removed_leftovers: inside });
             }
-            // Wait for enough unknown takes. More leftovers may arrive meanwhile.
+            // Wait until one unknown take has been invoked for each leftover inside. More leftovers
+            // may arrive meanwhile. If the history has too few, the queue is never empty again.
             let last_needed = *unknown_takes.get(inside - 1)?;
             moment = cover.first_free_from(self.invoked(last_needed));
         }
@@ -185,7 +187,9 @@ impl Queue<'_> {
         let skipped = self.first_leftovers(ahead);
         let mut operations = operations_of(&skipped);
         operations.extend(overtaker.operations());
+        // The earlier leftovers each had an unknown take in time, which is one too few.
         operations.extend(self.container.unknown_takes.iter().take(ahead - 1));
+        // An overtaker is a taken element, so the fallback to its put goes unused.
         let take = overtaker.take.unwrap_or(overtaker.put);
         let reason = match skipped[..] {
             [only] => out_of_turn(self.history, take, only, [only, overtaker]),
@@ -218,7 +222,9 @@ impl Queue<'_> {
 
         // At each moment that no taken element covers, the leftovers outnumber the unknown takes.
         // So the evidence needs all three: the leftovers, the unknown takes, and the taken elements
-        // whose stays overlap the window.
+        // whose stays overlap the window. The empty take of a drain also gets here if the queue can
+        // be empty only before the drain has taken its elements, because `window` is the time of
+        // the whole call.
         let inside = self.first_leftovers(self.leftovers_before(window.end));
         let mut operations = operations_of(&inside);
         operations.extend(&self.container.unknown_takes[..unknown_takes]);
@@ -255,6 +261,7 @@ impl Queue<'_> {
             if let Some(ahead) = slowest_ahead
                 && behind.take_time.precedes(ahead.take_time)
             {
+                // `behind` has a take, because the `take_time` of a leftover precedes nothing.
                 let reason = out_of_turn(self.history, behind.take?, ahead, [ahead, behind]);
                 return Some(Checked::impossible(operations_of(&[ahead, behind]), reason));
             }

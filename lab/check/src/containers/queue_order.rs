@@ -67,6 +67,7 @@ fn sort_topologically(items: &[Item], successors: &[u32]) -> Option<Vec<u32>> {
     while order.len() < items.len() {
         puts.release_unblocked(&is_placed, &mut waiting);
         takes.release_unblocked(&is_placed, &mut waiting);
+        // If no item is ready, each remaining item waits for another, which is a cycle.
         let item = waiting.ready.pop_front()?;
         is_placed[item as usize] = true;
         order.push(item);
@@ -174,6 +175,8 @@ fn interleave(items: &[Item], order: &[u32]) -> Vec<u32> {
             linearization.extend(item.take);
             continue;
         };
+        // The takes with an earlier moment come before this put. At the same moment, either order
+        // would do.
         while let Some((_, take)) = pending_takes.pop_front_if(|(moment, _)| *moment < put_moment) {
             linearization.push(take);
         }

@@ -19,6 +19,9 @@ pub(super) fn not_empty(history: &History, empty_take: u32, chain: &[&Element]) 
         return format!("{found_nothing} although an element was always there: {values}");
     };
     let put = words::clause(history, element.put);
+    // Unlike in `out_of_turn`, this take has an answer in every sentence that is shown. A queue
+    // assigns its takes of unknown outcome only after it has checked the empty takes. For the other
+    // containers, a violation that rests on such an assignment is discarded.
     match element.take {
         Some(take) => {
             format!("{found_nothing} after {put} and before {}", words::clause(history, take))
@@ -41,6 +44,7 @@ pub(super) fn out_of_turn(
     let puts = format!("{first_put} before {second_put}");
     match skipped.take {
         // A take of unknown outcome is only assumed to have taken the element, so it is not cited.
+        // A queue has assigned such takes to elements by the time it looks for an overtaking.
         Some(later_take) if history.operations[later_take as usize].is_ok() => {
             format!("{took} before {}, although {puts}", words::clause(history, later_take))
         }

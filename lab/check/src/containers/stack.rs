@@ -52,6 +52,7 @@ pub(super) fn judge(history: &History, stack: &Container) -> Checked {
         let chain = match covering_chain(&popped, window) {
             Some(chain) => chain,
             None if has_doubtful_stays => return Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES),
+            // The cover of all stays leaves no moment of the pop free, so this chain exists.
             None => covering_chain(&staying, window).unwrap_or_default(),
         };
         let mut operations = operations_of(&chain);
@@ -61,7 +62,11 @@ pub(super) fn judge(history: &History, stack: &Container) -> Checked {
     empty_pops.sort_unstable();
 
     match stack_order::nest(&staying) {
+        // An order is valid even with doubtful stays, because a pop of unknown outcome need not
+        // have taken effect.
         Ok(steps) => Checked::Order(linearize(stack, &staying, &steps, &empty_pops)),
+        // Unlike above, no evidence is sought among the popped elements alone. To decline is always
+        // safe, because the search then decides.
         Err(_) if has_doubtful_stays => Checked::Declined(DEPENDS_ON_UNKNOWN_TAKES),
         Err(period) => no_bottom(history, &period),
     }
@@ -114,6 +119,7 @@ fn linearize(
             Step::Pop(index) => {
                 let element = staying[index as usize];
                 height -= 1;
+                // An element that no pop returned has a `Step::Pop` too, but no operation for it.
                 if let Some(pop) = element.take {
                     timeline.append(pop, element.take_time.start);
                 }
@@ -138,7 +144,8 @@ fn linearize(
 /// Explains why no element of `period` can be its bottom. The elements are sorted by the end of
 /// their push.
 fn no_bottom(history: &History, period: &[&Element]) -> Checked {
-    // Two elements are the easiest evidence to read, but not every violation has such a pair.
+    // Two elements are the easiest evidence to read, but not every violation has such a pair. The
+    // pop of `below` precedes another pop, so it exists.
     if let Some((below, above)) = find_pop_from_below(period)
         && let Some(pop) = below.take
     {
@@ -149,11 +156,13 @@ fn no_bottom(history: &History, period: &[&Element]) -> Checked {
     // be pushed by the start of the first stay, and popped no earlier than the end of the last.
     let first_in = period.iter().copied().min_by_key(|element| element.put_time.end);
     let last_out = period.iter().copied().max_by_key(|element| element.take_time.start);
+    // A period has at least one element, so this does not decline.
     let (Some(first_in), Some(last_out)) = (first_in, last_out) else {
         return Checked::Declined("a stretch without elements");
     };
     let mut cited = vec![first_in, last_out];
-    // If these two stays do not overlap, cite the elements that kept the stack from being empty.
+    // If these two stays do not overlap, cite the elements that kept the stack from being empty. A
+    // period has no free moment, so the chain exists, and the whole period is only a fallback.
     let between = Interval { start: first_in.take_time.start, end: last_out.put_time.end };
     if between.start <= between.end {
         cited.extend(covering_chain(period, between).unwrap_or_else(|| period.to_vec()));

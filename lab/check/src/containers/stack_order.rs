@@ -50,6 +50,7 @@ pub(super) fn nest<'a>(elements: &[&'a Element]) -> Result<Vec<Step>, Vec<&'a El
                 continue;
             }
         };
+        // Nothing is left to order once all elements of the range were removed as bottoms.
         let Some(first) = remaining.first_in(range.clone()) else { continue };
         let range = first..range.end;
         // From the start of the first stay to the end of the last.
@@ -61,7 +62,7 @@ pub(super) fn nest<'a>(elements: &[&'a Element]) -> Result<Vec<Step>, Vec<&'a El
             // These are several periods, so split them at the free moment. Tasks are taken from the
             // end of the list, so the earlier half is added last, and ordered first. A stay that
             // starts before the free moment also ends by then, so the split is one index.
-            let middle = elements.partition_point(|element| element.put_time.end < free).max(first);
+            let middle = elements.partition_point(|element| element.put_time.end < free);
             tasks.push(Task::Nest(middle..range.end));
             tasks.push(Task::Nest(first..middle));
             continue;
@@ -121,11 +122,14 @@ impl Remaining {
 
     /// The first remaining element in `range`.
     fn first_in(&self, range: Range<usize>) -> Option<usize> {
+        // Every number but `ABSENT` reaches this limit.
         self.stay_ends.first_at_least(range, ABSENT + 1)
     }
 
     /// An element that can be the bottom of `period`, whose elements are those in `range`.
     fn find_bottom(&mut self, range: Range<usize>, period: Interval) -> Option<usize> {
+        // With both sides negated, this finds the pushes that start by the start of the period. An
+        // element becomes a candidate in whichever of the two loops it qualifies last.
         while let Some(index) = self.push_starts.first_at_least(range.clone(), -period.start) {
             self.push_starts.set(index, ABSENT);
             self.is_pushed_early[index] = true;

@@ -86,6 +86,8 @@ pub(super) fn assign(history: &History, container: &Container) -> Option<Contain
         }
         elements[index].assign_unknown_take(take, invoked);
     }
+    // The unknown takes that are left over are assumed to have had no effect. Without them, the
+    // check of the copy does not decline again.
     let empty_takes = container.empty_takes.clone();
     Some(Container { elements, empty_takes, unknown_takes: Vec::new() })
 }
@@ -106,6 +108,8 @@ fn deadlines(history: &History, container: &Container) -> Vec<(Time, usize)> {
     let mut starts_below = MaxTree::absent(takes.len());
     let mut deadlines = Vec::new();
     for index in leftovers {
+        // A leftover counts with its least height, and a taken element with its greatest. So a take
+        // is blocked only if the leftover is certainly above its element.
         let height = heights.at_least(container, index);
         while let Some(take) = takes_by_height.next_if(|&take| takes[take].height < height) {
             starts_below.set(take, takes[take].time.start);

@@ -55,6 +55,8 @@ pub(super) fn check(counter: &Object<'_>, final_reads: &[u32]) -> Option<Verdict
     }];
     let possible = exact_sums.as_deref().unwrap_or(&bounds);
     for &read in final_reads {
+        // `final_reads` also accepts the members of a set as a reply, but a counter's reads return
+        // numbers.
         let Some(&Reply::Number(value)) = counter.at(read).reply() else { continue };
         let difference = i128::from(value) - acknowledged;
         if !possible.iter().any(|range| (range.low..=range.high).contains(&difference)) {

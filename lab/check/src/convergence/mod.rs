@@ -27,6 +27,8 @@ const NO_FINAL_READ: &str =
 /// Checks a history of sets or counters. `marked` has the invocation times of the reads that are
 /// marked as final.
 pub(crate) fn check(history: &History, marked: &[Time]) -> Verdict {
+    // A duplicate is wrong in any read, so it is reported even without a shared clock or a final
+    // read. The reads of a counter have no members, and pass.
     if let Some(evidence) = sets::duplicate_member(history) {
         return Verdict::Violated(evidence);
     }
@@ -59,7 +61,8 @@ pub(crate) fn without_final_read(history: &History, marked: &[Time]) -> Option<V
 
 /// Jepsen's `set-full`: the read that was invoked last has every element whose add was
 /// acknowledged, or that some read had returned, before that read began. Unlike [`check`], it also
-/// applies if adds continue to the end of the test.
+/// applies if adds continue to the end of the test. As in Jepsen, a read that contains an element
+/// twice violates it too.
 pub(crate) fn no_lost_adds(history: &History, report: &Report) -> Verdict {
     const NO_READ: &str = "no read succeeded after an add";
     // A linearizable set loses nothing. But an empty last read would not show that the set keeps
@@ -88,6 +91,8 @@ fn judge_each_key(
     }
     let mut worst = Verdict::holds();
     for (key, positions) in (0..).map(Key).zip(history.by_key()) {
+        // A key that has a name but no operations has nothing to converge, and must not make the
+        // verdict unknown for lack of a read.
         if positions.is_empty() {
             continue;
         }

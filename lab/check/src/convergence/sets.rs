@@ -45,7 +45,8 @@ pub(super) fn check(set: &Object<'_>, final_reads: &[u32]) -> Option<Verdict> {
 
 /// Judges whether a set's last read lacks a known element. It is `None` if there is no such read.
 /// It is also `None` if the read lacks nothing but contains no added element, because it then does
-/// not show that the set keeps anything.
+/// not show that the set keeps anything. Unlike `check`, it does not report an element that was
+/// never added, because the guarantee is about lost adds.
 pub(super) fn check_last_read(set: &Object<'_>) -> Option<Verdict> {
     let last = last_read(set)?;
     let elements = Elements::of(set);
@@ -65,7 +66,8 @@ pub(super) fn check_last_read_is_not_empty(set: &Object<'_>) -> Option<Verdict> 
 
 /// The first read of any set that contains an element twice, as after a log was replayed twice.
 pub(super) fn duplicate_member(history: &History) -> Option<Evidence> {
-    // For each value, the position of the last read so far that contained it.
+    // For each value, the position of the last read so far that contained it. `u32::MAX` stands for
+    // none.
     let mut last_read_of = vec![u32::MAX; history.values.len()];
     for (read, operation) in (0..).zip(&history.operations) {
         for member in members(operation).unwrap_or_default() {
@@ -176,6 +178,8 @@ impl<'a> Elements<'a> {
     /// Evidence of the first read of an element that was never added.
     fn never_added(&self) -> Option<Evidence> {
         let history = self.set.history;
+        // An element without `known_by` was never read: it had only a failed add or a remove.
+        // Taking the minimum makes the evidence independent of the order of the hash map.
         let (read, value) = self
             .by_value
             .iter()
@@ -216,6 +220,7 @@ impl<'a> Elements<'a> {
                 continue;
             }
             missing_count += 1;
+            // Cite the minimum, so that the evidence does not depend on the order of the hash map.
             if first_missing.is_none_or(|first| (known_by, value) < first) {
                 first_missing = Some((known_by, value));
             }

@@ -125,6 +125,8 @@ impl<S: Eq> Eq for StateSet<S> {}
 
 impl<S> Hash for StateSet<S> {
     fn hash<H: Hasher>(&self, hasher: &mut H) {
+        // Equal sets have the same sequence of hashes, even if their states are in different
+        // orders.
         for (hash, _) in &self.states {
             hasher.write_u64(*hash);
         }

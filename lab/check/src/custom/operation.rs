@@ -139,6 +139,8 @@ impl<C, R> Pending<'_, C, R> {
     pub fn complete(self, reply: R) {
         let mut log = self.recorder.next_event();
         let now = log.events;
+        // The entry is still there, because only `fail` removes it, and that consumes the
+        // `Pending`.
         if let Some(operation) = &mut log.operations[self.index] {
             operation.answer = Some((reply, now));
         }

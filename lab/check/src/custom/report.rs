@@ -199,7 +199,9 @@ impl<M: Model> Report<'_, M> {
         states
     }
 
-    /// The verdict as the page's script expects the finding on a level.
+    /// The verdict as the page's script expects the finding on a level. The page shows `headline`
+    /// in its first sentence, and `reason` as a note after the algorithm. "wing-gong-lowe" is the
+    /// name of the search, after its authors.
     fn finding(&self, shown: &ShownOperations, cited: &[u32]) -> Json {
         let verdict = match self.linearizable() {
             Some(true) => "holds",
@@ -256,6 +258,7 @@ impl<M: Model> Report<'_, M> {
         if let Err(exhausted) = &partition.linearizable {
             return format!("{place}{} (limit: {})", exhausted.progress, exhausted.limit.name());
         }
+        // This is the first partition that fails, so the counter-example exists and belongs to it.
         let Some(example) = &self.counter_example else { return place };
         let did = self.clause(example.accused);
         // Without states, the budget ran out before the wrong reply was found. The operation at

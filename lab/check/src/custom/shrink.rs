@@ -79,6 +79,8 @@ pub(super) fn shrink<M: Model>(
     budget: &Budget<'_>,
 ) -> (CounterExample<M::State>, Vec<usize>) {
     let mut case = Case { model, all, accused: first.accused };
+    // If the budget runs out, no smaller history can be compared with the whole, so the whole
+    // partition is the counter-example.
     let Some((Failure { accused, longest }, states)) = case.settle_accused(members, budget) else {
         let operations = members.to_vec();
         let accused = first.accused;
@@ -91,6 +93,7 @@ pub(super) fn shrink<M: Model>(
     // that made the reply stale. If no state allowed it, the whole order is replaced.
     let last_fit = case.last_fit(&model.initial(), &longest);
     let skipped = &longest[..last_fit.unwrap_or(longest.len())];
+    // `replay` yields at least its starting state, so the fallback goes unused.
     let after_skipped =
         replay(model, all, model.initial(), skipped).last().unwrap_or_else(|| model.initial());
     let remaining = remaining_operations::<M>(all, members, skipped, accused);
@@ -130,6 +133,7 @@ fn remaining_operations<M: Model>(
     skipped: &[usize],
     accused: usize,
 ) -> Vec<usize> {
+    // The search got stuck at the completion of the accused operation, so it has one.
     let end = all[accused].completed().unwrap_or(Time::MAX);
     let skipped: HashSet<usize, foldhash::fast::FixedState> = skipped.iter().copied().collect();
     members.iter().copied().filter(|i| !skipped.contains(i) && all[*i].invoked <= end).collect()

@@ -131,7 +131,8 @@ impl<'a> Cited<'a> {
         })
     }
 
-    /// The write that `read` saw, unless another write or the initial value explains it too.
+    /// The write that `read` saw, unless another write or the initial value explains it too. That
+    /// can happen in a textbook exercise, which may write a value twice.
     fn source(&self, read: usize) -> Option<usize> {
         let mut writers = self.writers(read);
         let first = writers.next()?;
@@ -170,6 +171,8 @@ impl<'a> Cited<'a> {
 
     /// "process 4 read x=1 after it had read the newer x=2".
     fn reads_older_value(&self, read: usize, earlier: usize) -> Option<String> {
+        // `value_read` accepts only a plain read, as the words "had read" require. After a
+        // compare-and-set, `misses_own_write` describes the violation.
         let value = self.operation(earlier).value_read()?;
         if !self.in_session_order(earlier, read) || !self.replaces(self.source(earlier)?, read) {
             return None;
@@ -183,6 +186,9 @@ impl<'a> Cited<'a> {
     /// order.
     fn returns_to_value(&self, read: usize, between: usize) -> Option<String> {
         let key = self.operation(read).key;
+        // Only a plain read fits the sentence: "again" after a compare-and-set would say that the
+        // call was repeated. The two earlier operations may be of either kind, because the sentence
+        // names only their values.
         let value = self.operation(read).value_read()?;
         let other_value = self.value_seen(between)?;
         if other_value == value || !self.in_session_order(between, read) {

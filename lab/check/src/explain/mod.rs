@@ -90,6 +90,8 @@ pub fn in_brief(history: &History, report: &Report) -> String {
         return transactions::brief(history, report);
     }
     // Findings run from strong to weak, so this names the strongest level that is violated.
+    // `title_in` differs from `title` only for transactions, so the rest of this function does not
+    // need it.
     for finding in &report.findings {
         if let Verdict::Violated(evidence) = &finding.verdict {
             let narrowed = piece::narrowed(history, finding.level, evidence);
@@ -107,19 +109,22 @@ pub fn in_brief(history: &History, report: &Report) -> String {
         Some(Finding { level, verdict: Verdict::Unknown(exhausted), .. }) => {
             format!("whether it is {} is unknown: {}", level.title(), exhausted.progress)
         }
+        // A first finding would be unknown here, so the report has no findings at all.
         _ => "nothing was judged".to_string(),
     }
 }
 
 /// The steps of a contradiction, in the order in which to show them.
 ///
-/// A step that is inferred from a read ("but p read 1, as if ...") only makes sense after the facts
-/// that it contradicts. A cycle can start anywhere, so such a first step is moved to the end. If
-/// all steps are inferred, no fact could come first, and the order stays.
+/// A step that is inferred from a read ("but p read 1, as if ...") is easier to follow after the
+/// facts that it contradicts. A cycle can start anywhere, so such a first step is moved to the end.
+/// This is a simple rule of presentation that moves only one step: if the second step is inferred
+/// too, the list still begins with an inferred step. If all steps are inferred, no fact could come
+/// first, and the order stays.
 pub(crate) fn in_reading_order(evidence: &Evidence) -> Vec<Edge> {
     let mut steps = evidence.cycle.clone();
     let is_inferred = |edge: &Edge| matches!(edge.why, Why::Overwrites | Why::WriteOrder);
-    if steps.len() > 1 && is_inferred(&steps[0]) && !steps.iter().all(is_inferred) {
+    if steps.first().is_some_and(is_inferred) && !steps.iter().all(is_inferred) {
         steps.rotate_left(1);
     }
     steps
@@ -146,6 +151,8 @@ fn write_operations(out: &mut String, history: &History, evidence: &Evidence) {
         if evidence.sufficient { "these alone show it" } else { "seen in the whole history" };
     _ = writeln!(out, "  Operations ({count} of {}; {scope}):", history.operations.len());
     for &i in evidence.operations.iter().take(LINES_MAX) {
+        // The checkers cite only positions of the history. Another position can come only from a
+        // user of the library who built the evidence, or took it from another history.
         if let Some(operation) = history.operations.get(i as usize) {
             _ = writeln!(out, "    {}", operation_line(history, operation));
         }
@@ -185,7 +192,8 @@ fn operation_line(history: &History, operation: &Operation) -> String {
     )
 }
 
-/// One step of a contradiction in words. Empty if the edge names no operation of the history.
+/// One step of a contradiction in words. For single operations, it is empty if the edge has a
+/// position outside the history. No checker produces such an edge, but a caller can build one.
 ///
 /// ```
 /// use synod_check::{explain, generate::Script, verdict::{Edge, Why}};

@@ -100,9 +100,11 @@ impl<'a> Writes<'a> {
             return self.by_key.get(&operation.key).cloned().unwrap_or_default();
         }
         let Some(value) = needed_value(operation) else { return Vec::new() };
+        // A value without a writer is the initial value, or was never written.
         let Some(writers) = self.by_value.get(&(operation.key, value)) else { return Vec::new() };
 
         let at = |write: u32| &self.history.operations[write as usize];
+        // The operation cannot have seen a write that was called after it had completed.
         let called_in_time =
             writers.iter().copied().filter(|&write| at(write).invoked <= operation.completed);
         let cutoff = self.overwritten_before(operation);
@@ -117,7 +119,8 @@ impl<'a> Writes<'a> {
         last.into_iter().collect()
     }
 
-    /// A write that completed before this time had been overwritten when `read` was called.
+    /// A write that completed before this time had been overwritten when `read` was called. It is
+    /// `Time::MIN`, which excludes no write, if no write of the key had been acknowledged by then.
     fn overwritten_before(&self, read: &Operation) -> Time {
         let Some(barriers) = self.barriers.get(&read.key) else { return Time::MIN };
         let passed = barriers.partition_point(|barrier| barrier.completed < read.invoked);
