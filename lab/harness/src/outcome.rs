@@ -190,7 +190,8 @@ impl Latencies {
             .map(|(name, quantile)| (name, self.0.value_at_quantile(quantile) as f64 / 1e3))
     }
 
-    /// The quantiles for the report: "median 0.4 ms, p95 2.1 ms, p99 15.0 ms, max 230 ms".
+    /// The quantiles for the report: "median 0.4 ms, p95 2.1 ms, p99 15.0 ms, max 230 ms". If
+    /// nothing was recorded they are all 0, which `is_empty` tells from a fast run.
     pub fn text(&self) -> String {
         let mut quantiles = Vec::new();
         for (name, milliseconds) in self.milliseconds() {

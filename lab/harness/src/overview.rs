@@ -134,6 +134,8 @@ impl<'a> Timeline<'a> {
     /// opaque: the `1.0` in each call is the opacity.
     fn outage_chart(&self) -> Chart {
         let exchanges = &self.events.exchanges;
+        // `events.rows` starts with the nodes, but has other rows too. So the number of nodes is
+        // taken from the requests, of which a timeline has at least one.
         let nodes = exchanges.iter().map(|exchange| exchange.node + 1).max().unwrap_or(0);
         let is_merged = nodes > LISTED_NODES_MAX;
         let names = if is_merged { &["all".to_owned()] } else { &self.events.rows[..nodes] };
@@ -197,7 +199,9 @@ impl<'a> Timeline<'a> {
     }
 
     /// A chart with the median and the maximum latency of the successful requests that started in
-    /// each interval.
+    /// each interval. Unlike in the outage chart, a success counts where it was sent, so a slow
+    /// request appears at the fault that delayed it. Failed requests are left out, because their
+    /// duration is often only the timeout.
     fn latency_chart(&self) -> Chart {
         // All latencies are in milliseconds.
         let mut by_interval = vec![Vec::new(); self.intervals];
@@ -227,6 +231,7 @@ impl<'a> Timeline<'a> {
         self.draw_faults(&mut chart, 0.15, y_range);
         for (interval, latencies) in by_interval.iter_mut().enumerate() {
             latencies.sort_by(f64::total_cmp);
+            // An interval without a success stays blank.
             let Some(&maximum) = latencies.last() else { continue };
             let median = latencies[latencies.len() / 2];
             let x = self.seconds_of(interval);
@@ -246,6 +251,7 @@ fn mix(interval: &mut Option<Color>, request: Color) {
 /// A table with a row for each fault and a column for each node. `faults` must not be empty.
 fn fault_table(faults: &[InjectedFault]) -> String {
     let mut out = String::from("<table><tr><th>Fault</th><th>Start</th><th>Duration</th>");
+    // Every fault lists the same nodes in the same order, so the first one gives the headings.
     for node in faults[0].nodes.iter().take(LISTED_NODES_MAX) {
         _ = write!(out, "<th>{}</th>", escape(&node.node));
     }
@@ -271,6 +277,7 @@ fn write_fault_row(out: &mut String, fault: &InjectedFault) {
         _ = write!(out, r#"<td class="count">{:.2} s</td>"#, time.as_secs_f64());
     }
     for node in fault.nodes.iter().take(LISTED_NODES_MAX) {
+        // This text has only counts and fixed words, so unlike the names it needs no escaping.
         let reads_above_writes = node_requests(node).replace(", ", "\n");
         _ = write!(out, r#"<td class="count">{reads_above_writes}</td>"#);
     }

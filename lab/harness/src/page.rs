@@ -15,6 +15,7 @@ use crate::{overview, report, trail};
 /// Returns the page as HTML. It moves the events out of the outcome, because there can be many.
 /// `command` is the shell command that repeats the run.
 pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
+    // The story and the overview read the event log, so they are made before it is emptied below.
     let story = story(outcome);
     let Outcome { verdict, faults, events, .. } = outcome;
     let overview = overview::section(faults, events);
@@ -22,6 +23,8 @@ pub(crate) fn page(outcome: &mut Outcome, command: &str) -> String {
     for fault in faults.iter() {
         events.mark(Kind::Fault, fault.row, fault.from, &report::fault_line(fault));
     }
+    // An unknown verdict may have a time too, such as when a server failed to recover. That time is
+    // not marked as a violation.
     let violation_time = if verdict.is_invalid() { verdict.at } else { None };
     if let Some(at) = violation_time {
         // With `None` as its row, the mark belongs to the whole cluster.

@@ -24,7 +24,8 @@ pub(crate) fn non_negative(text: &str) -> Result<f64, String> {
     }
 }
 
-/// Parses seconds, such as `20`, `0.5` or `20s`, and rounds them to the millisecond.
+/// Parses seconds, such as `20`, `0.5` or `20s`, and rounds them to the millisecond. A replay
+/// command prints times in whole milliseconds, so it could not repeat a finer time.
 pub(crate) fn seconds(text: &str) -> Result<Duration, String> {
     let number = text.trim().strip_suffix('s').unwrap_or(text);
     match non_negative(number) {

@@ -59,6 +59,7 @@ pub(crate) fn fault_line(fault: &InjectedFault) -> String {
 /// How many of a node's requests succeeded during a fault: "38/40 reads, 0/4 writes".
 pub(crate) fn node_requests(node: &NodeRequests) -> String {
     let NodeRequests { reads, writes, down, .. } = node;
+    // A node may have been down for only a part of the fault, so its requests come first.
     if reads.sent + writes.sent > 0 {
         format!("{}/{} reads, {}/{} writes", reads.ok, reads.sent, writes.ok, writes.sent)
     } else if *down {
@@ -101,6 +102,7 @@ fn faults_section(faults: &[InjectedFault]) -> Vec<String> {
 fn write_section(out: &mut String, label: &str, lines: &[String]) {
     for (number, line) in lines.iter().enumerate() {
         let left_column = if number == 0 { label } else { "" };
+        // The width fits the longest label, "Stable latency", and two spaces.
         _ = writeln!(out, "{left_column:<16}{line}");
     }
 }
@@ -172,6 +174,7 @@ pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> 
     let mut command = Vec::new();
     let mut own_words = own_words.iter();
     while let Some(word) = own_words.next() {
+        // A flag's value is either joined to it, as in `--seed=7`, or is the next word.
         let name = word.split('=').next().unwrap_or_default();
         if RUN_FLAGS_WITH_VALUE.contains(&name) {
             let value_is_next_word = !word.contains('=');
@@ -196,6 +199,7 @@ pub(crate) fn replay_command(words: &[String], trial: &Trial, repeat: usize) -> 
 pub(crate) fn assignments(names: &[String]) -> String {
     let mut out = String::new();
     for name in names {
+        // The subject names only variables that are set, so the default is not expected to be used.
         let value = std::env::var_os(name).unwrap_or_default().to_string_lossy().into_owned();
         // Results are shared and kept as CI artifacts, so a secret is named without its value.
         if looks_secret(name, &value) {
@@ -207,6 +211,8 @@ pub(crate) fn assignments(names: &[String]) -> String {
     out
 }
 
+/// Whether a variable may hold a secret. A harmless name can hide one in its value, as in
+/// `postgres://user:secret@host` or `host=db password=secret`.
 fn looks_secret(name: &str, value: &str) -> bool {
     let name = name.to_ascii_uppercase();
     let has_secret_name = SECRET_WORDS.iter().any(|word| name.contains(word));

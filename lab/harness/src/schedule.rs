@@ -18,6 +18,7 @@ pub use synod_sim::partition::Shape;
 
 pub use crate::fault::{Aim, Fault, FaultKind};
 
+// Without a bound, a tiny interval in a long run would give millions of faults.
 /// The most faults of one kind in a drawn schedule of `synod test`.
 const FAULTS_PER_KIND_MAX: usize = 500;
 
@@ -103,10 +104,12 @@ impl Schedule {
 /// Draws the faults of one kind, in the order of time. They do not overlap.
 fn draw_kind(seed: u64, kind: FaultKind, interval: Duration, time_limit: Duration) -> Vec<Fault> {
     // Each kind has its own generator, so adding a kind to `--nemesis` does not change the others.
+    // The salt is a fixed number that differs from kind to kind.
     let mut rng = Rng::new(Rng::new(seed).next_u64() ^ kind.salt());
     // The mean of the first start is at most a quarter of the time limit, so every kind occurs
     // however long the interval is.
     let mut at = draw_around(interval.min(time_limit / 4), &mut rng);
+    // Only partitions use this draw. Skipping it for other kinds would change their schedules.
     let first_partial_shape = rng.below(PARTIAL_SHAPES.len() as u64) as usize;
     let mut faults = Vec::new();
     while at < time_limit && faults.len() < FAULTS_PER_KIND_MAX {
@@ -197,6 +200,8 @@ impl FromStr for Schedule {
     fn from_str(text: &str) -> Result<Schedule, String> {
         let mut faults = Vec::new();
         for word in text.split(',').map(str::trim) {
+            // An empty schedule is printed as `none`. An empty word comes from a spare comma or no
+            // text.
             if !matches!(word, "" | "none") {
                 faults.push(word.parse()?);
             }

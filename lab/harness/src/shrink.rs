@@ -81,6 +81,8 @@ impl<F: FnMut(Vec<Trial>) -> anyhow::Result<Option<Trial>>> BatchRunner<F> {
         time_limit: Duration,
     ) -> anyhow::Result<Option<Trial>> {
         let runs = self.runs_left.min(ATTEMPTS * schedules.len());
+        // The runs are used up, or no smaller schedule exists. Reporting no failure ends the
+        // search.
         if runs == 0 {
             return Ok(None);
         }
@@ -103,11 +105,13 @@ fn shortened_time_limit(trial: &Trial) -> Duration {
     Duration::from_secs(needed.as_secs() + SECONDS_AFTER_FAULTS)
 }
 
-/// Splits the faults into parts, and returns each part and its complement, shortest first.
+/// Splits the faults into parts, and returns each part and its complement. The shortest come first,
+/// because a failure of one of them removes the most faults.
 fn smaller_schedules(schedule: &Schedule, parts: usize) -> Vec<Schedule> {
     // Faults of one kind stay together, since most failures need only one kind.
     let mut faults = schedule.0.clone();
     faults.sort_by_key(|fault| fault.kind);
+    // An empty schedule would give the size 0, with which `step_by` panics.
     let part_size = faults.len().div_ceil(parts).max(1);
     let mut candidates: Vec<Schedule> = Vec::new();
     for start in (0..faults.len()).step_by(part_size) {
@@ -120,6 +124,7 @@ fn smaller_schedules(schedule: &Schedule, parts: usize) -> Vec<Schedule> {
             if subset.is_empty() || subset.len() == faults.len() {
                 continue;
             }
+            // A schedule must be in the order of time, which the sort by kind has destroyed.
             subset.sort_by_key(|fault| fault.at);
             // If there are only two parts, each is the complement of the other, and would be listed
             // twice.

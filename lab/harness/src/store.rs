@@ -25,6 +25,9 @@ impl Store {
         let directory = root.join(subject);
         fs::create_dir_all(&directory).with_context(|| cannot_create(&directory))?;
         let entries = fs::read_dir(&directory).with_context(|| cannot_create(&directory))?;
+        // An unreadable entry can be skipped, because `create_run` passes over numbers that are
+        // taken. Names are parsed as `u32` and counted on in a `u64`, so no name can cause an
+        // overflow.
         let last = entries.flatten().filter_map(|entry| run_number(&entry)).max().unwrap_or(0);
         let next_number = AtomicU64::new(u64::from(last) + 1);
         Ok(Store { root: root.to_owned(), subject: subject.to_owned(), next_number })
@@ -34,6 +37,7 @@ impl Store {
     pub fn create_run(&self) -> anyhow::Result<PathBuf> {
         loop {
             let number = self.next_number.fetch_add(1, Ordering::Relaxed);
+            // The leading zeros make a listing of the directory show the runs in their order.
             let directory = self.root.join(&self.subject).join(format!("{number:04}"));
             match fs::create_dir(&directory) {
                 Ok(()) => return Ok(directory),
@@ -52,7 +56,8 @@ impl Store {
         if link.is_symlink() {
             _ = fs::remove_file(&link);
         }
-        // A relative link still works after the store is moved or downloaded from CI.
+        // A relative link still works after the store is moved or downloaded from CI. A path from
+        // `create_run` always has the prefix; any other path is used as it is.
         let target = run.strip_prefix(&self.root).unwrap_or(run);
         _ = std::os::unix::fs::symlink(target, link);
     }

@@ -33,7 +33,8 @@ pub(crate) fn script(
     events: &[Event],
     faults: &[InjectedFault],
 ) -> String {
-    // The violation shows when the last cited operation completes. Later faults cannot be causes.
+    // The violation shows when the last cited operation completes. Later faults cannot be causes. A
+    // verdict that cites no operation, such as a crash, has no trails.
     let Some(violation_time) = operations.iter().map(|operation| operation.completed).max() else {
         return String::new();
     };
@@ -156,6 +157,7 @@ fn fault_events(
     let mut kinds_seen = HashSet::new();
     let mut positions = Vec::new();
     for fault in faults {
+        // A fault that had ended before the request was sent cannot have hit the operation itself.
         let may_be_cause =
             fault.effect.is_some() && fault.to >= operation.invoked && fault.from <= violation_time;
         if !may_be_cause {

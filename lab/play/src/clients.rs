@@ -85,6 +85,7 @@ impl Clients {
         match words[..] {
             // A new cluster numbers its requests from 1 again.
             ["cluster", ..] => *self = Clients::default(),
+            // A command whose second word names no replica, such as `run 5s`, makes no request.
             [verb, node, ref arguments @ ..] => {
                 if let Some(id) = find_node(cluster, node) {
                     self.observe_command(verb, id, arguments, cluster);
@@ -145,6 +146,7 @@ impl Clients {
             }
             request.state = request.state_after(effects);
             // The effect says only that a read is served, so its result comes from the replica.
+            // That is the state after the whole command, which may have later writes too.
             let is_read = request.kind != RequestKind::Write;
             if is_read && request.state == RequestState::Answered {
                 request.value = visible_values(cluster, &request.node, order);
@@ -160,6 +162,8 @@ impl Request {
             return RequestState::Answered;
         }
         let Request { node, name, .. } = self;
+        // A name must match up to its end, or `1#1` would match `1#10`. In a reply and in a refusal
+        // a colon follows the name. A served read ends its line, so that line is compared whole.
         let replied = format!("{node} replies to {name}:");
         let served = format!("{node} serves {name}");
         let refused = format!("{node} refuses {name}:");
@@ -183,7 +187,8 @@ fn find_node(cluster: &Cluster, name: &str) -> Option<NodeId> {
 /// Returns the result of a read at this replica: the values that it has applied.
 ///
 /// With one order of all writes, `x=2` replaces an earlier `x=1`. Without one, the position in a
-/// replica's log does not say which of two writes wins, so the read shows both.
+/// replica's log does not say which of two writes wins, so the read shows both. A value without `=`
+/// has no key, and replaces nothing. A replica that is down by now shows no values.
 fn visible_values(cluster: &Cluster, node: &str, order: Order) -> String {
     let Some(id) = find_node(cluster, node) else { return String::new() };
     let Some(replica) = &cluster.nodes[&id].replica else { return String::new() };

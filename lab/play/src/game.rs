@@ -89,6 +89,8 @@ pub(crate) fn play<S: Shown>(script: &str, known_frames: usize, whys: &Whys) -> 
         // A command that violates a property has run, and its frame shows the violation.
         let is_violation = result.as_ref().is_err_and(|error| error.violated_property().is_some());
         let has_run = result.is_ok() || is_violation;
+        // There is nothing to draw until a `cluster` command has created the replicas. `S::SCRIPTS`
+        // is the order of writes that the protocol guarantees at every step.
         if has_run && let Some(cluster) = runner.cluster() {
             // A request may be answered many commands later, so the clients see every command.
             clients.observe(command, &effects, cluster, S::SCRIPTS);
@@ -137,6 +139,7 @@ fn draw_frame<S: Shown>(
         explanation: Explanation { effects, whys },
         nodes,
         network: Network::new(flights, cluster.lost.clone(), cluster.cut.iter().copied()),
+        // The cluster keeps its lies oldest first, and the page lists the newest first.
         lies: cluster.liars.told.iter().rev().map(draw_lie).collect(),
         requests: clients.requests.clone(),
     }
@@ -150,6 +153,7 @@ fn draw_replica<S: Shown>(cluster: &Cluster, id: NodeId) -> ReplicaView {
     view.is_liar = cluster.liars.nodes.contains(&id);
     view.is_disk_stuck = node.disk.stuck;
     if let Some(replica) = replica {
+        // A script's pause outlasts a crash, but a crashed replica is shown as down.
         if node.paused {
             view.process = "paused";
         }

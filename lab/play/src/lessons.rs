@@ -60,7 +60,8 @@ impl Story {
     }
 }
 
-/// Parses `lessons.txt`.
+/// Parses `lessons.txt`. It skips a malformed line, and a story before the first chapter. That
+/// cannot go unnoticed: a test requires every embedded script to be listed.
 fn story_chapters() -> Vec<StoryChapter> {
     let mut chapters: Vec<StoryChapter> = Vec::new();
     for line in include_str!("lessons.txt").lines().filter(|line| !line.starts_with('#')) {

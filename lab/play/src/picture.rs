@@ -104,10 +104,12 @@ impl Picture {
 
     /// Removes the entries at `first` and at all later positions.
     pub(crate) fn truncate_from(&mut self, first: u64) {
+        // The main branch has the lowest number, so this key precedes all cells of its position.
         self.cells.split_off(&(first, MAIN_BRANCH));
     }
 
-    /// Marks the entry at a position as decided, if there is one.
+    /// Marks the entry at a position as decided. A position that the snapshot covers has no cell,
+    /// so there is nothing to mark.
     pub(crate) fn decide(&mut self, at: u64) {
         if let Some(cell) = self.cells.get_mut(&(at, MAIN_BRANCH)) {
             cell.state = CellState::Decided;

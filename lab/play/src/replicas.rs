@@ -41,6 +41,7 @@ pub(crate) fn draw<'a, S: Shown, M: Machine>(
     S::finish(replica.map(|replica| replica.protocol().typed()), &mut picture);
 
     let mut status = ReplicaStatus { promise: picture.promise, ..ReplicaStatus::default() };
+    // A replica that is down reports nothing, so only its records mark entries as decided.
     let mut last_decided = 0;
     if let Some(replica) = replica {
         let reported = replica.status();
@@ -85,7 +86,8 @@ fn role_name(role: Role) -> String {
     name
 }
 
-/// Marks the doomed entries, and then cuts each log down to its latest cells.
+/// Marks the doomed entries, and then cuts each log down to its latest cells. In the other order, a
+/// long log would already have lost the decisions that doom the entries of a short one.
 pub(crate) fn finish_logs<S: Shown>(replicas: &mut [ReplicaView]) {
     // Without a total order, replicas may rightly hold different entries at one position. `SCRIPTS`
     // is the order that the protocol guarantees at every step of a script.
@@ -108,6 +110,8 @@ fn mark_doomed<S: Shown>(replicas: &mut [ReplicaView]) {
         }
     }
     for cell in replicas.iter_mut().flat_map(|replica| &mut replica.log.cells) {
+        // The protocol's `finish` judges the blocks of forks. A decided entry stays decided even if
+        // another replica disagrees, so that the page shows such a violation as it is.
         if cell.branch != MAIN_BRANCH || cell.state == CellState::Decided {
             continue;
         }

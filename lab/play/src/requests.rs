@@ -30,11 +30,13 @@ pub(crate) fn contents() -> Value {
 /// the answer.
 pub(crate) fn play(body: &[u8]) -> Result<String, String> {
     let request: Value = serde_json::from_slice(body).map_err(|error| error.to_string())?;
+    // A missing name counts as the empty one, which no protocol has.
     let name = request["protocol"].as_str().unwrap_or_default();
     let Some(protocol) = protocols::find(name) else {
         return Err(format!("there is no protocol `{name}`"));
     };
     let script = request["script"].as_str().ok_or("`script`: a text expected")?;
+    // `known` only saves work, so without a valid number no frame counts as known.
     let known_frames = request["known"].as_u64().unwrap_or(0);
     // No game has more frames, and a huge number would overflow when the next frame is counted.
     let known_frames = known_frames.min(COMMANDS_MAX as u64) as usize;

@@ -101,6 +101,7 @@ impl Shown for Simulated<MultiPaxos> {
     }
 }
 
+/// Basic Paxos has no leader to watch, so it has no `election_timer`.
 impl Shown for Simulated<Paxos> {
     const TERM_NAME: &'static str = "round";
     const FIRST_SCRIPT: &'static str = "cluster 3\nsubmit n1 hello\nsync n1\n";
@@ -158,11 +159,14 @@ impl Shown for Simulated<Pbft> {
             }
             pbft::Record::Decided { at, .. } => picture.decide(at.0),
             pbft::Record::Base(base) => picture.compact_to(base.point.at.0),
+            // These change no cell. A stable checkpoint removes entries only through a later
+            // `Base`.
             pbft::Record::Life(_) | pbft::Record::NewView(_) | pbft::Record::Stable(_) => {}
         }
     }
 }
 
+/// The commands of all requests in a proposal. The null request, which fills a gap, has none.
 fn pbft_proposal_text(proposal: &pbft::Proposal) -> String {
     let batches: Vec<String> =
         proposal.requests.iter().map(|request| batch_text(&request.batch)).collect();
@@ -186,6 +190,8 @@ impl Shown for Simulated<PrimaryBackup> {
 
     fn draw(record: &backup::Record, picture: &mut Picture) {
         match record {
+            // The replicas agree on each next view as in Paxos. All three records of that agreement
+            // are shown as the promise, because none of them is an entry of the log.
             backup::Record::View(view) => picture.promise = format!("{view:?}"),
             backup::Record::Promised(ballot) => {
                 picture.promise = format!("promised {ballot:?} for the next view")
@@ -217,9 +223,12 @@ impl Shown for Simulated<Causal> {
                 picture.promise = format!("has seen {vector:?}");
             }
             causal::Record::Cast(cast) => {
+                // The cast follows the last cell, or the snapshot if no cell comes after that.
                 let last = picture.cells.values().next_back().map_or(picture.base, |cell| cell.at);
                 let text = match &cast.body {
                     causal::Body::Batch(batch) => batch_text(batch),
+                    // Causal broadcast has its own type of membership, which `members_text` does
+                    // not take.
                     causal::Body::Members(members) => format!("{members:?}"),
                 };
                 picture.put(last + 1, format!("{:?}:{}", cast.origin, cast.number), text);

@@ -35,7 +35,7 @@ pub(crate) struct Whys(BTreeMap<(String, String), Why>);
 
 impl Whys {
     /// Reads lines of the form `PROTOCOL SUBJECT | SENTENCE | SOURCE`. It skips lines that begin
-    /// with `#`, and lines of any other form.
+    /// with `#`, and lines of any other form, such as empty ones.
     fn parse(text: &str) -> Whys {
         let mut whys = BTreeMap::new();
         for line in text.lines().filter(|line| !line.starts_with('#')) {
@@ -59,7 +59,9 @@ impl Whys {
         find(protocol).or_else(|| find(ANY_PROTOCOL))
     }
 
-    /// Explains a command, and then its effects, of which each line of `effects` has one.
+    /// Explains a command, and then its effects, of which each line of `effects` has one. A subject
+    /// without a line in `whys.txt` is passed over, because an effect that only reports a replica's
+    /// state needs no reason. The command is empty for an event of a simulated run.
     #[must_use]
     pub(crate) fn of_step(&self, protocol: &str, command: &str, effects: &str) -> Vec<Why> {
         let verb = command.split(' ').next().unwrap_or_default();
@@ -90,6 +92,7 @@ impl Whys {
 /// | `n1 notes: a reorganisation` | anything else | the verb, `notes` |
 #[must_use]
 pub(crate) fn subject(effect: &str) -> Option<String> {
+    // A name may be followed directly by its fields, as in `Request(n2.1)`, so brackets end a word.
     let mut words = effect.split([' ', '(', '{']).filter(|word| !word.is_empty());
     let _replica = words.next()?;
     let verb = words.next()?;

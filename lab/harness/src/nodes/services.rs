@@ -99,7 +99,8 @@ fn error(code: u32, text: &str) -> ReplyFields {
 fn canonical(json: &str) -> String {
     match serde_json::from_str(json) {
         // Parsing would round an integer of more than 64 bits, and make different numbers equal.
-        // Only a bare number is spared that; one inside an array or object is rounded.
+        // Only a bare number is spared that; one inside an array or object is rounded. Text that
+        // cannot be parsed is compared as it is.
         Ok(Value::Number(_)) | Err(_) => json.to_owned(),
         Ok(value) => Value::to_string(&value),
     }
@@ -180,7 +181,8 @@ impl Sequential {
                 self.undo.pop_front();
             }
         }
-        // The caller must see its own write from now on.
+        // The caller has now seen the newest version, even if its compare-and-set has failed there.
+        // Its later calls must not see an older one.
         *seen = self.version;
         (reply, growth)
     }
@@ -286,6 +288,7 @@ impl Services {
             "lin-tso" => self.call_oracle(&request),
             store => self.call_store(store, caller, &request),
         };
+        // A request without a `msg_id` is answered too, but its reply has no ID to refer to.
         match request.raw("msg_id") {
             Some(id) => format!(r#"{{{fields},"in_reply_to":{id}}}"#),
             None => format!("{{{fields}}}"),
@@ -302,6 +305,8 @@ impl Services {
     }
 
     fn call_store(&mut self, store: &str, caller: Address, request: &Object<'_>) -> ReplyFields {
+        // Maelstrom's services take a missing field for null instead of refusing the request, and a
+        // program that works with them must work here. So a write without `value` stores null.
         let field = |name| request.raw(name).unwrap_or("null");
         let operation = match request.text("type").as_deref() {
             Some("read") => Operation::Read,

@@ -132,6 +132,7 @@ impl ProgramRun<'_> {
         let node = self.node_of_endpoint(endpoint);
         let note = format!("its client {what}, and is restarted");
         self.events.mark(Kind::Note, Some(node), self.now(), &note);
+        // The log is read before the kill, so that the client's last lines can be quoted.
         self.finish_logs(node)?;
         self.endpoint_mut(endpoint).kill();
         self.retry_init(endpoint, what);
@@ -145,6 +146,7 @@ impl ProgramRun<'_> {
         self.restart_client(endpoint, how)?;
         let node = self.node_of_endpoint(endpoint);
         let last_line = self.endpoint(endpoint).log.tail.back();
+        // The run's warning about exited clients quotes this. A silent client has only its exit.
         self.servers[node].client_last_words = last_line.map_or(how, String::as_str).to_owned();
         self.servers[node].client_exits += 1;
         // A node may have several client processes, and the first has the node's number as its
@@ -168,7 +170,9 @@ impl ProgramRun<'_> {
     /// the server file explains the exit.
     fn on_server_exit(&mut self, file: &ServerFile, node: usize, how: &str) -> Step {
         self.events.mark(Kind::Note, Some(node), self.now(), how);
+        // The server has exited, but its clients still run and their requests must be ended.
         self.kill_node(node)?;
+        // `supervise` starts the server again after this delay, unless it is abandoned below.
         self.servers[node].next_attempt = self.now() + RESTART_DELAY;
         self.servers[node].unready_reason = format!("it {how}");
         // Some servers refuse to run as root. That is no failure: such a server is started again as
@@ -210,7 +214,8 @@ impl ProgramRun<'_> {
         } else if is_exit_allowed {
             self.warnings.push(format!("{} {how}, which may-exit allows", self.nodes[node].name));
         } else if !self.had_disk_error(node) {
-            // A server is right to stop when its disk fails, but not otherwise.
+            // A server is right to stop when its disk fails, but not otherwise. Any disk error
+            // since the node last lost power excuses an exit, even one before this start.
             self.blame_server(node, Validity::Invalid("crash"), &format!("crashed: it {how}"));
         }
         self.abandon_if_exits_continue(node, &how);
@@ -229,7 +234,8 @@ impl ProgramRun<'_> {
     }
 
     /// Counts an exit outside the load. The run waits for all servers then, and would wait for ever
-    /// for one that exits after each restart.
+    /// for one that exits after each restart. Exits during the load need no limit, because the load
+    /// ends at its time limit anyway.
     fn abandon_if_exits_continue(&mut self, node: usize, how: &str) {
         let server = &mut self.servers[node];
         if self.phase != Phase::Load {
@@ -250,7 +256,7 @@ impl ProgramRun<'_> {
     }
 
     /// Whether a fault has wiped or corrupted the node's directory. Its server is then right to
-    /// refuse to run.
+    /// refuse to run. A fault without an effect, such as wiping an empty directory, is no excuse.
     fn is_damaged(&self, node: usize) -> bool {
         self.nemesis.started.iter().any(|fault| {
             let is_damage = matches!(fault.kind, FaultKind::Wipe | FaultKind::Corrupt);
@@ -259,7 +265,9 @@ impl ProgramRun<'_> {
     }
 
     /// Blames a server for a line that matches `fatal-log`. After damage to its data, or an
-    /// injected disk error, such a line is a correct reaction and only causes a warning.
+    /// injected disk error, such a line is a correct reaction and only causes a warning. Unlike an
+    /// exit, the line is excused only by an error since the server's last start. Otherwise one
+    /// early error would hide every broken invariant in the rest of the run.
     pub(super) fn on_fatal_log_line(&mut self, node: usize, line: &str) {
         let what = format!("logged a line that matches fatal-log: {line}");
         let excuse = if self.is_damaged(node) {
@@ -306,6 +314,7 @@ impl ProgramRun<'_> {
         let seconds = self.program.init_timeout.as_secs_f64();
         let what =
             format!("was not ready within {seconds} s (--init-timeout): {}", server.unready_reason);
+        // A server that never came up shows a mistake in the server file, so there is no verdict.
         if is_first_start {
             let logs = [server.log.quote(), self.nodes[node].log.quote()].join("\n");
             return Err(anyhow!("{} {what}\n{}", self.nodes[node].name, logs.trim()).into());

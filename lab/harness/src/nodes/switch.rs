@@ -72,6 +72,7 @@ pub(super) struct Switch {
 
 /// Tries whether this user can run a process on a host. The error says what is forbidden.
 pub(super) fn probe_namespaces() -> Result<()> {
+    // The name and the address do not matter: the probe sends no packet, and `:` does nothing.
     let host = Host::create("probe", Ipv4Addr::new(10, 0, 0, 1))?;
     let mut shell = host.shell(Path::new("/etc/hosts"), None, User::Unchanged)?;
     let process = Process::spawn(shell.args(["-c", ":"]).stdin(Stdio::null()));
@@ -115,6 +116,7 @@ impl Switch {
             hosts += &format!("{address} {name}\n");
             switch.addresses.push(address);
             switch.hosts.push(host);
+            // Assuming that a frame is waiting costs one empty read at worst.
             switch.readable.push(true);
         }
         switch.buffer = vec![0; FRAME_BYTES_MAX];
@@ -132,6 +134,7 @@ impl Switch {
         program: &Program,
         node: usize,
     ) -> Result<Command> {
+        // Without namespaces there are no hosts, and the shell runs in the machine's own network.
         let shell = self.machines.shell(host, self.hosts.get(host), &self.hosts_file)?;
         self.with_script(shell, script, program, node)
     }
@@ -145,7 +148,9 @@ impl Switch {
         program: &Program,
         node: usize,
     ) -> Result<Command> {
-        // Joining the server fails if it has exited a moment ago.
+        // There is nothing to join without namespaces, or while the server is down. Joining also
+        // fails if the server has exited a moment ago. In all three cases an ordinary shell is
+        // used.
         if let Some(host) = self.hosts.get(node)
             && let Some(pid) = server_pid
             && let Ok(shell) = host.shell_beside(pid, self.machines.user(node))
@@ -166,6 +171,7 @@ impl Switch {
         let file = program.server.as_ref().context("the test has no server")?;
         // The word after the script is `$0`, so that `"$@"` is all the arguments.
         command.args(["-c", script, "sh"]).args(&program.arguments).current_dir(&file.directory);
+        // The last address is that of the clients, which are no peers of the servers.
         set_variables(&mut command, program, file, &self.addresses[..program.nodes.len()], node)?;
         Ok(command)
     }

@@ -20,6 +20,8 @@ pub(super) fn set_variables(
     node: usize,
 ) -> std::io::Result<()> {
     let addresses: Vec<String> = addresses.iter().map(Ipv4Addr::to_string).collect();
+    // `peer` in the server file is the form of one entry of `PEERS`, by default the bare address.
+    // It is trimmed because a YAML block ends with a line feed. The node itself gets an entry too.
     let template = file.peer.as_deref().unwrap_or("$ADDRESS").trim();
     let mut peers = Vec::new();
     for peer in 0..addresses.len() {
@@ -27,6 +29,7 @@ pub(super) fn set_variables(
     }
 
     command.envs(node_variables(program, &addresses, node));
+    // Lists with spaces suit a shell's `for` loop, and one with commas suits a server's flag.
     command.env("NODES", program.nodes.join(" "));
     command.env("ADDRESSES", addresses.join(" "));
     command.env("PEERS", peers.join(","));

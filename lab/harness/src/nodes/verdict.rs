@@ -47,12 +47,15 @@ impl ProgramRun<'_> {
         self.drop_repeated_warnings(&verdict);
 
         let faults = self.assess_faults(end);
-        // A run that has found a violation has tested enough.
+        // These warnings name the faults that tested too little. A run that has found a violation
+        // has tested enough. A program of `--bin` gets no such warnings, but its report still lists
+        // the shortcomings of each fault.
         if has_servers && !verdict.is_invalid() {
             self.warnings.extend(coverage::warnings(&faults));
         }
 
-        // A valid verdict says how much it rests on.
+        // A valid verdict on servers says how much it rests on. For a program of `--bin`, the
+        // writes are only a figure of the report, and `exercise_figure` returns `None`.
         let mut figures = self.figures(end.as_secs_f64());
         if let Some(writes) = self.writes_figure(&audit) {
             if is_valid && has_servers {
@@ -160,6 +163,7 @@ impl ProgramRun<'_> {
         if final_reads_are_complete && !verdict.is_invalid() {
             verdict = self.durability_objection(audit).unwrap_or(verdict);
         }
+        // The counts are added to any verdict: the checker cites one violation, but not its extent.
         if let Some(losses) = self.describe_losses(audit) {
             verdict.sentence += &format!("; {losses}");
         }
@@ -187,6 +191,8 @@ impl ProgramRun<'_> {
         if let Some(holders) = self.workload.locate_missing(&self.program.nodes) {
             checked.sentence += &format!("; {holders}");
         }
+        // `catching_up` is set only for servers with a set or a counter, whose final reads must
+        // agree.
         let Some(node) = self.catching_up else { return Ok(checked) };
         let name = &self.nodes[node].name;
         let sentence = format!(
@@ -205,6 +211,7 @@ impl ProgramRun<'_> {
         }
         format!(
             "{} of {} succeeded, and {} found another value",
+            // `succeeded` counts every operation with a result, and a mismatch is a result.
             self.history.succeeded - mismatched,
             counted(self.history.operations, "operation"),
             counted(mismatched, "compare-and-set")
@@ -263,8 +270,9 @@ impl ProgramRun<'_> {
         let mut objections = Vec::new();
         objections.extend(self.disk_objection());
 
-        // A command or a clock skew that never works is a mistake in the test's setup. The first
-        // reason of each such kind is reported.
+        // A *miss* is a fault's command or a clock skew that did not work. If no fault of that kind
+        // has ever worked, the test's setup is wrong, and the first reason is reported. Any other
+        // miss is only a warning.
         let mut reported = Vec::new();
         for (kind, reason) in &self.nemesis.misses {
             let mut faults = self.nemesis.started.iter().filter(|fault| fault.kind == *kind);
@@ -278,8 +286,8 @@ impl ProgramRun<'_> {
         objections.extend(self.overlap_objection());
 
         // The objection that no fault had an effect is the least specific one, so it is given only
-        // if there is no other. It applies only to servers: a program of `--bin` gets the verdict
-        // that Maelstrom would give.
+        // if there is no other. It applies only to servers, hence the unit "packet": a program of
+        // `--bin` gets the verdict that Maelstrom would give.
         let faults = self.nemesis.reports(self.now(), "packet");
         let all_missed = !faults.is_empty() && faults.iter().all(|fault| fault.effect.is_none());
         if all_missed && objections.is_empty() && !self.servers.is_empty() {
@@ -304,7 +312,7 @@ impl ProgramRun<'_> {
             // of them prove nothing.
             tally.mismatched >= CONCLUSIVE_MISMATCHES
         } else {
-            // Faults may excuse every error.
+            // Faults may excuse every error, so only a run without faults is conclusive.
             self.trial.schedule.0.is_empty()
         };
         let validity =

@@ -62,6 +62,7 @@ impl Workload for Bank {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
+        // The reply to a transfer has no data, so the history repeats the request's argument.
         if request.is_update {
             return Ok(request.value.clone());
         }
@@ -101,7 +102,8 @@ impl Transfers {
     /// Describes the first balance that the transfers do not explain.
     fn wrong_balance(&self, balances: &Value) -> Option<String> {
         for (account, change) in self.changes.iter().enumerate() {
-            // An account that the read does not list counts as empty.
+            // An account that the read does not list counts as empty, as it does in the read's
+            // total.
             let balance = balances[account.to_string()].as_i64().unwrap_or(0);
             let low = OPENING_BALANCE as i64 + change.least;
             let high = OPENING_BALANCE as i64 + change.greatest;
@@ -119,8 +121,8 @@ impl Transfers {
 
 impl Ledger for Transfers {
     fn record(&mut self, request: &Request, result: Option<&Value>, origin: &Origin) {
-        // `result` is `None` if the outcome is unknown. Requests that certainly failed are not
-        // passed.
+        // `result` is `None` if the outcome is unknown, and such a read shows no balances. Requests
+        // that certainly failed are not passed.
         if request.is_final
             && let Some(balances) = result
         {
@@ -146,6 +148,7 @@ impl Ledger for Transfers {
 
     fn audit(&self, _nodes: &[String]) -> Audit {
         let mut audit = Audit { acknowledged: self.acknowledged, ..Audit::default() };
+        // Without a final read nothing was compared, so no transfer may count as read back.
         if self.final_reads.is_empty() {
             return audit;
         }

@@ -80,8 +80,9 @@ impl Kafka {
         }
     }
 
-    /// Draws new keys for a consumer, and returns the request for their committed offsets. Returns
-    /// `None` if none of the keys has a message.
+    /// Draws new keys for a consumer, and returns the request for their committed offsets. A log
+    /// without an acknowledged message may have nothing to poll, so its key is left out. Returns
+    /// `None` if no key remains.
     fn reassign(&mut self) -> Option<Request> {
         let mut keys = BTreeSet::new();
         for _ in 0..KEYS_PER_ASSIGNMENT {
@@ -110,9 +111,11 @@ impl Kafka {
 
     fn on_send_reply(&mut self, request: &Request, reply: &Reply<'_>) -> Result<Value, Missing> {
         let offset: i64 = reply.body.get("offset").ok_or("an integer \"offset\"")?;
+        // The request is our own, and always has its key as a string.
         let key = request.body["key"].as_str().unwrap_or_default();
         let message = &request.body["msg"];
         self.checker.record_send(key, offset, message, reply);
+        // Replies may arrive out of order, so a lower offset must not move the end back.
         let end = self.log_ends.entry(key.to_owned()).or_insert(offset);
         *end = offset.max(*end);
         Ok(json!([["send", key, [offset, message]]]))
@@ -165,6 +168,8 @@ impl Kafka {
         *stale_polls += 1;
 
         let mut result = BTreeMap::new();
+        // Only the requested keys are taken from the reply. A key that it omits has no new
+        // messages.
         for (key, from) in offsets_in(request) {
             let records = by_key.remove(key).flatten().unwrap_or_default();
             if let Some(&(first, _)) = records.first() {
@@ -195,6 +200,8 @@ impl Kafka {
                     self.shortfall.get_or_insert(describe_shortfall(reply.process, key, end));
                 }
             }
+            // Nodes may omit a key without messages or list it as empty. The history has one form
+            // for both.
             if !records.is_empty() {
                 result.insert(key, records);
             }
@@ -215,7 +222,7 @@ fn poll(offsets: &impl serde::Serialize) -> Request {
     Request { value: json!([["poll"]]), ..Request::query("poll", json!({"offsets": offsets})) }
 }
 
-/// The keys and offsets in a poll or a commit.
+/// The keys and offsets in a poll or a commit. The request is our own, so each is an integer.
 fn offsets_in(request: &Request) -> impl Iterator<Item = (&str, i64)> {
     let offsets = request.body["offsets"].as_object().into_iter().flatten();
     offsets.map(|(key, offset)| (key.as_str(), offset.as_i64().unwrap_or_default()))
@@ -229,6 +236,7 @@ fn describe_shortfall(process: &str, key: &str, end: i64) -> String {
 
 impl Workload for Kafka {
     fn next(&mut self, client: usize) -> Request {
+        // Half of the requests are reads. A consumer that finds nothing to read sends instead.
         if self.rng.chance(0.5)
             && let Some(request) = self.next_read(client)
         {

@@ -58,6 +58,8 @@ impl KeyPool {
     pub(super) fn next_write(&mut self, rng: &mut Rng) -> (u64, u64) {
         let position = self.draw_position(rng);
         let active = &mut self.active[position];
+        // A full key is retired only by the next write, so reads still find its last value until
+        // then.
         if active.writes == self.writes_per_key {
             *active = ActiveKey { key: self.next_key, writes: 0 };
             self.next_key += 1;
@@ -105,6 +107,7 @@ impl KeyPool {
         None
     }
 
+    /// Lets every client start its final reads again at the newest key.
     pub(super) fn repeat_final_reads(&mut self) {
         self.final_read_positions.clear();
     }

@@ -139,7 +139,8 @@ impl Options {
     }
 
     /// A read that all replicas must answer alike in the end, if the workload has one. Its results
-    /// show whether a replica is still catching up.
+    /// show whether a replica is still catching up. Kafka has no single read of all its data, and
+    /// in the other workloads with data a follower may refuse to answer.
     pub(crate) fn comparable_read(&self) -> Option<Request> {
         match self.name {
             Name::Broadcast | Name::GSet | Name::GCounter | Name::PnCounter => {
@@ -159,7 +160,8 @@ impl Options {
     }
 
     /// Whether the checker accepts a final read that lacks an acknowledged write. If it does, the
-    /// ledger decides whether that write is lost.
+    /// ledger decides whether that write is lost. For sets, counters and logs it does not: their
+    /// final reads must have everything.
     pub(crate) fn allows_stale_final_reads(&self) -> bool {
         // Of a bank the checker demands the right total and no negative balance, and every old
         // state satisfies that.
@@ -174,7 +176,8 @@ impl Options {
     /// Whether the final reads wait for `--recovery-time`. Replicas that are only eventually
     /// consistent need that time, because the checker may demand that their final reads agree. That
     /// applies to the workloads that read every node, and to lin-kv under a weaker model. A
-    /// linearizable register must be current at once.
+    /// linearizable register must be current at once. No isolation level demands that final reads
+    /// agree, so stale ones of transactions and of the bank are simply repeated.
     pub(crate) fn needs_quiet_time(&self) -> bool {
         self.final_readers() == FinalReaders::All
             || (self.name == Name::LinKv && self.allows_stale_final_reads())
@@ -191,6 +194,8 @@ impl Options {
 
     /// Fails if the checker could not judge this workload by one of the models.
     pub(crate) fn validate(&self) -> anyhow::Result<()> {
+        // lin-kv takes any model, even an isolation level (see `read_history`), and the remaining
+        // workloads ignore the flag.
         if !self.is_transactional() {
             return Ok(());
         }
@@ -231,6 +236,7 @@ impl Options {
                 Box::new(set::Set::new(Some(self.topology.unwrap_or_default()), rng))
             }
             Name::GSet => Box::new(set::Set::new(None, rng)),
+            // The deltas are arbitrary, but none is 0, because losing such an add would not show.
             Name::GCounter => Box::new(simple::Counter::new(&[1, 2, 3, 4, 5], rng)),
             Name::PnCounter => {
                 Box::new(simple::Counter::new(&[-5, -4, -3, -2, -1, 1, 2, 3, 4, 5], rng))
@@ -254,7 +260,8 @@ impl Options {
     }
 
     /// Creates the ledger of one run. Echo and unique-ids store nothing. Counters and logs need no
-    /// ledger, because the checker judges their final reads.
+    /// ledger, because the checker judges their final reads. The checker does that for sets and
+    /// linearizable data too; their ledger only counts the writes for the report.
     pub(crate) fn ledger(&self) -> Option<Box<dyn Ledger>> {
         let data = match self.name {
             Name::Broadcast | Name::GSet => Data::Set,
@@ -391,5 +398,7 @@ fn check_kafka(
         return Ok(invariants);
     }
     let delivery = judge(recording, Requirement::Guarantee(Guarantee::Delivered), directory)?;
+    // An unknown delivery means that the polls stopped before some message. The workload reports
+    // that itself, with a better reason, so only a violation is taken from here.
     Ok(if delivery.is_invalid() { delivery } else { invariants })
 }

@@ -109,8 +109,9 @@ impl ConsistencyModel {
     }
 }
 
-/// The worst verdict on these models: the first invalid one, or else the last unknown one, or else
-/// a valid one that names all models.
+/// The worst verdict on these models: the first invalid one, or else an unknown one, or else a
+/// valid one that names all models. An unknown verdict does not end the search, because a later
+/// model may still be violated. Of several unknown ones any would do, and the last is kept.
 pub(super) fn check_all(
     models: &[ConsistencyModel],
     recording: &Recording,

@@ -5,7 +5,8 @@
 //! has reached, and the next consumer of that log starts there. The rules are:
 //!
 //! - A poll returns nothing before the requested offset, and skips no message.
-//! - A committed offset that a node lists is one that some client has committed.
+//! - A committed offset that a node lists is one that some client has committed. Any other offset
+//!   is tolerated only if it can mean "no commit yet".
 //!
 //! Replies may be stale, and requests overlap. So a poll is blamed for skipping a message only if
 //! the message was acknowledged before the poll was sent. And a node may list any offset that was
@@ -112,6 +113,8 @@ impl OffsetChecker {
         // An offset that nobody has committed may be the program's way to say "no commit yet". That
         // is wrong in only two cases: this client has itself committed a higher offset, or an
         // acknowledged message lies before the listed offset, so that a consumer would skip it.
+        // Unlike for a poll, the time of that acknowledgement does not matter: a stale reply could
+        // explain a lower offset, but not a higher one.
         let reason = if let Some(&own) = log.last_commit_by_client.get(&client)
             && offset < own
         {

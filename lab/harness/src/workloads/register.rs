@@ -60,6 +60,7 @@ impl Workload for Register {
         if is_plain_write {
             return write(key, value);
         }
+        // If no client has seen a value of this key yet, a guess is all that is left.
         let expected = match self.last_seen.get(&key) {
             Some(&seen) if !is_guess => seen,
             _ => guess,
@@ -68,6 +69,8 @@ impl Workload for Register {
     }
 
     fn next_read(&mut self, _client: usize) -> Option<Request> {
+        // A client that only reads looks for stale values, so it prefers a key that has just
+        // changed.
         Some(read(self.keys.recent_key_to_read(&mut self.rng)))
     }
 
@@ -89,6 +92,7 @@ impl Workload for Register {
         if !request.is_update {
             return Ok(json!(current));
         }
+        // Only successful replies get here, so a compare-and-set has written too.
         self.keys.last_written = request.key;
         Ok(request.value.clone())
     }

@@ -73,7 +73,7 @@ impl Set {
     }
 
     /// Notes for each element whether a read has it. `members` are sorted and distinct, so one pass
-    /// over both lists is enough.
+    /// over both lists is enough. Members that nobody has added are left to the checker.
     fn record_read(&mut self, members: &[i64], request: &Request, reply: &Reply<'_>) {
         // A faulty node may return negative numbers. The pass below advances only past a member
         // that matches an element, so it would never get past those.
@@ -83,13 +83,15 @@ impl Set {
             if is_present {
                 element.known_since.get_or_insert(reply.received);
             } else {
+                // Replies may arrive in another order than their reads were sent.
                 element.last_absent = element.last_absent.max(reply.sent);
                 element.is_missing_in_the_end |= request.is_final;
             }
         }
     }
 
-    /// The elements that were known, and that the final read of some node lacks.
+    /// The elements that were known, and that the final read of some node lacks. An element that
+    /// was never known may rightly be absent, because its add may have had no effect.
     fn missing_elements(&self) -> Vec<i64> {
         let mut missing = Vec::new();
         for (value, element) in (0..).zip(&self.elements) {
@@ -194,6 +196,7 @@ impl Workload for Set {
             if let Some(known_since) = element.known_since
                 && !element.is_missing_in_the_end
             {
+                // The latency is 0 if every read that lacks it started before it was known.
                 latencies.record(element.last_absent.saturating_sub(known_since));
             }
         }

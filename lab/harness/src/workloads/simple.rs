@@ -16,7 +16,9 @@ use synod_core::Rng;
 use super::workload::{Missing, Reply, Request, Workload};
 
 /// Converts a reply's field, which may be any JSON, to a string or an integer for the history.
-/// Different values must stay different, or two distinct IDs would count as a duplicate.
+/// Different values must stay different, or two distinct IDs would count as a duplicate. The
+/// exception is a string that spells another value: `"[1]"` and `[1]` give the same result. Returns
+/// `None` if the reply lacks the field.
 fn scalar(reply: &Reply<'_>, field: &str) -> Option<Value> {
     match reply.body.get::<Value>(field) {
         Some(value) if value.is_string() || value.is_i64() => Some(value),
@@ -43,6 +45,7 @@ pub(super) struct Echo {
 
 impl Workload for Echo {
     fn next(&mut self, _client: usize) -> Request {
+        // The number makes texts differ, so that a reply with another request's text is noticed.
         let text = json!(format!("hello {}", self.rng.below(1_000_000)));
         // Echoes and IDs change no data. They count as updates, so that a fault that waits for an
         // acknowledged update can strike in these workloads too.
@@ -63,6 +66,7 @@ pub(super) struct UniqueIds;
 
 impl Workload for UniqueIds {
     fn next(&mut self, _client: usize) -> Request {
+        // It counts as an update for the same reason as an echo.
         Request::update("generate", json!({}), Value::Null)
     }
 
@@ -121,6 +125,7 @@ impl Workload for Counter {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
+        // The reply to an add has no data, so the history repeats the request's delta.
         if request.is_update {
             return Ok(request.value.clone());
         }

@@ -62,7 +62,8 @@ impl Transactions {
         Transactions { write_kind, keys, length_max: length_max as u64, has_read_zero: false, rng }
     }
 
-    /// Checks the type of a value that was read, and gives a missing key one form in the history.
+    /// Checks the type of a value that was read, and gives a missing key one form in the history:
+    /// the empty list for a list, and null for a register.
     fn normalize_read(&mut self, value: Value) -> Result<Value, Missing> {
         match self.write_kind {
             WriteKind::Append => match &value {
@@ -115,6 +116,8 @@ impl Workload for Transactions {
 
     fn next_read(&mut self, _client: usize) -> Option<Request> {
         let length = self.rng.between(1, self.length_max);
+        // A client that only reads looks for stale values, so it prefers keys that have just
+        // changed.
         read_only((0..length).map(|_| self.keys.recent_key_to_read(&mut self.rng)))
     }
 
@@ -126,6 +129,7 @@ impl Workload for Transactions {
         request: &Request,
         reply: &Reply<'_>,
     ) -> Result<Value, Missing> {
+        // The request is our own, so its value is always a list of steps.
         let mut steps = request.value.as_array().cloned().unwrap_or_default();
         let replied_steps: Vec<[Value; 3]> = reply.body.get("txn").ok_or(SAME_STEPS)?;
         if replied_steps.len() != steps.len() {

@@ -97,7 +97,8 @@ pub(crate) trait Workload {
     /// A client's next request during the load.
     fn next(&mut self, client: usize) -> Request;
 
-    /// The next request of a client that only reads; `None` if there is nothing to read.
+    /// The next request of a client that only reads; `None` if there is nothing to read. The
+    /// default suits a set, a counter and a bank. Echo and unique-ids have no such clients.
     fn next_read(&mut self, _client: usize) -> Option<Request> {
         Some(Request::read_all())
     }

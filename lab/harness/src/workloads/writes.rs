@@ -131,10 +131,12 @@ impl Writes {
         if self.data != Data::Registers {
             return read.values.binary_search(&value).is_ok();
         }
+        // Nothing deletes a register, so one without a value has lost all its writes.
         let Some(final_value) = read.values.first() else { return false };
         // The register's final value may have replaced this write, unless it is certainly older.
         // That is known only if the final value's write was acknowledged: without an
-        // acknowledgement, a write may take effect at any later time.
+        // acknowledgement, a write may take effect at any later time. A value that nobody wrote
+        // proves no loss either, and is left to the checker.
         let Some(Write { origin: Some(final_write), is_acknowledged: true, .. }) =
             record.writes.get(final_value)
         else {
@@ -150,8 +152,9 @@ impl Writes {
     }
 
     /// A *survivor* is a write that some final read has returned. This is the time at which the
-    /// newest survivor of any key was sent; `None` if there is none. Even stale final reads should
-    /// have the writes that had ended by then.
+    /// newest survivor of any key was sent; `None` if there is none. A stale read is taken to show
+    /// the whole store as it was at some earlier time. So even stale final reads should have the
+    /// writes of all keys that had ended by then.
     fn start_of_newest_survivor(&self) -> Option<Duration> {
         let mut newest = None;
         for record in self.keys.values() {
@@ -184,6 +187,7 @@ impl Writes {
         audit.loss =
             Some(format!("{} at {seconds:.2} s, but every final read lacks it", write.text));
         audit.cited.push(write);
+        // Every final read of the key lacks the write, so any of them serves as the evidence.
         if let Some(read) = self.keys[&key].final_reads.values().next() {
             let action = format!("made a final read without {value}");
             audit.cited.push(cite(&read.origin, &action, nodes));
@@ -210,6 +214,7 @@ struct Access<'a> {
 
 /// The accesses of an operation. `value` is its result in the history, or else its argument.
 fn accesses<'a>(request: &Request, value: &'a Value) -> Vec<Access<'a>> {
+    // A request of a set has no key, and a transaction has its keys in its steps.
     let key = request.key.unwrap_or(0);
     match request.kind {
         // The value is a list of `[function, key, value]`.
@@ -222,7 +227,7 @@ fn accesses<'a>(request: &Request, value: &'a Value) -> Vec<Access<'a>> {
             }
             accesses
         }
-        // The value is `[from, to]`.
+        // The value is `[from, to]`. `from` does not count as read: it may be only a guess.
         "cas" => vec![Access { is_write: true, key, value: &value[1] }],
         _ => vec![Access { is_write: request.is_update, key, value }],
     }
@@ -251,6 +256,7 @@ impl Ledger for Writes {
                     write.was_read = true;
                 }
             }
+            // A final read without a reply shows nothing, and must not count as an empty key.
             if request.is_final && result.is_some() {
                 values.sort_unstable();
                 let read = FinalRead { origin: origin.clone(), values };

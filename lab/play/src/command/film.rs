@@ -33,8 +33,8 @@ use crate::whys::Whys;
 /// The steps of a run that the playground shows: the latest ones.
 pub(super) const STEPS_MAX: usize = 300;
 
-/// The events in which these steps are looked for; in the others nothing happens that could be
-/// seen. It is larger than [`STEPS_MAX`], because not every event is a step.
+/// How many of the last events are searched for these steps. Earlier events are not drawn. It is
+/// larger than [`STEPS_MAX`], because not every event is a step.
 const EVENTS_DRAWN_MAX: u64 = 600;
 
 /// The characters of a step's title.
@@ -116,6 +116,8 @@ fn film<S: Shown>(
 
     // The observer misses a violation that is found after the last event, as by a check of the
     // whole history. It also misses a panic, which ends the simulator in the middle of an event.
+    // The added step repeats the last frame, so a film without any step cannot get one. The
+    // observer has taken all earlier entries of the trace, so `happenings` has only the rest.
     let violation = outcome.violation.as_ref();
     if let Some(violation) = violation
         && !latest.ends_with_violation
@@ -172,7 +174,8 @@ fn draw_step<S: Shown>(
     whys: &Whys,
 ) -> Step {
     let mut effects: Vec<String> = trace.iter().filter_map(effect_text).collect();
-    // An event has no command, so only its effects are explained.
+    // An event has no command, so only its effects are explained. That includes the effects which
+    // the frame has no room to list.
     let whys = whys.of_step(S::NAME, "", &effects.join("\n"));
     effects.truncate(EFFECTS_MAX);
 
@@ -269,6 +272,7 @@ fn event_title(trace: &[TraceEvent]) -> String {
         TraceKind::Sent { to, text, .. } => format!("{node}sends {} to {to:?}", kind_of(text)),
         other => format!("{node}{}", other.text()),
     };
+    // A title gets much less room than the texts of a frame, so `shorten` would keep too much.
     match title.char_indices().nth(TITLE_MAX) {
         Some((end, _)) => format!("{}…", &title[..end]),
         None => title,

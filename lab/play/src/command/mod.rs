@@ -90,6 +90,7 @@ fn print_offline_page(path: &Path) -> anyhow::Result<()> {
 /// # Errors
 /// If there is no such lesson. The message lists the course.
 fn lesson_fragment(typed: &str) -> anyhow::Result<String> {
+    // All names are in lower case, but a user may well type `Raft`.
     let name = typed.to_lowercase();
     if lessons::script(&name).is_some() {
         return Ok(format!("#lesson={name}"));

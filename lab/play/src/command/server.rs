@@ -162,7 +162,7 @@ async fn route(server: &Server, request: Request<Incoming>) -> Result<Content, H
 fn check_source<T>(request: &Request<T>) -> Result<(), HttpError> {
     // DNS rebinding: a site can point its own name at 127.0.0.1, and the browser then treats this
     // server as part of that site. The site's name remains in the Host header, so only the names of
-    // loopback are accepted there.
+    // loopback are accepted there. A missing header counts as the empty name, and is refused.
     let host = header_text(request, header::HOST).unwrap_or_default();
     let host_name = host.rsplit_once(':').map_or(host, |(name, _port)| name);
     let is_loopback = host_name.eq_ignore_ascii_case("localhost") || host_name == "127.0.0.1";
@@ -172,7 +172,8 @@ fn check_source<T>(request: &Request<T>) -> Result<(), HttpError> {
     }
 
     // A site can also post to 127.0.0.1 directly, and keep the CPU busy with scripts. The browser
-    // then names that site as the origin. Opening the page itself sends no origin.
+    // then names that site as the origin, always in ASCII. Opening the page itself sends no origin,
+    // so a request without one is accepted.
     if let Some(origin) = header_text(request, header::ORIGIN) {
         let is_own_page = origin.eq_ignore_ascii_case(&format!("http://{host}"));
         if !is_own_page {
@@ -190,6 +191,7 @@ fn header_text<T>(request: &Request<T>, name: HeaderName) -> Option<&str> {
 
 /// Plays the request's script on another thread, so that a long script delays no other request.
 async fn play(server: &Server, request: Request<Incoming>) -> Result<Content, HttpError> {
+    // Reading also fails if the connection breaks, but then no page is left to show the message.
     let Ok(body) = Limited::new(request.into_body(), BODY_BYTES_MAX).collect().await else {
         let message = format!("a game's script has at most {BODY_BYTES_MAX} bytes");
         return Err(HttpError::new(StatusCode::PAYLOAD_TOO_LARGE, message));
@@ -227,6 +229,7 @@ fn into_response(result: Result<Content, HttpError>) -> Response<Full<Bytes>> {
         (header::CACHE_CONTROL, "no-store"),
         // An error message can repeat text of the request, which must not be taken for HTML.
         (header::X_CONTENT_TYPE_OPTIONS, "nosniff"),
+        // A site that the page links to need not learn the playground's address.
         (header::REFERRER_POLICY, "no-referrer"),
     ];
     for (name, value) in headers {
