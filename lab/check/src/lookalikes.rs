@@ -12,7 +12,8 @@ use hashbrown::HashMap;
 
 use crate::history::{Datum, History, Table};
 
-/// Histories with more keys, or more processes, were not typed by anyone.
+/// A history with more keys, or more processes, was not typed by anyone, so its names are not
+/// compared. The number is a rough guess, and affects only the warnings.
 const KEYS_MAX: usize = 1000;
 
 /// The combining marks that [`precomposed`] knows, in the order of its columns: grave, acute,
@@ -51,6 +52,7 @@ fn first_alike_pair(names: &Table, to_plain: fn(&str) -> String) -> Option<(Stri
     }
     let mut by_plain_form: HashMap<String, &str, foldhash::fast::FixedState> = HashMap::default();
     for id in 0..names.len() as u32 {
+        // Only a text can be spelled in two ways. Other names, such as numbers, are skipped.
         let Datum::Text(name) = names.get(id) else { continue };
         if let Some(earlier) = by_plain_form.insert(to_plain(name), name) {
             return Some((earlier.to_string(), name.to_string()));
@@ -82,6 +84,7 @@ fn plain(name: &str) -> String {
             // A combining mark: "u" followed by U+0308 looks like the single character "ü". A mark
             // without such a character is dropped.
             '\u{300}'..='\u{36f}' => {
+                // A mark at the very start has no letter before it, and becomes the character NUL.
                 let base = out.pop().unwrap_or_default();
                 out.push(precomposed(base, letter).unwrap_or(base));
             }
@@ -101,6 +104,7 @@ fn plain(name: &str) -> String {
 fn latin(letter: char) -> char {
     const CYRILLIC_AND_GREEK: &str = "АВСЕНКМОРТХаеорсухΑΒΕΗΚΜΝΟΡΤΧο";
     const LATIN: &[u8] = b"ABCEHKMOPTXaeopcyxABEHKMNOPTXo";
+    // Most letters are ASCII, and need no scan of the table.
     if letter.is_ascii() {
         return letter;
     }

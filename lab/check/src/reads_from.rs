@@ -162,6 +162,7 @@ impl ReadsFrom {
     /// The number of sessions: one for each process that has operations, and one for each write of
     /// unknown outcome that was read and is not the last operation of its process.
     pub fn sessions(&self) -> usize {
+        // The last entry starts no session. A default value has no entries at all.
         self.session_starts.len().saturating_sub(1)
     }
 
@@ -216,6 +217,7 @@ impl ReadsFrom {
     /// The write that an operation's read part saw, if it was a write.
     pub fn source_write(&self, op: Op) -> Option<Op> {
         let source = self.source[op as usize];
+        // `THIN_AIR` is the lowest of the three numbers that are not writes.
         if source < THIN_AIR { Some(source) } else { None }
     }
 
@@ -313,6 +315,7 @@ impl ReadsFrom {
             visited += 1;
         }
         all.sort_unstable();
+        // The caller may have listed an operation twice.
         all.dedup();
         all
     }
@@ -323,6 +326,7 @@ impl ReadsFrom {
 
     /// Appends an operation to the session that is being built. The caller adds its source.
     fn push_without_source(&mut self, key: u32, writes: bool, origin: u32) {
+        // `sessions` counts those that have ended, which is the number of the one being built.
         self.session.push(self.sessions() as u32);
         self.key.push(key);
         self.writes.push(writes);
@@ -384,7 +388,8 @@ impl Writers {
         let Some(&FirstTwo { first, second }) = self.by_value.get(&(operation.key, value)) else {
             return Ok(if is_initial { INITIAL } else { THIN_AIR });
         };
-        // Some write wrote the initial value again, so the read may have seen either.
+        // Some write wrote the initial value again, so the read may have seen either. A deletion
+        // does that if the initial value is nil.
         if is_initial {
             return Err(Undecidable::Ambiguous { read: position, one: None, other: first });
         }
@@ -410,6 +415,8 @@ struct Sessions {
 impl Sessions {
     /// A session for each process, with the operations that have or may have an effect or a result.
     fn of(history: &History) -> Result<Sessions, Undecidable> {
+        // Other models have reads and writes too, but their replies mean something else, such as a
+        // value with its version.
         let has_registers = matches!(history.model, ModelKind::Register | ModelKind::KeyValue);
         let mut sessions: Vec<Vec<u32>> = vec![Vec::new(); history.processes.len()];
         let mut left_out = 0;
@@ -455,6 +462,7 @@ impl Sessions {
         let mut layout = ReadsFrom::without_sessions(history.keys.len());
         layout.left_out = self.left_out;
         let mut op_at = vec![DROPPED; history.operations.len()];
+        // A process whose operations were all dropped gets no session.
         for session in self.sessions.iter().filter(|session| !session.is_empty()) {
             for &position in session {
                 let operation = &history.operations[position as usize];
@@ -473,6 +481,7 @@ impl Sessions {
 
 fn is_register_operation(operation: &Operation) -> bool {
     match (&operation.call, &operation.outcome) {
+        // An answered read must have exactly one value, by which its source is found.
         (Call::Read, Outcome::Ok(reply)) => matches!(reply, Reply::Value(_)),
         (Call::Read | Call::Write(_) | Call::Cas { .. } | Call::Delete, _) => true,
         _ => false,

@@ -64,8 +64,10 @@ impl Recording {
     }
 
     /// Asks for the isolation levels too, with each read or write as a transaction of one access.
-    /// It has no effect unless the history consists of reads and writes of registers.
+    /// It has no effect unless the history consists of reads and writes of registers, because only
+    /// those calls correspond to one access each.
     pub fn judge_as_transactions(&mut self) {
+        // Echo requests are stored as writes too, but are not about registers.
         let is_on_registers = self.has_model() && self.history.model == ModelKind::Register;
         let mut calls = self.history.operations.iter().map(|operation| &operation.call);
         if is_on_registers && calls.all(|call| matches!(call, Call::Read | Call::Write(_))) {
@@ -103,6 +105,7 @@ impl Recording {
 
     /// The initial value of the registers, if nobody declared one and so it was assumed.
     pub fn assumed_initial(&self) -> Option<&Datum> {
+        // Only for registers does the importer guess, between nil and 0.
         let has_registers = self.has_model()
             && matches!(self.history.model, ModelKind::Register | ModelKind::TxnRegister);
         if !has_registers || self.initial_declared {

@@ -60,6 +60,7 @@ impl Ruling {
             Requirement::Level(level) => level_verdict(recording, level, budget),
             Requirement::Guarantee(guarantee) => guarantee_verdict(recording, guarantee, budget),
         };
+        // `without_success` takes precedence, because a dead store would pass every check.
         let Some(verdict) = without_success(history).or(verdict) else {
             return Ruling::new(None, format!("{title} does not apply to {}", recording.read_as()));
         };
@@ -148,11 +149,14 @@ fn level_verdict(recording: &Recording, level: Level, budget: &Budget<'_>) -> Op
 
 /// Checks a level without the others. `None` means that a whole [`Assessment`] is needed.
 fn check_level_alone(recording: &Recording, level: Level, budget: &Budget<'_>) -> Option<Verdict> {
+    // The checks below need a model. Only the assessment knows the rules of the other workloads.
     if !recording.has_model() {
         return None;
     }
     let history = &recording.history;
     match (level, history.model) {
+        // Sets and counters have a direct check. For other models the assessment decides, which may
+        // first have to convert the history to plain registers.
         (Level::Eventual, ModelKind::Set | ModelKind::Counter) => {
             Some(convergence::check(history, &recording.final_reads))
         }

@@ -12,7 +12,8 @@ use hashbrown::HashMap;
 use super::states::{NO_STATE, StateSpace};
 use super::tables::growing_table_bytes;
 
-/// In the cache: the model has not been asked yet. [`NO_STATE`] is an answer, and is cached too.
+/// In the cache: the model has not been asked yet. It differs from [`NO_STATE`], the answer for an
+/// impossible step, because that answer is cached too.
 const NOT_COMPUTED: u32 = NO_STATE - 1;
 
 /// With up to this many classes, a state's transitions are a row of an array. That is faster than a
@@ -83,6 +84,7 @@ impl<'a> Transitions<'a> {
     /// Asks the model for a transition, and caches the answer.
     fn compute(&mut self, from: u32, class: u32, entry: u32) -> u32 {
         let to = self.states.step(from, entry);
+        // A possible step may lead to a state that is new, and so has no row yet.
         if to != NO_STATE {
             self.add_rows_for_new_states();
         }

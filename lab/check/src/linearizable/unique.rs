@@ -65,6 +65,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             (_, Outcome::Failed) => continue,
             (Call::Read, Outcome::Ok(Reply::Value(value))) => *value,
             (Call::Write(value) | Call::Cas { new: value, .. }, _) => *value,
+            // A read without a recorded value fits anywhere. All other calls were declined above.
             _ => continue,
         };
         // No reply depends on a write that nobody saw, so assume that it never took effect.
@@ -118,6 +119,7 @@ impl<'a> Register<'a> {
             match (&operation.call, &operation.outcome) {
                 (Call::Read, Outcome::Ok(Reply::Value(value))) => self.mark_seen(*value, i)?,
                 (Call::Cas { .. }, Outcome::Ok(_)) => self.succeeded.push(i),
+                // A compare-and-set of unknown outcome proves nothing until its own value is seen.
                 _ => {}
             }
             // One read can prove a whole chain of compare-and-sets of unknown outcome.
@@ -130,10 +132,12 @@ impl<'a> Register<'a> {
 
     /// Records that the compare-and-set `cas` saw its expected value, and replaced it.
     fn mark_replaced(&mut self, cas: u32) -> Result<(), Unplaced> {
+        // Only compare-and-sets are queued in `succeeded`, so this always matches.
         let Call::Cas { expected, .. } = self.history.operations[cas as usize].call else {
             return Ok(());
         };
         match self.values.get(&expected).and_then(|value| value.replaced_by) {
+            // An operation does not contradict itself.
             Some(other) if other == cas => return Ok(()),
             // The value is written only once, so it cannot be replaced twice.
             Some(other) => return Err(Unplaced::among(vec![other, cas])),
@@ -151,6 +155,7 @@ impl<'a> Register<'a> {
         let Some(seen) = self.values.get_mut(&value) else {
             return Err(self.never_written(observer));
         };
+        // One observer is proof enough. Returning here also queues the writer at most once.
         if seen.seen_by.is_some() {
             return Ok(());
         }

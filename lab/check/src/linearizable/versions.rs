@@ -86,6 +86,7 @@ struct Register<'a> {
 /// the replies, or `Declined` if this algorithm cannot decide. After `Declined`, the general search
 /// tries the orders of the operations.
 pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplaced> {
+    // As in the model `Versioned`, the register starts at version 0 and without a value.
     let initial = Version { value: Some(Value::NIL), ..Version::UNKNOWN };
     let mut register = Register {
         history,
@@ -101,6 +102,7 @@ pub(super) fn place(history: &History, part: &[u32]) -> Result<Placement, Unplac
             (Call::Write(_) | Call::Cas { .. }, Outcome::Unknown) => {
                 register.unknown_writes.push(i)
             }
+            // This declines whatever reports no version, such as a deletion or a failed comparison.
             _ => register.add_answered(i)?,
         }
     }
@@ -189,6 +191,7 @@ impl Register<'_> {
         if last as u64 <= writes {
             return Ok(());
         }
+        // The evidence has the unknown writes, because the reason counts them as possible writers.
         let mut operations = self.unknown_writes.clone();
         operations.extend(self.versions[&last].shown_by);
         let reason = format!("version {last} was seen, but there were at most {writes} writes");
@@ -243,6 +246,8 @@ impl Register<'_> {
             gaps.into_iter().partition(|gap| self.value_at(gap.version).is_some());
         for gap in with_value.into_iter().chain(without_value) {
             let Some(index) = self.choose_write(&gap) else {
+                // With plain writes alone, the greedy choice fills all gaps if any choice does.
+                // Only then is its failure a violation.
                 if has_unknown_cas {
                     return Err(DEPENDS_ON_UNKNOWN_CAS);
                 }

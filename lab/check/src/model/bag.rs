@@ -35,10 +35,14 @@ impl Model for Bag {
                 let unused = unknown_dequeues.checked_sub(inside.len() as u32)?;
                 Some((Box::default(), unused))
             }
+            // The count stays: each dequeue of unknown outcome may still have taken another
+            // element.
             (Call::Dequeue, Some(Reply::Value(taken))) => {
                 let at = inside.binary_search(taken).ok()?;
                 Some(([&inside[..at], &inside[at + 1..]].concat().into(), *unknown_dequeues))
             }
+            // The outcome is unknown, or the reply names no single element. Importers split a call
+            // that took several elements into single dequeues.
             (Call::Dequeue, _) => Some((inside.clone(), unknown_dequeues + 1)),
             // The model defines no result for a read, so it accepts any.
             (Call::Read, _) => Some(state.clone()),

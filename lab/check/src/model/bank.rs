@@ -43,6 +43,8 @@ impl Bank {
             let index = self.accounts.binary_search(account).ok()?;
             balances[index] = *balance;
         }
+        // The first read defines the balances, whatever changed before it. Each later read must
+        // return exactly the known ones.
         match state {
             Balances::Known(known) if *known != balances => None,
             _ => Some(Balances::Known(balances)),
@@ -54,6 +56,7 @@ impl Bank {
         let to = self.accounts.binary_search(&transfer.to).ok()?;
         let mut after = state.clone();
         let (Balances::Changed(balances) | Balances::Known(balances)) = &mut after;
+        // A transfer that would overflow either balance counts as impossible.
         balances[from] = balances[from].checked_sub(transfer.amount)?;
         // Before the first read, a negative number only means that the balance has fallen.
         let is_overdrawn = matches!(state, Balances::Known(_)) && balances[from] < 0;
@@ -77,6 +80,7 @@ impl Model for Bank {
     fn step(&self, state: &Balances, call: &Call, reply: Option<&Reply>) -> Option<Balances> {
         match (call, reply) {
             (Call::Read, Some(Reply::Balances(balances))) => self.read(state, balances),
+            // A read without recorded balances agrees with every state.
             (Call::Read, _) => Some(state.clone()),
             (Call::Transfer(transfer), _) => self.transfer(state, transfer),
             _ => None,

@@ -55,6 +55,7 @@ impl Model for KeyValue<'_> {
             (Call::Write(value), _) => Some(self.text(*value).into()),
             (Call::Append(value), _) => Some((state.to_string() + &self.text(*value)).into()),
             (Call::Delete, _) => Some("".into()),
+            // The comparison holds, so the reply "false" is wrong.
             (Call::Cas { expected, new }, _) if self.equals(*expected, state) => match reply {
                 Some(Reply::Flag(false)) => None,
                 _ => Some(self.text(*new).into()),
@@ -70,6 +71,7 @@ impl Model for KeyValue<'_> {
     fn can_lead_to(&self, state: &Box<str>, _: &Call, reply: &Reply) -> bool {
         match reply {
             Reply::Value(read) => self.starts_with(*read, state),
+            // Without a recorded text, every state agrees with the read.
             _ => true,
         }
     }
@@ -82,7 +84,8 @@ impl Model for KeyValue<'_> {
                 self.starts_with(*read, &self.text(*value))
             }
             (Call::Read | Call::Append(_), _) => false,
-            // A deletion leaves the empty text, which is a prefix of every text.
+            // A deletion leaves the empty text, which is a prefix of every text. For any other call
+            // or reply, `true` is the safe answer.
             _ => true,
         }
     }
@@ -92,6 +95,8 @@ impl Model for KeyValue<'_> {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        // A compare-and-set that is answered "false" changes nothing either. Leaving it out here
+        // only costs the search time.
         matches!(call, Call::Read)
     }
 }

@@ -37,6 +37,7 @@ impl Transactions {
             AccessKind::Read(None) | AccessKind::ReadList(None) => return true,
             AccessKind::Read(Some(read)) => return self.is_register_with(content, *read),
             AccessKind::ReadList(Some(read)) => return as_list(content) == Some(&read[..]),
+            // A write does not depend on the old content, so it is possible even on a list.
             AccessKind::Write(value) => Content::Register(*value),
             AccessKind::Append(value) => {
                 let Some(list) = as_list(content) else { return false };
@@ -79,7 +80,8 @@ impl Model for Transactions {
     }
 
     fn step(&self, state: &Self::State, call: &Call, reply: Option<&Reply>) -> Option<Self::State> {
-        // The reply repeats the accesses of the call, with the results of the reads.
+        // The reply repeats the accesses of the call, with the results of the reads. Without a
+        // reply, the call still says what the transaction wrote.
         let accesses = match (call, reply) {
             (_, Some(Reply::Txn(accesses))) => accesses,
             (Call::Txn(accesses), _) => accesses,

@@ -49,6 +49,7 @@ impl Model for PriorityQueue {
                 let at = state.partition_point(|&other| self.rank(other) > self.rank(*value));
                 Some([&state[..at], &[*value], &state[at..]].concat().into())
             }
+            // Unlike in a stack, a read that returns all elements is not checked.
             _ => pop_or_peek(state, call, reply),
         }
     }

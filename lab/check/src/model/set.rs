@@ -27,6 +27,7 @@ impl Model for Set {
                 members.sort_unstable();
                 if *members == **state { Some(state.clone()) } else { None }
             }
+            // A read without recorded members agrees with every state.
             (Call::Read, _) => Some(state.clone()),
             (Call::Add(value) | Call::Remove(value), _) => {
                 let place = state.binary_search(value);
@@ -40,6 +41,8 @@ impl Model for Set {
                 if !changes_set {
                     return Some(state.clone());
                 }
+                // The set changes, so a member is being removed, and any other element is being
+                // added.
                 let after = match place {
                     Ok(at) => [&state[..at], &state[at + 1..]].concat(),
                     Err(at) => [&state[..at], &[*value], &state[at..]].concat(),

@@ -35,7 +35,8 @@ impl Model for Stack {
 }
 
 /// The step for a dequeue or a read, in a collection that gives out its last element next. The
-/// priority queue uses it too. Only a reply of one value is checked here.
+/// priority queue uses it too. Only a reply of one value is checked here. Importers split a call
+/// that took several elements into single dequeues.
 pub(super) fn pop_or_peek(
     state: &[Value],
     call: &Call,

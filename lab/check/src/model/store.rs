@@ -45,6 +45,7 @@ impl Model for StoreModel<'_> {
         let Call::Etcd(request) = call else { return None };
         let reply = match reply {
             Some(Reply::Etcd(reply)) => Some(&**reply),
+            // A reply that is not one of etcd's has nothing to check, like a missing one.
             _ => None,
         };
         let mut after = state.clone();

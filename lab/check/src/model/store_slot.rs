@@ -125,6 +125,8 @@ pub fn agrees(entry: &Entry, pair: &KeyValue) -> Result<(), Mismatch> {
     let differs = |actual: i64, reported: i64| {
         actual != UNRECORDED && reported != UNRECORDED && actual != reported
     };
+    // Only the first difference is reported. The text of a `Value` is in the history's table, which
+    // is not available here, so a wrong value is described by its revision.
     let problem = if entry.value != pair.value {
         let reported = match pair.modified {
             UNRECORDED => "unknown number".to_string(),

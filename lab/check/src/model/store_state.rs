@@ -41,7 +41,8 @@ pub struct Store {
     leases: BTreeMap<i64, Lease>,
     /// Whether the store may have keys that the history never names, because it was not fresh.
     has_unnamed_keys: bool,
-    /// Reads below this revision are refused. It is 0 until the history shows a compaction.
+    /// The highest revision at which the history shows a compaction, or 0 if it shows none. It is
+    /// used to check later compactions. Reads are not checked against it.
     pub compacted: i64,
 }
 
@@ -114,6 +115,8 @@ impl Store {
             Request::LeaseGrant { id, .. } => self.on_lease_grant(*id, body)?,
             Request::LeaseRevoke { id } => effect = self.on_lease_revoke(*id, body),
             Request::Compact { revision } => self.on_compact(*revision, body)?,
+            // The model has no clock, so a keep-alive has no effect. Only the revision in these
+            // replies is checked.
             Request::LeaseKeepAlive { .. } | Request::Other => {}
         }
         let creates_revision = match effect {
@@ -155,7 +158,9 @@ impl Store {
                 "revision {} was answered, but the store is at {}",
                 range.revision, self.revision
             ))),
-            // A read of an older revision is left to a caller that remembers old contents.
+            // A read of an older revision is left to a caller that remembers old contents. A
+            // refusal of the revision as compacted is always accepted, and so is a reply without a
+            // result.
             _ => Ok(()),
         }
     }
@@ -226,6 +231,8 @@ impl Store {
         put: &Put,
         body: Option<&ReplyBody>,
     ) -> Result<Effect, Mismatch> {
+        // The put itself wrote nothing. Any effect is that of the expiry, which deleted the keys of
+        // the lease.
         if let Some(ReplyBody::LeaseRefused) = body {
             return Ok(self.note_expiry(put.lease));
         }
@@ -306,7 +313,8 @@ impl Store {
     ) -> Result<Effect, Mismatch> {
         let (reported, replies) = match body {
             // A refused transaction changes nothing. The cause of the refusal is not checked, so a
-            // wrong refusal goes unnoticed.
+            // wrong refusal goes unnoticed. Unlike a refused put, it ends no lease: a transaction
+            // may name several leases, and the refusal does not say which one is missing.
             Some(ReplyBody::LeaseRefused | ReplyBody::Compacted | ReplyBody::FutureRevision) => {
                 return Ok(Effect::Unchanged);
             }
@@ -454,7 +462,9 @@ impl Store {
                 *slot = Slot::Absent;
                 effect = Effect::Changed;
             } else if entry.lease == UNRECORDED && may_have_old_keys {
-                // The key's lease was not recorded. It may be this one, so the key may be gone.
+                // The key is from before the history, and the read that showed it did not record
+                // its lease. If the ending lease is that old too, it may be the key's, so the key
+                // may be gone. A lease that the history granted cannot have such a key.
                 *slot = Slot::Unknown;
             }
         }

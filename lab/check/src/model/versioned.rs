@@ -43,8 +43,10 @@ impl Model for Versioned<'_> {
                 let version_agrees = self.number(version_read).is_none_or(|read| read == version);
                 if version_agrees && value_read == value { Some(*state) } else { None }
             }
+            // A read without a recorded result agrees with every state.
             (Call::Read, _) => Some(*state),
             (Call::Write(new), _) => after_write(version, *new, reply),
+            // The comparison holds, so the reply "false" is wrong.
             (Call::Cas { expected, new }, _) if *expected == value => match reply {
                 Some(Reply::Flag(false)) => None,
                 _ => after_write(version, *new, reply),
@@ -57,6 +59,8 @@ impl Model for Versioned<'_> {
     }
 
     fn reads_only(&self, call: &Call, _: Option<&Reply>) -> bool {
+        // A compare-and-set that is answered "false" changes nothing either. Leaving it out here
+        // only costs the search time.
         matches!(call, Call::Read)
     }
 }

@@ -78,6 +78,7 @@ impl KnownChanges {
         let revision = reply.revision;
         match (request, &reply.body) {
             (Request::Put(put), ReplyBody::Nothing) => self.note_put(put, revision),
+            // A deletion of no key changed nothing, and one of several keys does not name them.
             (Request::Delete(range), ReplyBody::Deleted(1)) => self.note_delete(range, revision),
             (Request::Range(_), ReplyBody::Range(found)) => self.note_pairs(found),
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
@@ -170,6 +171,7 @@ impl Conversion<'_> {
         match &operation.outcome {
             Outcome::Failed => {}
             Outcome::Ok(AnyReply::Etcd(reply)) => self.answered(request, reply),
+            // A success without etcd's reply has no revision, and so is treated like a timeout.
             Outcome::Ok(_) | Outcome::Unknown => self.unanswered(request),
         }
     }
@@ -183,6 +185,8 @@ impl Conversion<'_> {
             (Request::Delete(range), ReplyBody::Deleted(count)) => {
                 self.delete(range, *count, revision);
             }
+            // Only the branch is converted. The comparisons are left out, and are not counted as a
+            // loss.
             (Request::Txn(txn), ReplyBody::Txn { succeeded: Some(succeeded), replies }) => {
                 let branch = if *succeeded { &txn.then } else { &txn.otherwise };
                 self.branch(branch, replies, revision);
@@ -215,6 +219,7 @@ impl Conversion<'_> {
                 }
                 // The registers do not show that the puts of a branch are atomic, or that the two
                 // branches exclude each other.
+                // A deletion is left out, and counts as it does outside a transaction.
                 if puts > 1 || has_deletion {
                     self.count_loss();
                 }
@@ -240,6 +245,7 @@ impl Conversion<'_> {
                 (TxnOp::Delete(range), Some(TxnReply::Deleted(count))) => {
                     self.delete(range, *count, revision);
                 }
+                // The result of this read or deletion was not recorded.
                 _ => self.count_loss(),
             }
         }
@@ -266,7 +272,8 @@ impl Conversion<'_> {
     }
 
     fn range(&mut self, range: &Range, found: &RangeReply, revision: i64) {
-        // A read at an old revision says nothing about the present, and would look stale.
+        // A read at an old revision says nothing about the present, and would look stale. For the
+        // same reason, leaving it out is no loss.
         if range.revision > 0 {
             return;
         }
@@ -297,6 +304,8 @@ impl Conversion<'_> {
             }
             // It changed nothing, but saw that the key was absent.
             (RangeEnd::Single, 0) => self.absent(range.key, revision),
+            // The deletion named a range, so its keys are not known. Or the reply lacks the count
+            // or the revision.
             _ => self.count_loss(),
         }
     }
@@ -336,6 +345,8 @@ impl Conversion<'_> {
     /// Adds an operation on a register, with the process and the times of the request.
     fn add(&mut self, key: Key, call: Call, outcome: Outcome) {
         let Operation { process, invoked, completed, id, line, .. } = *self.operation;
+        // The request has a completion time if it succeeded without etcd's reply. But an operation
+        // of unknown outcome never completes.
         let completed = if outcome == Outcome::Unknown { NEVER } else { completed };
         let converted = Operation { process, key, call, outcome, invoked, completed, id, line };
         self.registers.history.operations.push(converted);

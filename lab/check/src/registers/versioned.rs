@@ -125,6 +125,8 @@ impl<'a> Converter<'a> {
                     self.intern(Datum::text(format!("written by operation {position}")));
                 Some((Call::Write(placeholder), Outcome::Unknown))
             }
+            // A read without a result, or a compare-and-set whose comparison failed. Neither names
+            // a version.
             _ => None,
         }
     }
@@ -134,7 +136,8 @@ impl<'a> Converter<'a> {
     fn convert_read(&mut self, key: Key, reply: &[Value]) -> Option<Value> {
         let [version, value] = *reply else { return None };
         let Datum::Int(version) = *self.history.value(version) else { return None };
-        // The version alone would hide that the read returned another value than was written.
+        // The version alone would hide that the read returned another value than was written. So
+        // such a read gets a text that nobody writes, which the checkers report as a violation.
         if self.acknowledged.contains(&(key, version))
             && !self.written.contains(&(key, version, value))
         {
@@ -145,7 +148,8 @@ impl<'a> Converter<'a> {
     }
 
     /// The plain value for a version that an operation saw with `value`. It is `None` if several
-    /// writes of unknown outcome may have created that version.
+    /// writes of unknown outcome may have created that version. `value` only serves to find such a
+    /// write: it is not checked for version 0, or for a version that an answered write reported.
     fn convert_seen(&mut self, key: Key, version: i64, value: Value) -> Option<Value> {
         if version == 0 {
             return Some(Value::NIL);
@@ -158,7 +162,8 @@ impl<'a> Converter<'a> {
             // No write explains the read. Keep it, so that the checkers report the violation.
             None | Some([]) => Some(seen),
             // Only this write can have created the version, so `finish` makes it write that
-            // version.
+            // version. If it was seen at another version too, the reads of that one are left
+            // without a write. That is right, because one write creates only one version.
             Some([only_write]) => {
                 self.revealed.insert(*only_write, seen);
                 Some(seen)

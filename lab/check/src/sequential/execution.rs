@@ -1,15 +1,15 @@
 //! Executes the sessions of a history against one memory, with undo: the state of `search`.
 //!
 //! A *session* is the operations of one process, in order. Each read names the write whose value it
-//! returned, its *source*. A compare-and-set is both a read and a write. The next operation of a
-//! session can be executed if:
+//! returned, its *source*. A compare-and-set is both a read and a write. *Saturation* is an earlier
+//! step, which derives the orders between operations that follow from the reads. The next operation
+//! of a session can be executed if:
 //! - all operations that saturation has put before it are executed;
 //! - if it reads, its key holds its source;
 //! - if it writes, no other read of the key's current value is still to come. Values are unique, so
 //!   such a read could never be executed afterwards.
 //!
-//! An execution that reaches the end of all sessions is therefore a sequential order. *Saturation*
-//! is an earlier step, which derives the orders between operations that follow from the reads.
+//! An execution that reaches the end of all sessions is therefore a sequential order.
 
 use foldhash::fast::FixedState;
 use hashbrown::HashMap;
@@ -54,7 +54,8 @@ pub(super) struct Execution<'a> {
     /// For each operation, how many of its predecessors by `derived` are not executed.
     pending_predecessors: Vec<u32>,
 
-    /// The sessions that may be able to continue. Only those are examined for forced steps.
+    /// The sessions that may be able to continue. Only those are examined for *forced* steps, which
+    /// can be executed at once because no other order would be better.
     awake: Vec<u32>,
     is_awake: Vec<bool>,
 }
@@ -224,6 +225,7 @@ impl<'a> Execution<'a> {
                 self.pending_predecessors[edge.after as usize] += 1;
             }
         }
+        // Undoing restores earlier values of keys, so any session may be able to continue.
         self.wake_all();
     }
 

@@ -76,11 +76,13 @@ pub fn check(history: &History, budget: &Budget) -> (Verdict, String) {
             // history. It passes no clock ranks, because those are for the operations of the whole.
             let mut find_pattern = |part: &ReadsFrom| match judge(part, None, budget) {
                 Ok(Judgement::Violation(pattern, _)) => Some(pattern),
+                // A part that exhausts the budget proves nothing, like one that has an order.
                 _ => None,
             };
             let evidence = shrink::evidence(&reads_from, history, pattern, &mut find_pattern);
             (Verdict::Violated(evidence), step)
         }
+        // The report names the last step, even if an earlier one used up the budget.
         Err(exhausted) => (Verdict::Unknown(exhausted), SEARCH_STEP),
     };
     (verdict, step.to_string())
@@ -125,6 +127,7 @@ fn try_all_orders(history: &History) -> Option<Verdict> {
     if !history.is_exercise() {
         return None;
     }
+    // If brute force does not support this history, the caller reports an unknown verdict.
     if brute::holds(history, Level::Sequential)? {
         return Some(Verdict::holds());
     }
@@ -156,6 +159,7 @@ fn judge(
     clock_ranks: Option<&[u64]>,
     budget: &Budget,
 ) -> Result<Judgement, Exhausted> {
+    // No order explains a read of a value that nobody wrote, so this comes before all steps.
     if let Some(read) = reads_from.thin_air() {
         let pattern =
             BadPattern::single("ThinAirRead: a read returned a value that nobody wrote", read);
@@ -179,6 +183,7 @@ fn judge(
     let readers = &analysis.readers;
     let mut saturation = analysis.saturation(budget)?;
     let ending = saturation.run(View::Everything, Rules::Both, budget)?;
+    // These name the two kinds of contradiction that saturation can find.
     let pattern_names = [
         "the reads force a cycle: no single order explains them all",
         "a read of the initial value must come after a write that the reads force before it",

@@ -87,6 +87,8 @@ impl NoGoods {
             if !no_good.iter().all(|choice| would_make(choice) || choice.is_made(execution)) {
                 continue;
             }
+            // Executing the `second` of any of these choices first would break the no-good. So the
+            // write waits for one particular operation only if there is just one such choice.
             let mut own = no_good.iter().filter(|choice| choice.first == write);
             let waits_for = match (own.next(), own.next()) {
                 (Some(only), None) => Some(only.second),

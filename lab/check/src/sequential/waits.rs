@@ -59,6 +59,8 @@ fn causes_of_all(
         let Some(op) = execution.next_of(session) else { continue };
         match own_waits.iter().min_by_key(|wait| wait.because.len()) {
             Some(wait) => choices.extend(&wait.because),
+            // An unfinished session without an edge waits for any one of several writes, which only
+            // a no-good can demand.
             None => {
                 let forbidden =
                     no_goods.forbidding(execution, op).expect("in a deadlock, every session waits");
@@ -144,6 +146,7 @@ fn cheapest_cycle(waits: &[Vec<Wait>], start: usize) -> Option<Vec<Choice>> {
             }
             cost[wait.session] = total;
             reached_by[wait.session] = Some(WaitId { session, index });
+            // The cycle is closed. Following it further would only go round again.
             if wait.session == start {
                 continue;
             }

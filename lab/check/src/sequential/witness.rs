@@ -19,6 +19,7 @@ use crate::reads_from::{Op, ReadsFrom, Source};
 /// has a number for each operation.
 pub(crate) fn by_rank(reads_from: &ReadsFrom, readers: &Readers, rank: &[u64]) -> Option<Vec<Op>> {
     let mut writes: Vec<Op> = reads_from.ops().filter(|&op| reads_from.writes(op)).collect();
+    // Ties go to the lower number, which keeps the writes of one process in their order.
     writes.sort_by_key(|&op| (reads_from.key(op), rank[op as usize], op));
 
     // `topological` knows the first two kinds of edges. These are the other two. An edge's

@@ -195,6 +195,8 @@ pub(super) fn of_cycle(cycle: &[Step]) -> Anomaly {
         (0, _) if reads == 0 => Anomaly::DirtyWrite,
         (0, _) => Anomaly::CircularFlow,
         (1, _) => Anomaly::ReadSkew,
+        // Each of two transactions missed the write of the other: of the same key in a lost update,
+        // and of different keys in write skew.
         (_, [one, other]) if one.key == other.key => Anomaly::LostUpdate,
         (_, [_, _]) => Anomaly::WriteSkew,
         _ if is_long_fork(cycle) => Anomaly::LongFork,

@@ -52,6 +52,7 @@ fn list_bit(index: usize) -> u64 {
 /// Adds the edges that read atomic requires. Fails at a violation that needs no cycle.
 pub(super) fn infer_edges(facts: &Facts, edges: &mut RequiredEdges) -> Result<(), SearchOutcome> {
     let prefixes = prefixes_by_reader(facts);
+    // No transaction has this number, so all entries start as invalid.
     let nobody = Sighting { reader: u32::MAX, lists: 0 };
     let mut seen = SeenWriters { writers: Vec::new(), sightings: vec![nobody; facts.len()] };
     for number in 0..facts.len() as u32 {
@@ -78,6 +79,7 @@ impl SeenWriters {
     fn collect(&mut self, reader: &Reader<'_>) {
         self.writers.clear();
         for read in reader.reads.iter().filter(|read| read.from != INITIAL) {
+            // This sets no bit. If the read is of a list, the next loop sets that list's bit.
             self.add(reader.number, read.from, 0);
         }
         for (index, &prefix) in reader.lists.iter().enumerate() {
@@ -120,6 +122,7 @@ impl Reader<'_> {
         self.facts.lists[prefix.list as usize].key
     }
 
+    /// Whether a key is not among the lists that this reader read. `check_lists` covers those.
     fn is_register(&self, key: u32) -> bool {
         self.lists.iter().all(|&prefix| self.key_of(prefix) != key)
     }
@@ -152,6 +155,7 @@ impl Reader<'_> {
             return Ok(());
         }
         let written = self.facts.writes.row(writer);
+        // A read from `writer` itself satisfies the rule.
         let from_others = self.reads.iter().filter(|read| read.from != writer);
         // The two loops below find the same reads, one from the side of the reader and one from the
         // side of the writer. `READS_PER_WRITE` chooses between them for speed.

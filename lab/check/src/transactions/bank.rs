@@ -50,6 +50,7 @@ pub(crate) fn judge(history: &History, level: Level, budget: &Budget<'_>) -> (Ve
         Level::Serializable => {
             unknown(Limit::Steps, "too many transfers to order without real time")
         }
+        // These levels may still be decided by implication from the verdict on another level.
         _ => unknown(Limit::Unsupported, "transfers do not say what they read"),
     }
 }
@@ -90,7 +91,8 @@ fn search_budget<'a>(history: &History, budget: &Budget<'a>) -> Budget<'a> {
 
 fn linearize(history: &History, budget: &Budget<'_>) -> (Verdict, String) {
     let timeouts = timed_out_transfers(history);
-    // The algorithms for timeouts rely on real time.
+    // The algorithms for timeouts rely on real time. Without a shared clock, the general search
+    // returns an unknown verdict that says so.
     if timeouts == 0 || history.clock == Clock::PerProcess {
         return linearizable::check(history, budget);
     }

@@ -52,7 +52,8 @@ pub fn brief(history: &History, report: &Report) -> String {
     };
     let title = level.title_in(history.model);
     let why = headline(history, *level, evidence);
-    // Most users ask about linearizability, so the sentence begins with that in any case.
+    // Most users ask about linearizability. So if the level that is explained is a weaker one, the
+    // sentence first says that linearizability is violated too.
     let also_not_linearizable =
         *level != Level::Linearizable && report.decided(Level::Linearizable) == Some(false);
     match (also_not_linearizable, holds.is_empty()) {
@@ -97,6 +98,7 @@ pub fn branch(level: Level, history: &History) -> String {
         Level::Causal => "  └ ",
         Level::ReadAtomic => "    └ ",
         Level::ReadCommitted => "      └ ",
+        // Linearizability is the root of the tree.
         _ => "",
     };
     format!("{lines}{}", level.title_in(history.model))

@@ -130,11 +130,14 @@ impl<'a> CausalOrder<'a> {
                 None => clocks.of(read.from),
             };
             for writer in writers.newest_known(read.key, clock, source_clock) {
+                // The reader knew a write of the key, and no write can precede the initial value.
                 if read.from == INITIAL {
                     let mut proof = causal_path(&self.predecessors, writer, reader);
                     proof.retain(|&node| self.is_transaction(node));
                     return Err(SearchOutcome::Contradiction(proof));
                 }
+                // For a list, the known append is missing from the read. The order of appends puts
+                // it after `read.from`, so this edge closes a cycle.
                 edges.add_inferred(writer, read.from, reader);
             }
         }
@@ -294,7 +297,8 @@ impl SessionWriters {
 }
 
 /// A shortest path from `writer` to `reader`, which shows how the reader knows the writer. If there
-/// is no path, the result is `writer` alone.
+/// is no path, the result is `writer` alone. That happens under read atomic, whose graph has no
+/// helpers, for a writer in the middle of a list.
 pub(super) fn causal_path(predecessors: &Rows<u32>, writer: u32, reader: u32) -> Vec<u32> {
     // Search backwards from the reader, and note for each node its next one towards the reader.
     let mut next = vec![NONE; predecessors.len()];
@@ -304,6 +308,8 @@ pub(super) fn causal_path(predecessors: &Rows<u32>, writer: u32, reader: u32) ->
             break;
         }
         for &earlier in predecessors.row(node) {
+            // The edges may have a cycle through the reader. Its entry must stay `NONE`, which ends
+            // the walk below.
             if next[earlier as usize] == NONE && earlier != reader {
                 next[earlier as usize] = node;
                 queue.push_back(earlier);

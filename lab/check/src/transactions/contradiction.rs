@@ -124,6 +124,7 @@ impl Case<'_> {
 
     /// "process 1 wrote x=1 and then read x=2".
     fn internal(&self) -> Option<String> {
+        // The read cannot say whether the key is a list, because an empty list may be read as nil.
         let is_list = self.phrases.appends(self.reader, self.key);
         for read in &self.reads {
             // A list must show all of the reader's appends, and a register only its last write.
@@ -141,6 +142,7 @@ impl Case<'_> {
     /// "process 1 read x=1 and only then wrote x=1".
     fn future(&self) -> Option<String> {
         let written = self.phrases.written(self.reader, self.key);
+        // A list rightly shows what the reader has appended before the read.
         let (read, value) = self.find_read(|read, value| {
             written.contains(&value) && !read.own_writes.contains(&value)
         })?;
@@ -173,6 +175,7 @@ impl Case<'_> {
     /// "process 1 read x=[1 2], but process 2 read x=[2 1]".
     fn two_orders(&self) -> Option<String> {
         let other_reads = self.phrases.reads(self.other, self.key);
+        // A read of nil, or a list that is a prefix of the other, agrees with it and is skipped.
         for one in self.reads.iter().filter(|read| read.is_list) {
             for other in other_reads.iter().filter(|read| read.is_list) {
                 let mut elements = one.values.iter().zip(other.values);

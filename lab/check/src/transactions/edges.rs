@@ -18,7 +18,7 @@ pub(super) struct RequiredEdges {
 
 impl RequiredEdges {
     pub(super) fn with_capacity(edges: usize) -> RequiredEdges {
-        RequiredEdges { edges: Vec::with_capacity(edges), readers: Vec::new() }
+        RequiredEdges { edges: Vec::with_capacity(edges), readers: Vec::with_capacity(edges) }
     }
 
     /// The edges as `(earlier, later)`, in the order in which they were added.
@@ -32,6 +32,8 @@ impl RequiredEdges {
 
     /// Orders two writers of a key: `reader` knew of `earlier`, and yet read from `later`.
     pub(super) fn add_inferred(&mut self, earlier: u32, later: u32, reader: u32) {
+        // An edge to itself would be a false cycle. It arises, for example, if one transaction
+        // appends two elements in a row.
         if earlier != later {
             self.edges.push((earlier, later));
             self.readers.push(reader);

@@ -44,6 +44,7 @@ pub(super) enum Outcome {
 }
 
 /// Whether a small history certainly violates a level. It is false if the verdict is unknown.
+/// Snapshot isolation is judged in its plain form, without the order within a process.
 pub(super) fn violates(history: &History, level: Level) -> bool {
     violates_with(history, level, Snapshots::AnyAge)
 }
@@ -70,6 +71,7 @@ pub(super) fn explore(
     level: Level,
     budget: &Budget<'_>,
 ) -> Outcome {
+    // The added 1 avoids a division by zero for an empty history.
     let affordable = EXPLAINED_OPERATIONS_MAX / (history.operations.len() + 1);
     // Even the longest history may try both writers of one read.
     let attempts_left = affordable.clamp(2, EXPLANATIONS_MAX);
@@ -94,6 +96,8 @@ impl Explorer<'_, '_> {
             Level::ReadCommitted | Level::ReadAtomic | Level::Causal => {
                 weak::check(self.history, facts, self.level, self.budget)
             }
+            // `timely` may first search with real time as a guide. It calls `violates` to check
+            // that a contradiction is not due to that guide.
             _ => timely::find(self.history, facts, self.level, self.budget, violates),
         };
         let proof = match found {

@@ -119,7 +119,8 @@ impl<'a> Extractor<'a> {
                 AccessKind::ReadList(Some(list)) if is_list => {
                     self.add_list_read(transaction, key, list)?;
                 }
-                // Both nil and the empty list mean that the key was never written.
+                // The read has the other form than its key. That is accepted for nil and the empty
+                // list, because both mean that the key was never written.
                 AccessKind::Read(Some(Value::NIL)) => self.add_list_read(transaction, key, &[])?,
                 AccessKind::ReadList(Some(list)) if list.is_empty() => {
                     self.add_register_read(transaction, key, Value::NIL)?;
@@ -224,6 +225,7 @@ impl<'a> Extractor<'a> {
         let completed = operations[reader as usize].completed;
         let was_invoked =
             |&writer: &u32| writer != INITIAL && operations[writer as usize].invoked <= completed;
+        // Positions are in the order of invocation, so the greatest is the latest writer.
         writers.iter().copied().filter(was_invoked).max().unwrap_or(writers[0])
     }
 
@@ -242,6 +244,7 @@ impl<'a> Extractor<'a> {
                 self.unrepeatable =
                     Some(Contradiction::new(Anomaly::Unrepeatable, &operations, key));
             }
+            // The first non-repeatable read is evidence enough.
             Some(_) => {}
         }
         self.reads.push((reader, Read { key, from }));
@@ -311,6 +314,8 @@ impl<'a> Extractor<'a> {
         // Count in the whole list: appends of others may have come after the reader's.
         let seen = list.iter().filter(|&&value| is_own(value)).count();
         if seen != appended {
+            // With too few, the reader missed its own append. With too many, it saw one that it had
+            // not made yet.
             let anomaly = if seen < appended { Anomaly::Internal } else { Anomaly::FutureRead };
             return Err(Contradiction::new(anomaly, &[reader], key));
         }
@@ -363,6 +368,7 @@ impl<'a> Extractor<'a> {
         let history = self.history;
         let mut lists = Vec::new();
         for key in 0..self.lists.len() as u32 {
+            // The key is a register, or a list that nobody read, so no order of appends is known.
             if self.lists[key as usize].reads.is_empty() {
                 continue;
             }
@@ -400,6 +406,7 @@ impl<'a> Extractor<'a> {
             keys: history.keys.len(),
             unrepeatable: self.unrepeatable,
             ambiguous: self.ambiguous,
+            // A caller that judges the session variant replaces this.
             snapshots: Snapshots::AnyAge,
             position,
         })
@@ -414,6 +421,7 @@ impl<'a> Extractor<'a> {
                 took_effect[read.from as usize] = true;
             }
         }
+        // A read names only the writer of the last element of a list, but shows all the others too.
         for &writer in lists.iter().flat_map(|list| &list.order) {
             took_effect[writer as usize] = true;
         }

@@ -161,6 +161,7 @@ impl<'a, 'b> Extender<'a, 'b> {
         let horizon = prefix.horizon(self.history);
         for &read in &prefix.open {
             let operation = self.operation(read);
+            // Only a read can end the gap, and only if no other open read has to precede it.
             if balances(operation).is_none() || operation.invoked > horizon {
                 continue;
             }
@@ -195,6 +196,7 @@ impl<'a, 'b> Extender<'a, 'b> {
     /// By how much each account changed from one read to the next. Without a previous read, the
     /// result is just the balances, which the search does not have to explain.
     fn difference(&self, previous: Option<u32>, read: u32) -> Vec<i64> {
+        // An account that a read leaves out has the balance 0, as in the model of the bank.
         let mut difference = vec![0; self.history.keys.len()];
         if let Some(previous) = previous {
             for (account, balance) in balances(self.operation(previous)).unwrap_or_default() {
@@ -213,6 +215,8 @@ impl<'a, 'b> Extender<'a, 'b> {
         let read = self.operation(gap.read);
         for &transfer in &gap.prefix.open {
             let operation = self.operation(transfer);
+            // A gap has only transfers. One that was invoked after the horizon follows an open
+            // read, and so belongs to a later gap.
             if balances(operation).is_some() || operation.invoked > horizon {
                 continue;
             }
@@ -224,6 +228,8 @@ impl<'a, 'b> Extender<'a, 'b> {
         }
     }
 
+    /// The two accounts of a transfer. The result is never `None` for an operation in a gap,
+    /// because `ledger` accepts only reads and transfers.
     fn accounts(&self, transfer: u32) -> Option<[Key; 2]> {
         let Call::Transfer(transfer) = &self.operation(transfer).call else { return None };
         Some([transfer.from, transfer.to])

@@ -74,6 +74,7 @@ const AMOUNT_MAX: u64 = 1 << 36;
 /// The search gives up after these steps, plus [`STEPS_PER_OPERATION`] for each successful
 /// operation. More steps would solve harder histories, and delay the verdict on wrong ones.
 const BASE_STEPS: u64 = 20_000_000;
+/// The part of that limit that grows with the history.
 const STEPS_PER_OPERATION: u64 = 1_200;
 
 /// Estimates for the memory budget: the bytes of a prefix and of a segment, without their lists.
@@ -94,6 +95,8 @@ pub(super) fn linearize(history: &History, budget: &Budget<'_>) -> Option<Vec<u3
     Search { history, successful, extender, trail: Vec::new() }.run()
 }
 
+/// Whether an operation is a transfer or a read whose numbers are small enough. A read without a
+/// reply has no balances, and so is always supported.
 fn is_supported(operation: &Operation) -> bool {
     let is_small = |amount: i64| amount.unsigned_abs() <= AMOUNT_MAX;
     match &operation.call {
@@ -215,6 +218,7 @@ impl<'a> Search<'a, '_> {
         let mut extensions = Vec::new();
         let mut slack = limits.slack;
         let lowest = beam[0].cost;
+        // A gap cannot have more timed-out transfers than the history has.
         let highest = lowest + self.extender.timed_out_transfers().min(limits.depth);
         for cost in lowest..=highest {
             for prefix in beam.iter().filter(|prefix| prefix.cost <= cost) {
@@ -247,6 +251,8 @@ impl<'a> Search<'a, '_> {
         });
         let mut kept: Vec<Prefix> = Vec::new();
         for candidate in candidates {
+            // The candidate is compared with each kept prefix, and each comparison counts as a
+            // step.
             self.extender.effort.spend(kept.len());
             if adds_variety(&kept, &candidate, width) {
                 kept.push(candidate);

@@ -26,6 +26,7 @@ impl Matrix {
 
     /// Adds a pair to a transitive relation, with all pairs that follow from it.
     pub(super) fn link(&mut self, from: u32, to: u32) {
+        // The relation is transitive, so it already has all that follows from a pair that it has.
         if self.has(from, to) {
             return;
         }

@@ -128,6 +128,7 @@ impl<'a, 'b> Judge<'a, 'b> {
         }
         let facts = match &self.facts {
             Ok(facts) => facts,
+            // No write explains some read, which violates every level.
             Err(FactsError::Contradiction(found)) => {
                 return Verdict::Violated(self.evidence_of_contradiction(found));
             }
@@ -141,7 +142,8 @@ impl<'a, 'b> Judge<'a, 'b> {
         }
 
         // One anomaly often violates several levels, and a piece is judged much faster than the
-        // whole history.
+        // whole history. `violates` needs no `snapshots` here: a judge for the session variant
+        // judges only one level, and so has no earlier pieces.
         if let Some(known) = self.pieces.iter().find(|piece| violates(&piece.history, level)) {
             let piece = Piece::of(self.history, &known.origin);
             return Verdict::Violated(self.evidence_of_piece(piece, level));
@@ -166,6 +168,7 @@ impl<'a, 'b> Judge<'a, 'b> {
     /// Removes from a piece the transactions that its violation does not need, explains the rest,
     /// and keeps it for later levels.
     fn evidence_of_piece(&mut self, piece: Piece, level: Level) -> Evidence {
+        // The default is never used: without facts, `level` returns before it builds a piece.
         let snapshots = self.facts.as_ref().map_or(Snapshots::AnyAge, |facts| facts.snapshots);
         let mut violates_level = |part: &History| violates_with(part, level, snapshots);
         // The violation is proved already, but the piece may not show it alone, or not within the
@@ -178,9 +181,11 @@ impl<'a, 'b> Judge<'a, 'b> {
             None => (sentence::no_order(self.history, &piece.origin), Vec::new()),
         };
         let operations = piece.origin.clone();
+        // Only a piece that shows its violation alone can stand in for the whole history later.
         if sufficient {
             self.pieces.push(piece);
         }
+        // Unlike a contradiction, a piece may span several keys.
         Evidence { operations, cycle, reason, key: None, sufficient }
     }
 

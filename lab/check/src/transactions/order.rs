@@ -58,6 +58,7 @@ impl Graph {
         let mut next = self.newest_out[node as usize];
         let added = std::iter::from_fn(move || {
             let index = next;
+            // `NONE` lies beyond the end of `added`, so `get` ends the list there.
             let edge = self.added.get(index as usize)?;
             next = edge.next_out;
             Some((edge.to, index))
@@ -66,6 +67,7 @@ impl Graph {
     }
 
     fn predecessors(&self, node: u32) -> impl Iterator<Item = u32> {
+        // As in `successors`, `get` ends the list at `NONE`.
         let newest = self.added.get(self.newest_in[node as usize] as usize);
         let added = std::iter::successors(newest, |edge| self.added.get(edge.next_in as usize));
         self.fixed_predecessors.row(node).iter().copied().chain(added.map(|edge| edge.from))
@@ -142,6 +144,7 @@ impl Order {
 
     /// Adds an edge, and repairs the order. If the edge would close a cycle, nothing changes.
     pub(super) fn add(&mut self, from: u32, to: u32) -> Result<(), BlockingPath> {
+        // An edge to itself is a cycle, which the comparison of places below would miss.
         if from == to {
             return Err(BlockingPath { nodes: vec![from], added_edges: Vec::new() });
         }
@@ -211,7 +214,8 @@ impl Order {
         path
     }
 
-    /// `start` and the nodes that lead to it, as far as they lie after `end`.
+    /// `start` and the nodes that lead to it, as far as they lie after `end`. This search cannot
+    /// meet `end`, because `descendants_up_to` has already ruled out a path between the two.
     fn ancestors_down_to(&mut self, start: u32, end: u32) -> Vec<u32> {
         let mut found = self.begin_search(start);
         let first_place = self.place(end);

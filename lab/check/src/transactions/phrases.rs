@@ -13,6 +13,8 @@ pub(super) struct KeyRead<'a> {
     key: Key,
     /// The register's one value, or the list's elements.
     pub(super) values: &'a [Value],
+    /// Whether the reply has the form of a list. It is false for an empty list that was read as
+    /// nil.
     pub(super) is_list: bool,
     /// What the reader itself had written or appended to the key before this read.
     pub(super) own_writes: Vec<Value>,

@@ -145,6 +145,7 @@ impl Piece {
 
     fn reduce(mut self, end: End, violates: &mut dyn FnMut(&History) -> bool) -> Piece {
         let mut work = 0;
+        // The chunk is at least 1 even for an empty piece, because the loop ends only at that size.
         let mut chunk = self.origin.len().div_ceil(2).max(1);
         loop {
             let length_before = self.origin.len();
@@ -211,6 +212,8 @@ fn values_read(operations: &[Operation]) -> WriteCounts {
     counts
 }
 
+/// How often the operations write each value. Unlike the whole history, a piece has no failed
+/// transactions to skip: it is built from those that may have taken effect.
 fn count_writes(operations: &[Operation]) -> WriteCounts {
     let mut counts = WriteCounts::default();
     for operation in operations {
@@ -300,7 +303,8 @@ pub(super) fn with_sources(facts: &Facts, transactions: Vec<u32>) -> Vec<u32> {
             }
         }
     }
-    // The order of appends is known only from a read of the list.
+    // The order of appends is known only from a read of the list, and the longest read shows all
+    // that is known. A list that was always read as empty shows no order.
     for list in facts.lists.iter().filter(|list| !list.order.is_empty()) {
         if transactions.iter().any(|&writer| facts.wrote(writer, list.key)) {
             needed.insert(list.longest_reader);
@@ -326,6 +330,8 @@ fn add_readers_of_unknown(facts: &Facts, needed: &mut TransactionSet) {
             needed.insert(reader);
         }
     }
+    // A read names only the writer of the last element of a list. For the other writers, the
+    // longest read is the proof.
     for list in &facts.lists {
         if list.order.iter().any(|writer| unknown.contains(writer)) {
             needed.insert(list.longest_reader);

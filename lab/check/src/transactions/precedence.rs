@@ -88,6 +88,7 @@ impl PrecedenceGraph {
             }
         }
 
+        // `u32::MAX` is no key: no list has shown an append of the transaction yet.
         let mut last_list_of = vec![u32::MAX; facts.len()];
         for list in &facts.lists {
             graph.add_list(facts, list, writers.row(list.key), &mut last_list_of);
@@ -138,12 +139,17 @@ impl PrecedenceGraph {
         (transaction < self.transactions).then_some(transaction)
     }
 
+    /// Puts the commit of `earlier` before the start of `later`. This also orders two writers of
+    /// one key, because none of these levels lets them overlap. A transaction that follows itself,
+    /// as with two appends in a row, needs no edge.
     fn add_dependency(&mut self, earlier: u32, later: u32) {
         if earlier != later {
             self.edges.push((self.commit(earlier), self.start(later)));
         }
     }
 
+    /// Puts the start of `reader` before the commit of `writer`. A transaction may read a key and
+    /// then write it, so an edge to itself is left out: with one node it would be a false cycle.
     fn add_anti_dependency(&mut self, reader: u32, writer: u32) {
         if reader != writer {
             self.edges.push((self.start(reader), self.commit(writer)));
@@ -217,6 +223,7 @@ impl PrecedenceGraph {
         // A transaction that read this version and wrote the key has replaced it directly, because
         // these levels allow no other write of the key in between.
         let mut replacers = readers.clone().filter(|&reader| is_writer(reader));
+        // Without such a transaction, the next version is a choice, which `search` makes.
         let Some(first) = replacers.next() else { return };
         for reader in readers {
             self.add_anti_dependency(reader, first);
