@@ -147,6 +147,7 @@ impl FromStr for FaultKind {
         // Punctuation such as `@` or `,` would make the text of a schedule ambiguous.
         let is_word =
             name.chars().all(|letter| letter.is_ascii_alphanumeric() || "-_".contains(letter));
+        // In `--nemesis`, these words stand for all faults or for no fault.
         let is_reserved = matches!(name, "" | "all" | "none");
         if !is_word || is_reserved {
             return Err(FaultKind::unknown(name, &[]));
@@ -254,7 +255,8 @@ impl Fault {
         cuts.into_iter().map(|(from, to)| (from.0 as usize, to.0 as usize)).collect()
     }
 
-    /// Whether it cuts all links between two groups of nodes.
+    /// Whether it cuts all links between two groups of nodes, in both directions and without a
+    /// break. A one-way or flapping partition does not.
     pub(crate) fn is_complete_partition(&self) -> bool {
         matches!(self.shape, Some(Shape::OneAlone | Shape::Halves))
     }
@@ -273,6 +275,7 @@ impl Fault {
 /// every 1000 cut links start or end at the target.
 fn harm(shape: Shape, cuts: &[(NodeId, NodeId)], nodes: usize, target: NodeId) -> usize {
     let cuts_of_target = cuts.iter().filter(|(from, to)| *from == target || *to == target).count();
+    // A cluster of one node has no link to cut, and `max` then prevents a division by zero.
     let share_per_mille = cuts_of_target * 1000 / cuts.len().max(1);
     if !matches!(shape, Shape::Halves | Shape::OneWay) {
         return share_per_mille;

@@ -86,6 +86,8 @@ pub fn judge(
         Some(false) => Validity::Invalid("consistency"),
         None => Validity::Unknown,
     };
+    // The page draws a violated consistency level. A violated guarantee, such as unique IDs, has no
+    // `report` to draw, and is explained only in words.
     if ruling.holds == Some(false)
         && let Some(report) = &ruling.report
     {
@@ -121,6 +123,7 @@ fn cite(history: &History, operation: &Operation) -> CitedOperation {
     }
 }
 
+/// Converts a time of the history. The checker allows negative times, but a run records none.
 fn time_in_run(nanos: i64) -> Duration {
     Duration::from_nanos(nanos.max(0) as u64)
 }
@@ -136,11 +139,13 @@ fn with_times_in_seconds(explanation: &str, operation: &Operation) -> String {
         .replace(&format!(", {completed}]"), &format!(", {}]", seconds(completed)))
 }
 
-/// The key and value of each write of an operation, for [`CitedOperation::written`].
+/// The key and value of each write of an operation, for [`CitedOperation::written`]. The page
+/// searches the messages for these words, to show how the write was replicated.
 fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {
     let pair = |key, value| vec![history.key(key).to_string(), history.value(value).to_string()];
     let mut writes = Vec::new();
     match &operation.call {
+        // The set of a run has no key, so the element alone identifies the write.
         Call::Add(element) => writes.push(vec![history.value(*element).to_string()]),
         Call::Write(new) | Call::Cas { new, .. } => {
             // A compare-and-set that has found another value replies `false`, and writes nothing.
@@ -156,6 +161,8 @@ fn written(history: &History, operation: &Operation) -> Vec<Vec<String>> {
                 }
             }
         }
+        // Other operations get no such search. A read, for example, writes nothing, and the amount
+        // of an increment or a transfer does not identify one operation.
         _ => {}
     }
     writes

@@ -31,6 +31,7 @@ pub struct Problem {
 
 /// Writes a report with one test suite. It creates missing directories, and replaces an old file.
 pub fn write(path: &Path, suite: &str, cases: &[Case]) -> anyhow::Result<()> {
+    // Only `/` and the empty path have no parent. Writing to either fails below.
     let directory = path.parent().unwrap_or(path);
     std::fs::create_dir_all(directory)
         .and_then(|()| std::fs::write(path, document(suite, cases)))

@@ -85,6 +85,7 @@ impl Args {
     /// Chooses what is tested: members with `--cluster`, and otherwise a program or server.
     fn subject(&self) -> anyhow::Result<Box<dyn Subject>> {
         if let Some(program) = &self.cluster.cluster {
+            // The empty text stands for all workloads together.
             let workloads = self.workload.as_deref().unwrap_or_default();
             return Ok(Box::new(cluster::ClusterTest::new(
                 program,

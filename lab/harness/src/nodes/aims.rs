@@ -56,6 +56,7 @@ impl ProgramRun<'_> {
 
         // A `leader` fault releases the old leader, and spends its remaining time on the new one.
         let leader = self.leaders.current;
+        // Moving the planned end of the old isolation to now makes `end_faults` undo it.
         self.nemesis.started[predecessor].report.to = now;
         self.end_faults(now)?;
         fault.duration = deadline.saturating_sub(now);

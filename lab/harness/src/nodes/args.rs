@@ -1,5 +1,6 @@
-//! The flags for testing a program that speaks Maelstrom's protocol. Their names and defaults are
-//! Maelstrom's.
+//! The flags for testing a program that speaks Maelstrom's protocol. A flag that Maelstrom has too
+//! keeps Maelstrom's name and default, so that its command lines work unchanged. The defaults of
+//! some flags depend on other flags, so such a flag is `None` here unless it was given.
 
 use std::path::PathBuf;
 use std::time::Duration;

@@ -71,13 +71,15 @@ impl ProgramRun<'_> {
     /// that has failed has a `retry_at`. The run does not wait for it, because it may never work.
     pub(super) fn awaits_extra_clients(&self) -> bool {
         self.extra_clients.iter().enumerate().any(|(extra, client)| {
+            // The extra clients go to the nodes in turn, like their endpoints.
             let node = extra % self.nodes.len();
             let is_starting = client.process.stage != Stage::Ready && client.retry_at.is_none();
             is_starting && self.nodes[node].stage == Stage::Ready
         })
     }
 
-    /// Starts the client's process unless it runs, and sends it `init`.
+    /// Starts the client's process unless it runs, and sends it `init`. The process still runs if
+    /// it has answered the last `init` with an error.
     pub(super) fn start_client(&mut self, file: &ServerFile, endpoint: usize) -> Step {
         if self.endpoint(endpoint).pid().is_none() {
             let command =
@@ -103,7 +105,9 @@ impl ProgramRun<'_> {
         let deadline = self.timeout_clock() + timeout;
         for client in &mut self.clients.all {
             let Some(pending) = &mut client.pending else { continue };
-            // A server that is still starting may really need the whole `--init-timeout`.
+            // A server that is still starting may really need the whole `--init-timeout`. With
+            // `--bin` there is no server and no wait is shortened, because a late answer to `init`
+            // ends that run as a hang.
             let has_served = self.servers.get(client.node).is_some_and(|server| server.has_served);
             let is_stalled = pending.is_startup && now > pending.sent + timeout;
             if has_served && is_stalled {
@@ -133,6 +137,7 @@ impl ProgramRun<'_> {
     /// Takes the last replies of a client process that has exited, and then restarts it. `how` is a
     /// text such as "exited with status 1".
     pub(super) fn on_client_process_exit(&mut self, endpoint: usize, how: &str) -> Step {
+        // The event for its last output may not have been polled yet, so the read is forced.
         self.endpoint_mut(endpoint).mark_ready(Channel::Stdout);
         self.read_messages(endpoint)?;
         // Its last reply may have triggered a fault, which has killed it with its node.

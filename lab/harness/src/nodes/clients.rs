@@ -88,7 +88,9 @@ pub(super) struct Clients {
 impl Clients {
     pub(super) fn new(program: &Program, schedule: &Schedule) -> Clients {
         let nodes = program.nodes.len();
-        // Readers ask only during faults, and only if the run has a load.
+        // Readers stand in for the client processes of a server, which hang or restart during a
+        // fault. With `--bin` there are no such processes. Readers ask only during faults, and only
+        // if the run has a load.
         let has_readers = program.server.is_some()
             && program.workload.has_reads()
             && program.rate > 0.0
@@ -111,6 +113,8 @@ impl Clients {
         endpoints.extend((0..program.clients).map(|client| client % load_endpoints));
         let first_reader = endpoints.len();
         if has_readers {
+            // The readers take the endpoints after those of the load, or else share the nodes'
+            // first processes.
             let first = if readers_have_own_process { load_endpoints } else { 0 };
             endpoints.extend(first..first + nodes);
         }

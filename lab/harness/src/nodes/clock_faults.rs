@@ -74,6 +74,8 @@ impl ProgramRun<'_> {
         if fault.report.effect.is_some() {
             return;
         }
+        // No target has seen the skew, so the first one serves as the example. A fault has no
+        // target if the moment that it waited for never came, and the report says that already.
         let Some(&node) = fault.targets.first() else { return };
         let reason = match self.servers[node].pid() {
             Some(pid) => find_bypass(pid)

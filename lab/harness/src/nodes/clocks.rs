@@ -80,6 +80,7 @@ impl Clocks {
     /// Makes a command and its descendants use the clock of a node.
     pub(super) fn preload(&self, command: &mut Command, node: usize) {
         let mut libraries = self.directory.join(LIBRARY).into_os_string();
+        // The libraries that the user preloads, such as an allocator, must stay loaded.
         if let Some(others) = std::env::var_os("LD_PRELOAD") {
             libraries.extend([":".as_ref(), others.as_os_str()]);
         }
@@ -155,6 +156,7 @@ pub(super) fn find_bypass(root: u32) -> Option<String> {
             ));
         }
     }
+    // Without a process to inspect, nothing shows that the shift has reached a server.
     if has_server { None } else { Some("the server had no socket open".to_owned()) }
 }
 

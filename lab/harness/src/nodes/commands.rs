@@ -62,7 +62,7 @@ fn strict_script(script: &str) -> String {
     // `set -e` sees only the last stage of a pipeline, and Debian's `sh` has no `pipefail`. So the
     // script runs in bash, if that is installed. The trap acts like `set -e`, but forgives SIGPIPE,
     // and `-E` makes functions and subshells inherit it. With `xpg_echo`, bash expands backslashes
-    // as that `sh` does.
+    // as that `sh` does. The word `sh` after the script is its `$0`, as it is without bash.
     let trap = format!(
         "trap 'synod_status=$?; [ $synod_status = {BROKEN_PIPE_STATUS} ] || exit $synod_status' ERR"
     );
@@ -165,7 +165,8 @@ impl<'a> ProgramRun<'a> {
         self.nemesis.started[execution.fault_index].kind
     }
 
-    /// Starts or repeats `undo`. A fault without that command only has to end.
+    /// Starts or repeats `undo`. A fault without that command only has to end. All repetitions
+    /// share one deadline, which the first attempt sets.
     fn start_undo(&self, execution: &mut Execution<'a>, now: Duration) -> Step {
         let name = self.fault_kind_of(execution).name();
         execution.progress = match &execution.commands.undo {
@@ -201,6 +202,8 @@ impl<'a> ProgramRun<'a> {
         log_offset: u64,
     ) -> CommandResult {
         match status.code() {
+            // A script whose last pipeline got SIGPIPE has that status, although the trap forgives
+            // it.
             Some(0 | BROKEN_PIPE_STATUS) => {
                 let log = self.command_log(self.fault_kind_of(execution).name(), execution.node);
                 match find_unknown_command(&log, log_offset) {
@@ -208,6 +211,8 @@ impl<'a> ProgramRun<'a> {
                     None => Ok("succeeded"),
                 }
             }
+            // In namespaces, the parent of a command reports its death by a signal as an exit
+            // status, as a shell does.
             Some(KILLED_STATUS) => self.result_of_kill(execution.node),
             _ => Err(describe_exit(status)),
         }
@@ -268,7 +273,8 @@ impl<'a> ProgramRun<'a> {
         }
     }
 
-    /// Kills the commands on a node, because the node is being killed.
+    /// Kills the commands on a node, because the node is being killed. A command that has exited
+    /// already is left alone, so that it is judged by its own exit status.
     pub(super) fn kill_commands(&mut self, node: usize) {
         for execution in self.executions.iter_mut().filter(|execution| execution.node == node) {
             if let Progress::Running { process, .. } = &mut execution.progress

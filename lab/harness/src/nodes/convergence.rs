@@ -41,7 +41,8 @@ fn all_agree(reads: &[ReplicaRead]) -> bool {
 }
 
 impl ProgramRun<'_> {
-    /// How much longer than `--recovery-time` replicas may lag. It is zero without several servers.
+    /// How much longer than `--recovery-time` replicas may lag. It is zero for a single server,
+    /// which has no replica to wait for, and with `--bin`, which waits only `--recovery-time`.
     pub(super) fn convergence_time(&self) -> Duration {
         if self.servers.len() < 2 {
             return Duration::ZERO;
@@ -105,8 +106,11 @@ impl ProgramRun<'_> {
     /// Reads each node that is still part of the run, that is, whose server has not been abandoned.
     /// Each node has a client of its own for this, whose position in `clients.all` is the node's.
     fn read_replicas(&mut self) -> Step<Vec<ReplicaRead>> {
+        // The first wait lets the nodes restart and frees their clients. The second one collects
+        // the answers.
         self.settle()?;
         for node in 0..self.nodes.len() {
+            // The answer to an earlier request must not pass for the result of this read.
             self.clients.all[node].answer = None;
             if self.nodes[node].stage == Stage::Ready
                 && let Some(read) = self.program.workload.comparable_read()

@@ -56,6 +56,8 @@ impl ProgramRun<'_> {
         let mut exercise = DiskExercise::default();
         for fault in self.nemesis.started.iter().filter(|fault| fault.kind.is_of_disk()) {
             exercise.faults += 1;
+            // `disk_calls` also counts the files that a fault has removed or damaged. `had_data` is
+            // set by a power loss, even if all the data was synced.
             let has_reached_data = fault.disk_calls > 0 || fault.loss.had_data;
             exercise.faults_reached += u64::from(has_reached_data);
             exercise.unsynced_bytes += fault.loss.unsynced_bytes;
@@ -131,6 +133,7 @@ fn misplaced_data(activities: &[Activity]) -> Option<String> {
     // A file that is never synced may be only a log. It counts as data only if no node writes
     // outside its directory, where the real data might be.
     let has_data_inside = has_synced || (has_written && !has_written_outside);
+    // A run without disk faults has no simulated disks, and may keep its data anywhere.
     if activities.is_empty() || has_data_inside {
         return None;
     }

@@ -78,6 +78,8 @@ impl ProgramRun<'_> {
         if self.nodes[node].power_due.is_some() || self.awaits_extra_clients() {
             return self.trigger_fault(&Aim::Ack, node, |armed| !awaits_ack(armed));
         }
+        // Without another update in flight on this node, no further acknowledgement can follow, so
+        // the power fails at once.
         let has_more_updates = self
             .clients
             .all
@@ -172,6 +174,9 @@ impl ProgramRun<'_> {
         let is_under_load = self.phase != Phase::Startup && is_serving;
         let mut condition = Condition { is_under_load, ..Condition::default() };
 
+        // A slow disk keeps its own delay, which is long enough for an armed power loss too. The
+        // wait for a sync slows only its target. The wait for an acknowledgement slows every node,
+        // because any of them may send the next one.
         if let Some(mut rng) = self.rng_of_active_fault(FaultKind::SlowDisk, node) {
             condition.sync_delay = rng.span(SHORTEST_SLOW_SYNC, LONGEST_SLOW_SYNC);
         } else if sync_target == Some(node) {
@@ -255,6 +260,7 @@ impl ProgramRun<'_> {
         self.kill_node_by_fault(node, fault_index)?;
         let removed = self.erase_files(node)?;
         let fault = &mut self.nemesis.started[fault_index];
+        // For a wipe or a corruption, `disk_calls` counts the files that were hit.
         fault.disk_calls += removed;
         // Wiping an empty directory destroys nothing. It must not count as an effect, because an
         // effect excuses the server's later exits.

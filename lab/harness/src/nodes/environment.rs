@@ -16,7 +16,7 @@ use super::variables::PROXY_VARIABLES;
 /// How much of a script `synod test` searches for the names of environment variables.
 const SCRIPT_BYTES_MAX: u64 = 1 << 20;
 
-/// Variables that every shell has, or that the test sets itself.
+/// Variables that a replay need not set, because every shell has them or the test sets them itself.
 const AMBIENT: &str = "HOME HOSTNAME LANG LC_ALL LOGNAME OLDPWD PATH PWD SHELL SHLVL TERM TMPDIR USER \
     ADDRESS ADDRESSES HERE NODE NODES NUMBER PEERS SYNOD SYNOD_DATA_DIR SYNOD_WORKLOAD";
 
@@ -71,12 +71,15 @@ fn is_setting(word: &str) -> bool {
 
 /// The text of a file; `None` if there is no such file, or if it is a compiled program.
 fn read_script(path: &Path) -> Option<String> {
+    // Opening a named pipe, or reading from a terminal, would block.
     if !path.is_file() {
         return None;
     }
     let file = std::fs::File::open(path).ok()?;
     let mut bytes = Vec::new();
     file.take(SCRIPT_BYTES_MAX).read_to_end(&mut bytes).ok()?;
+    // Only scripts are searched. The many strings of a compiled program would match variables that
+    // it never reads.
     let is_binary = bytes.contains(&0);
     if is_binary {
         return None;

@@ -90,6 +90,7 @@ impl ProgramRun<'_> {
             let missing = match armed.fault.aim {
                 Aim::Ack => "no update was acknowledged",
                 Aim::NewLeader => "no new leader was seen",
+                // This is the aim `mid-write`, or a power loss of all nodes in its short wait.
                 _ => "no write was seen",
             };
             self.record_fault(&armed.fault, Vec::new(), format!("no node ({missing})"));
@@ -172,7 +173,8 @@ impl ProgramRun<'_> {
     ) -> (Vec<usize>, &'static str) {
         let count = self.nodes.len();
         let is_up = |node: usize| self.nodes[node].stage != Stage::Down;
-        // A kill or a pause would be wasted on a node that is down.
+        // A kill or a pause would be wasted on a node that is down. The other faults act on links,
+        // disks or clocks, which outlast the process.
         let needs_process = matches!(fault.kind, FaultKind::Kill | FaultKind::Pause);
         // The candidates are listed from a random node on, wrapping around. So the first one is a
         // random choice, and the seed also decides a tie for the busiest node.
@@ -180,11 +182,13 @@ impl ProgramRun<'_> {
         let candidates =
             (first..count).chain(0..first).filter(|&node| !needs_process || is_up(node));
         match (&fault.aim, awaited) {
+            // A power loss of all nodes may have waited for one node, but still hits them all.
             (Aim::All, _) => (candidates.collect(), ""),
             (Aim::NewLeader, Some(node)) => (vec![node], " (the new leader)"),
             (Aim::MidWrite, Some(node)) => (vec![node], " (in the middle of a write)"),
             (_, Some(node)) => (vec![node], " (right after its acknowledgement)"),
-            // If the moment has not come, the busiest node is the best guess at the leader.
+            // If the moment has not come, the busiest node is the best guess at the leader. A
+            // running node comes first, because the activity of a killed node fades only gradually.
             (Aim::Busiest | Aim::NewLeader | Aim::MidWrite, None) => {
                 let busiest =
                     candidates.max_by_key(|&node| (is_up(node), self.nodes[node].activity));
@@ -193,6 +197,7 @@ impl ProgramRun<'_> {
             (Aim::Node(name), None) => {
                 (candidates.filter(|&node| self.nodes[node].name == *name).collect(), "")
             }
+            // Any node may acknowledge, so `ack` does not fall back to the leader.
             (Aim::Ack | Aim::Random, None) => (candidates.take(1).collect(), ""),
         }
     }
@@ -252,6 +257,7 @@ impl ProgramRun<'_> {
     fn undo_fault(&mut self, fault_index: usize, now: Duration) -> Step {
         let fault = &mut self.nemesis.started[fault_index];
         fault.report.to = now;
+        // The fault stays in `started` for the report, which does not need its links.
         fault.cuts = HashSet::new();
         let kind = fault.kind;
         let targets = fault.targets.clone();
@@ -297,6 +303,7 @@ impl ProgramRun<'_> {
         if is_held || has_bad_disk || self.is_abandoned(node) {
             return Ok(());
         }
+        // The end of any fault leads here, also for a node that has kept running.
         let Some(since) = self.nodes[node].down_since.take() else { return Ok(()) };
         self.events.down(node, since, self.now());
         self.start_node(node)?;

@@ -70,6 +70,7 @@ impl ProgramRun<'_> {
             None => String::new(),
         };
         let rate = (traffic.delivered as f64 / seconds).round();
+        // Real servers exchange packets, which must not be mistaken for messages.
         let unit = if self.servers.is_empty() { "" } else { " packets" };
         let line = format!(
             "{servers}{unit} between servers{ratio}, {clients} with clients; {rate} delivered a second"
@@ -92,7 +93,8 @@ impl ProgramRun<'_> {
         for (index, node) in self.nodes.iter().enumerate() {
             self.warnings.extend(message_flood_warning(node, seconds, flood_rate));
             // The messages of a node's processes are counted together, but each process has its own
-            // log. With `--server`, these *endpoints* are its client processes.
+            // log. With `--server`, these *endpoints* are its client processes. The log of the
+            // server itself is not examined here.
             let processes = self.endpoints_of_node(index).map(|endpoint| self.endpoint(endpoint));
             let log_warning = log_flood_warning(processes, seconds, flood_rate);
             self.warnings.extend(log_warning);
@@ -102,6 +104,7 @@ impl ProgramRun<'_> {
         self.warnings.extend(self.disk_warnings());
         self.warnings.extend(self.overlap_warning());
         self.warnings.extend(self.durability_warning());
+        // A *miss* is a command or a clock fault that has had no effect.
         self.warnings.extend(self.nemesis.misses.iter().map(|(_, reason)| reason.clone()));
         for (name, server) in self.program.nodes.iter().zip(&self.servers) {
             if server.client_exits > 0 {

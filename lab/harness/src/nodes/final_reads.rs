@@ -54,6 +54,8 @@ impl ProgramRun<'_> {
     ) -> Step<Option<String>> {
         let end = self.timeout_clock() + time_limit;
         // Where followers may refuse, only the nodes that have served since the faults are asked.
+        // If that is no node, the pass is empty and reports no failure. The caller reports the
+        // nodes that have not recovered.
         let mut in_progress: Vec<FinalReader> = (0..self.nodes.len())
             .filter(|&node| readers == FinalReaders::All || self.recovery.serves(node))
             .map(|node| FinalReader { node, failures: 0, retry_at: None })
@@ -124,6 +126,7 @@ impl ProgramRun<'_> {
         now: Duration,
     ) -> Step<FinalReadStatus> {
         let node = reader.node;
+        // An abandoned node will never answer. Its loss was reported when it was abandoned.
         if self.is_abandoned(node) {
             return Ok(FinalReadStatus::Done);
         }
@@ -147,6 +150,7 @@ impl ProgramRun<'_> {
         let request = match client.failed.take() {
             Some((failed, _)) => failed,
             None => {
+                // Each read gets its own attempts.
                 reader.failures = 0;
                 let Some(next) = self.workload.final_read(node) else {
                     return Ok(FinalReadStatus::Done);

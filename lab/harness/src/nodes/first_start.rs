@@ -25,7 +25,8 @@ fn draw_call_count(rng: &mut Rng) -> u64 {
 
 impl ProgramRun<'_> {
     /// Chooses the nodes and moments of the schedule's `startup-power` faults. Each node gets at
-    /// most one.
+    /// most one. A node has only one first start, and its disk keeps only one count at which it
+    /// stalls.
     pub(super) fn plan_startup_losses(&mut self) {
         let faults = &self.trial.schedule.0;
         for fault in faults.iter().filter(|fault| fault.kind == FaultKind::StartupPower) {
@@ -36,6 +37,7 @@ impl ProgramRun<'_> {
                 let is_target = match &fault.aim {
                     Aim::All => true,
                     Aim::Node(target) => target == name,
+                    // The other aims choose by the traffic, and there is none before the start.
                     _ => node == random_node,
                 };
                 if !is_target || self.startup_losses.iter().any(|loss| loss.node == node) {

@@ -15,6 +15,7 @@ pub fn line(bytes: &[u8]) {
     if let Ok(parsed) = message::Message::parse(&line) {
         assert!(serde_json::from_str::<IgnoredAny>(&line).is_ok(), "only JSON is accepted");
         assert!(serde_json::from_str::<IgnoredAny>(parsed.body).is_ok(), "the body is one value");
+        // Any label is acceptable. The call only must not panic.
         message::label(parsed.body);
     }
 }

@@ -29,8 +29,8 @@ impl ProgramRun<'_> {
         if self.nodes[node].stage != Stage::Initialized || has_setup_in_flight {
             return false;
         }
-        // At the start of the run, the setup waits until all nodes are initialized, because a node
-        // may react to it by calling its peers. A restarted node gets it at once.
+        // At the start of the run, the setup waits until no node has `init` in flight, because a
+        // node may react to it by calling its peers. A restarted node gets it at once.
         self.nodes[node].was_killed || self.nodes.iter().all(|other| other.stage != Stage::Starting)
     }
 
@@ -62,6 +62,7 @@ impl ProgramRun<'_> {
         let Some(pending) = self.clients.all[client].pending.take() else { return Ok(()) };
         if let Completion::Failed(error) | Completion::Unknown(error) = completion {
             let what = format!("answered {} with {error}", pending.request.kind);
+            // A program of `--bin` depends on no server, so it has no reason to refuse.
             if self.servers.is_empty() {
                 return Err(self.blame(node, "protocol", &what));
             }
@@ -70,9 +71,12 @@ impl ProgramRun<'_> {
             return Ok(());
         }
         let now = self.now();
+        // This shows that `init` works again, so a client process that hangs in a read may be
+        // replaced.
         if let Some(server) = self.servers.get_mut(node) {
             server.last_init = now;
         }
+        // The setup concerns the node, and the node's first process sends it.
         if let Some(extra) = self.extra_client_index(endpoint) {
             self.extra_clients[extra].process.stage = Stage::Ready;
             self.extra_clients[extra].retry_at = None;
@@ -84,6 +88,8 @@ impl ProgramRun<'_> {
             Stage::Starting => self.nodes[node].stage = Stage::Initialized,
             _ => self.set_ready(node),
         }
+        // A restarted node needs neither of the two steps below, because its setup waits for no
+        // other node.
         let is_first_start = !self.nodes[node].was_killed;
         if is_first_start {
             self.extend_init_deadlines();
@@ -99,6 +105,7 @@ impl ProgramRun<'_> {
     /// at once slow each other down, so each success extends the wait for the others.
     fn extend_init_deadlines(&mut self) {
         let deadline = self.timeout_clock() + self.program.init_timeout;
+        // `zip` ends with the nodes' own clients, which come first.
         for (client, node) in self.clients.all.iter_mut().zip(&self.nodes) {
             if node.stage == Stage::Starting
                 && let Some(pending) = &mut client.pending

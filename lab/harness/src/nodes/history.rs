@@ -151,7 +151,8 @@ impl History {
             self.succeeded += 1;
         }
 
-        // Without a result, the event repeats the value of the invocation.
+        // Only a success has a value of its own. Any other event repeats the value of the
+        // invocation. A mismatch is a `fail` because it has written nothing.
         let (event_type, value) = match completion {
             Completion::Ok(value) => ("ok", value),
             Completion::Mismatch { .. } | Completion::Failed(_) => ("fail", &request.value),

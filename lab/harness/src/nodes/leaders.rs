@@ -107,6 +107,7 @@ impl Leaders {
         }
         sender.acts_as_leader = true;
         let previous_leader = self.current.replace(from);
+        // A leader that has broadcast another type in between is not a new leader.
         previous_leader != Some(from)
     }
 
@@ -114,6 +115,7 @@ impl Leaders {
     /// overtaken the leader, if one has.
     pub(super) fn observe_activity(&mut self, activity: &[u64]) -> Option<usize> {
         let busiest = (0..activity.len()).max_by_key(|&node| activity[node])?;
+        // Before the first leader is known, any server with more than a few packets becomes it.
         let of_leader = self.current.map_or(0, |leader| activity[leader]);
         let is_clearly_busier = activity[busiest] > of_leader + of_leader / 4 + LEAD_PACKETS;
         if !is_clearly_busier {

@@ -113,6 +113,7 @@ impl TryFrom<Setting> for LogPattern {
 
     fn try_from(setting: Setting) -> Result<LogPattern, String> {
         let patterns = setting.patterns();
+        // An empty list would never match, and so would let every run pass.
         if patterns.is_empty() {
             return Err("the field fatal-log has no pattern".to_owned());
         }
@@ -148,6 +149,7 @@ impl TryFrom<Setting> for LogPattern {
 impl LogPattern {
     /// Whether some part of a line matches, with or without its colors.
     pub(super) fn matches(&self, line: &str) -> bool {
+        // The line is tried as it is first, because a pattern may look for a color code itself.
         if self.is_found_in(line) {
             return true;
         }
@@ -157,6 +159,8 @@ impl LogPattern {
 
     fn is_found_in(&self, text: &str) -> bool {
         let input = Input::new(text).earliest(true);
+        // A search can fail only in an automaton that gives up at some bytes, as one with Unicode
+        // word boundaries does. This one is built without Unicode.
         matches!(self.0.try_search_fwd(&input), Ok(Some(_)))
     }
 }

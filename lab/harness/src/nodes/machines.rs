@@ -77,6 +77,7 @@ impl Machines {
         let (temporary, user) = match self.nodes.get(number) {
             Some(machine) => (&machine.temporary, machine.user),
             None => {
+                // No node can have a `+` in its name, so this directory is not that of a node.
                 self.started_clients.update(|count| count + 1);
                 of_client =
                     self.create_temporary(&format!("client+{}", self.started_clients.get()))?;
@@ -112,6 +113,7 @@ impl Machines {
 
 impl Drop for Machines {
     fn drop(&mut self) {
+        // Without servers the path is empty, and this fails harmlessly.
         _ = fs::remove_dir_all(&self.directory);
     }
 }
@@ -141,7 +143,8 @@ fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
         paths.iter().chain(&targets).map(|path| path.display().to_string()).collect();
     lines.extend(paths.iter().filter_map(|path| read_script(path)));
     // The whole server file is included, with its comments, so that a user can name what is not
-    // found otherwise.
+    // found otherwise. `start` and `client` are added from the parsed file too, so they count even
+    // if the file cannot be read a second time.
     let text = program.args.server.as_ref().and_then(|path| fs::read_to_string(path).ok());
     lines.extend([text.unwrap_or_default(), file.start.clone(), file.client.clone()]);
     Ok(lines.join("\n"))
@@ -149,6 +152,7 @@ fn text_with_needed_paths(program: &Program, run: &Path) -> Result<String> {
 
 /// The start of a file, if it is a script.
 fn read_script(path: &Path) -> Option<String> {
+    // Opening a named pipe, or reading from a terminal, would block.
     if !path.is_file() {
         return None;
     }

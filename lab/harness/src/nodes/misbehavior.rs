@@ -24,6 +24,7 @@ impl NodeProcess {
     }
 
     /// Says since when the node has not answered. It continues a sentence that starts with "it".
+    /// Call it only for a node that has an `unanswered` request.
     pub(super) fn describe_unanswered(&self) -> String {
         let UnansweredRequest { sent, body } = self.unanswered.clone().unwrap_or_default();
         format!("has answered no request since this one at {:.2} s: {body}", sent.as_secs_f64())
@@ -32,14 +33,15 @@ impl NodeProcess {
     /// The end of a sentence that suggests why the node seems to hang. It is empty if nothing does.
     fn hint_for_hang(&self, now: Duration) -> String {
         let partial = self.partial_line();
-        // A *stray* is a message to a client that matches no request. It is a better hint than the
-        // fact that the node keeps printing.
+        // A *stray* is a message to a client that matches no request.
         let stray = &self.last_stray;
         if self.sent_messages == 0 && partial.is_empty() {
             return "; it has printed nothing (flush standard output after each message)"
                 .to_owned();
         }
-        // An unfinished line is no mistake in a node that is in the middle of printing.
+        // An unfinished line is no mistake in a node that is in the middle of printing, so this
+        // hint comes before the next one. A stray is a better hint than the fact that the node
+        // keeps printing.
         let keeps_printing = self.sent_messages > 0 && now < self.last_output + RECENT_OUTPUT;
         if keeps_printing && stray.is_empty() {
             let messages = counted(self.sent_messages, "message");

@@ -95,7 +95,8 @@ const COMMON_FAULTS: [FaultKind; 7] = [
 ];
 
 /// The further faults of `--nemesis all` for servers. Maelstrom's nodes are not expected to sync,
-/// so they get a disk fault only if the user names it.
+/// so they get a disk fault only if the user names it. Servers get faults such as `wipe` and
+/// `clock` only by name too, because many correct servers do not promise to survive them.
 const DISK_FAULTS: [FaultKind; 3] = [FaultKind::Power, FaultKind::SlowDisk, FaultKind::DiskError];
 
 impl Program {
@@ -115,7 +116,8 @@ impl Program {
             }
             kinds.extend(DISK_FAULTS);
             // `--nemesis all` leaves out the faults that this system forbids. `obstacle` ignores
-            // the target, so `Aim::Random` is only a placeholder, here and below.
+            // the target, so `Aim::Random` is only a placeholder, here and below. With `--bin` the
+            // test routes the messages itself, so no system forbids the common faults.
             kinds.retain(|kind| program.obstacle(*kind, &Aim::Random).is_none());
             kinds.extend(program.own_fault_kinds()?);
 
@@ -181,6 +183,7 @@ impl Program {
 /// partition is *complete* if it cuts all links between two groups of nodes. A run has only a few
 /// partitions, and by chance all of them could miss the leader.
 fn cut_off_leader_once(faults: &mut [Fault], time_limit: Duration) {
+    // Every fault ends at the time limit, so only its part before that counts.
     let duration_under_load =
         |fault: &Fault| fault.duration.min(time_limit.saturating_sub(fault.at));
     let complete = faults.iter_mut().filter(|fault| fault.is_complete_partition());
@@ -282,6 +285,7 @@ impl Subject for Program {
     /// trade.
     fn jobs(&self, cores: usize) -> usize {
         let nodes_per_core = if self.server.is_some() { 3 } else { 16 };
+        // The upper bound matters only for a program with a single node.
         (nodes_per_core * cores / self.nodes.len()).clamp(1, 8 * cores)
     }
 
@@ -290,7 +294,7 @@ impl Subject for Program {
         let note = self.forbidden_faults_note();
         run.warnings.extend(note.clone());
         let ending = run.execute();
-        // An error shows no warnings, so it carries the note itself.
+        // If the run ends with an error, its warnings are not shown, so the error carries the note.
         run.conclude(ending).map_err(|error| match note {
             Some(note) => anyhow::anyhow!("{error:#}\nNote: {note}"),
             None => error,

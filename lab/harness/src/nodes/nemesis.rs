@@ -102,10 +102,12 @@ impl StartedFault {
             FaultKind::DiskError if has_hit_disk => {
                 Some(format!("failed {calls}; the reboot lost {writes} and {names}"))
             }
+            // Only the pause of a server counts requests. With `--bin` they are among the messages.
             FaultKind::Pause if self.requests > 0 => {
                 Some(format!("delayed {messages} and {requests}"))
             }
-            // Any other effect is one on messages.
+            // Any other effect is one on messages. A kill without a target, or a disk fault that
+            // has hit no call, has counted no messages either, and so has had no effect.
             _ if self.messages == 0 => None,
             FaultKind::Pause => Some(format!("delayed {messages}")),
             FaultKind::Duplicate => Some(format!("duplicated {messages}")),
@@ -218,7 +220,9 @@ impl Nemesis {
         link: (usize, usize),
         now: Duration,
     ) -> bool {
-        // Most of the time no message is held, and the order need not be tracked.
+        // Most of the time no message is held, and the order need not be tracked. This is decided
+        // before the count falls, so that the last held message is still compared. That message is
+        // no longer held even if a partition drops it below.
         let tracks_order = self.held_messages > 0;
         if envelope.held_by.is_some() {
             self.held_messages -= 1;

@@ -34,7 +34,7 @@ pub(super) struct Envelope {
 
 impl Envelope {
     /// The sender and the receiver of a message from one node to another. Only such a message is
-    /// subject to network faults.
+    /// subject to network faults. A message from a node to itself crosses no link.
     pub(super) fn link(&self) -> Option<(usize, usize)> {
         match (self.from, self.dest) {
             (Address::Node(from), Address::Node(to)) if from != to => Some((from, to)),
@@ -113,6 +113,7 @@ impl Network {
         dest: Address,
         now: Duration,
     ) -> (Envelope, Duration) {
+        // Each message is counted in exactly one of the two, so their sum is the next number.
         let id = self.traffic.clients + self.traffic.servers;
         let envelope = Envelope { id, from, endpoint: None, src, dest, sent: now, held_by: None };
         if matches!(from, Address::Client(_)) || matches!(dest, Address::Client(_)) {

@@ -179,6 +179,7 @@ impl NodeProcess {
         self.stage = Stage::Down;
         self.paused = false;
         self.was_killed = true;
+        // The next process must not be accused of the silence of this one.
         self.unanswered = None;
         // A client process that has sent a stray reply, one that matches no request, is restarted
         // at its next timeout. The next process must not inherit that mark.
@@ -199,6 +200,8 @@ impl NodeProcess {
         self.backlog.len() + self.held_from_peers.as_ref().map_or(0, VecDeque::len)
     }
 
+    /// Stops the process group. Unlike a kill, it does not reach descendants that have left the
+    /// group. The run also stops reading its output, so the node is silent in any case.
     pub(super) fn pause(&mut self) {
         if let Some(process) = &self.process {
             process.group.pause();
@@ -219,6 +222,8 @@ impl NodeProcess {
         match pipe {
             Channel::Stdin => process.writable = true,
             Channel::Stdout => process.stdout.readable = true,
+            // This is `Stderr`. The other channels belong to servers and hosts, and never come
+            // here.
             _ => process.stderr.readable = true,
         }
     }
@@ -236,6 +241,7 @@ impl NodeProcess {
     pub(super) fn write_input(&mut self, now: Duration) {
         let Some(process) = &mut self.process else { return };
         while process.writable && !self.backlog.is_empty() {
+            // The backlog is a ring in two parts. The loop comes back for the second part.
             match process.stdin.write(self.backlog.as_slices().0) {
                 Ok(written) => {
                     self.backlog.drain(..written);

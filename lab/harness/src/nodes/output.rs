@@ -70,6 +70,7 @@ impl Lines {
     /// for its end.
     pub(super) fn next(&mut self, limit: usize) -> Option<&[u8]> {
         let mut unscanned = &self.buffer[self.scanned..];
+        // Reading from a slice cannot fail.
         self.scanned += unscanned.skip_until(b'\n').unwrap_or(0);
         let line = &self.buffer[self.start..self.scanned];
         if !line.ends_with(b"\n") && line.len() <= limit {
@@ -109,6 +110,9 @@ impl Log {
         mut each: impl FnMut(&str),
     ) -> anyhow::Result<()> {
         let new = output.fill();
+        // A piece is written whole, so the file may exceed the limit by one read. Beyond the limit
+        // the lines are still read and passed on: a full pipe would block the process, and a late
+        // line may be the one that the caller looks for.
         if self.bytes < LOG_BYTES_MAX && !new.is_empty() {
             self.file
                 .write_all(new)

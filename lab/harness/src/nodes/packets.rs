@@ -61,6 +61,7 @@ impl ProgramRun<'_> {
             // The kernel closes the connections of a killed process. A machine without power cannot
             // do that, so its packets are dropped.
             Some(Frame::Packet(packet)) if self.has_power(from) => (packet.to, Some(packet)),
+            // This also drops the frames that are neither ARP nor IPv4, and truncated ones.
             _ => return Ok(()),
         };
         let clients = self.clients_host();
@@ -122,6 +123,7 @@ impl ProgramRun<'_> {
 
     /// Hands a packet that is due to its server, unless a partition or a power loss is in the way.
     fn deliver_packet(&mut self, envelope: &Envelope, frame: &[u8]) {
+        // Only parsed packets between two servers come here, so neither of these returns.
         let Some(link) = envelope.link() else { return };
         let Some(Frame::Packet(packet)) = Frame::parse(frame) else { return };
         let (_, to) = link;
@@ -208,6 +210,7 @@ fn tcp_flow(link: (usize, usize), packet: &Packet<'_>) -> Option<Flow> {
 fn describe(packet: &Packet<'_>, drop_reason: Option<&str>) -> String {
     let lost = drop_reason.map(|why| format!(" (lost: {why})")).unwrap_or_default();
     let mut text = format!("{}/{}{lost} {}B", packet.protocol, packet.port, packet.payload.len());
+    // The protocol is unknown, but its printable parts often show commands, keys and values.
     let shown = &packet.payload[..packet.payload.len().min(SHOWN_BYTES)];
     for word in shown.split(|byte| !byte.is_ascii_graphic()).filter(|word| !word.is_empty()) {
         text.push(' ');

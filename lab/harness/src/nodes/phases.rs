@@ -96,6 +96,7 @@ impl ProgramRun<'_> {
         self.phase = Phase::Recovery;
         self.recovery.load_ended = self.now();
         self.events.mark(Kind::Note, None, self.now(), "the load and all faults end");
+        // The verdict checks the history again, and reports the violation.
         if self.is_invalid_before_recovery()? {
             return Ok(None);
         }
@@ -130,6 +131,7 @@ impl ProgramRun<'_> {
         for disk in self.nodes.iter().filter_map(|node| node.disk.as_ref()) {
             disk.sync();
         }
+        // A workload that stores data has recovered only if both reads and writes work again.
         if self.program.workload.has_reads() {
             self.recovery.expect_reads_and_writes();
         }
@@ -260,19 +262,23 @@ impl ProgramRun<'_> {
         while !self.is_settled() && self.now() < end {
             self.turn(end)?;
         }
-        // In a linearizable register any read shows a loss, so it needs no final reads.
+        // In a linearizable register any read shows a loss, so it needs no final reads. Only a
+        // server can be abandoned after a long wait: a program of `--bin` that does not come back
+        // ends the run as a crash or a hang.
         let can_judge_early =
             !self.servers.is_empty() && self.program.workload.is_linearizable_register();
         if self.is_settled() || !can_judge_early {
             return Ok(false);
         }
-        // Ask the servers that are back, so that the history shows what they have.
+        // Ask the servers that are back, so that the history shows what they have. With `--rate 0`
+        // the user wants no requests, and gets none here either.
         let end = self.now() + CLOSING_TIME;
         while self.now() < end && self.program.rate > 0.0 {
             self.send_next(|_| true)?;
             self.turn(end)?;
         }
         self.history.flush()?;
+        // An empty history cannot be read for a check, and violates nothing.
         if self.history.operations == 0 {
             return Ok(false);
         }
@@ -309,6 +315,8 @@ impl ProgramRun<'_> {
         let rate = self.program.rate;
         let end = start + self.trial.time_limit;
         let mut faults = self.trial.schedule.0.clone();
+        // A drawn schedule has the targets of the server file already, but one from `--schedule`
+        // does not.
         for fault in &mut faults {
             self.program.apply_own_target(fault);
         }
@@ -334,6 +342,7 @@ impl ProgramRun<'_> {
             next_send = next_send.max(now.saturating_sub(CATCH_UP));
             while next_send <= now {
                 let sent = self.send_burst()?;
+                // No client is free. The request stays due, and is sent when one is.
                 if sent == 0 {
                     break;
                 }
@@ -401,6 +410,8 @@ impl ProgramRun<'_> {
     fn exercise_restarted_nodes(&mut self) -> Step {
         let end = self.now() + CLOSING_TIME;
         for _ in 0..CLOSING_ROUNDS {
+            // Each round may last a whole timeout, so the time is limited as well as the rounds.
+            // With `--rate 0` the user wants no requests.
             if self.now() < end && self.program.rate > 0.0 {
                 self.send_round(|node| node.was_killed)?;
             }
@@ -450,6 +461,7 @@ impl ProgramRun<'_> {
             }
             self.turn(Duration::MAX)?;
         }
+        // A node is accused only if it has printed no message at all since the probing began.
         let is_silent = |node: &NodeProcess| node.unanswered.is_some() && node.last_output < start;
         if let Some(silent) = self.nodes.iter().position(is_silent) {
             return Err(self.blame_for_hang(silent));

@@ -69,7 +69,9 @@ impl Program {
                 nodes.len() <= SERVERS_MAX,
                 "too many nodes; the limit with --server is {SERVERS_MAX}"
             );
-            // Arguments that no command uses would be ignored, and the default settings tested.
+            // Arguments that no command uses would be ignored, and the default settings tested. The
+            // other commands of the file get the arguments too, but only `start` and `client` run
+            // what is tested.
             ensure!(
                 arguments.is_empty() || uses_arguments(&file.start) || uses_arguments(&file.client),
                 "nothing takes the arguments `{}`; add \"$@\" to start in the file of --server",
@@ -94,6 +96,7 @@ impl Program {
         Ok(Program {
             path,
             namespace_error: None,
+            // `--test-count` makes many runs too. The data of a single run is kept for inspection.
             discards_valid_data: is_server && (is_parallel || common.test_count.is_some()),
             fault_kinds: Vec::new(),
             arguments: arguments.iter().map(|word| absolute_if_file(word)).collect(),
@@ -186,6 +189,7 @@ fn locate(bin: &Path) -> anyhow::Result<PathBuf> {
     if bin.is_dir() {
         bail!("--bin {} is a directory; name the executable file", bin.display());
     }
+    // The usual cause is a whole command line in quotes, as in `--bin 'python3 node.py'`.
     if bin.to_string_lossy().contains(' ') {
         bail!(
             "--bin '{}' does not exist; put the program's arguments last, after --",
@@ -208,6 +212,8 @@ fn node_names(
         return Ok(numbered_names(first, count));
     }
     if args.nodes.is_empty() && args.nodes_file.is_none() {
+        // Three servers are the fewest that tolerate a failure. Five nodes, `n1` to `n5`, are
+        // Maelstrom's default.
         let count = match server {
             Some(file) => file.nodes.unwrap_or(3),
             None => 5,

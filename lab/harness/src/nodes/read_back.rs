@@ -35,10 +35,13 @@ impl ProgramRun<'_> {
         if let Some(loss) = &audit.loss {
             let mut verdict =
                 TrialVerdict::new(Validity::Invalid("durability"), format!("not durable: {loss}"));
+            // `cited` holds the operations that show the loss. The loss is evident once the last of
+            // them has completed.
             verdict.at = audit.cited.last().map(|read| read.completed);
             verdict.operations.clone_from(&audit.cited);
             return Some(verdict);
         }
+        // Without a lagging node no write is late, and there is nothing to object to.
         let node = audit.lagging_node?;
         let sentence = format!(
             "the final reads of {} still lack acknowledged writes; if it may lag longer, raise --recovery-time",

@@ -43,6 +43,8 @@ impl ProgramRun<'_> {
         // The clients of the load follow the nodes' own clients, and go to the nodes in turn.
         let first_of_node = nodes + self.clients.all[client].node;
         let clients_of_node = (first_of_node..self.clients.readers.start).step_by(nodes);
+        // The reserve is released if another client is free too, hangs in `init` instead of a
+        // request, or has waited so long that the election is probably over.
         clients_of_node.filter(|other| *other != client).all(|other| {
             let pending = self.clients.all[other].pending.as_ref();
             pending.is_some_and(|pending| !pending.is_startup && now < pending.sent + RESERVE_WAIT)
@@ -85,7 +87,10 @@ impl ProgramRun<'_> {
         // A process that the reader shares with other clients must be replaced for their sake. A
         // reader shares only the first process of its node, and those have the lowest numbers.
         let has_own_process = reader.endpoint >= self.nodes.len();
+        // An `init` that has succeeded since the request was sent shows that a new process could
+        // start.
         let is_replaceable = self.servers[reader.node].last_init > pending.sent;
+        // A reader that hangs in `init` reads nothing, so it is not worth keeping.
         if has_own_process && !pending.is_startup && !is_replaceable {
             pending.deadline = pending.deadline.max(clock + READER_GRACE);
         }

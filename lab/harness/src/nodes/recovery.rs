@@ -66,7 +66,8 @@ pub(super) struct Recovery {
 }
 
 impl Recovery {
-    /// Demands a successful read and a successful write, even if the load sends none.
+    /// Makes the run wait for a successful read and a successful write, even if the load sends
+    /// none.
     pub(super) fn expect_reads_and_writes(&mut self) {
         self.records.insert(Part::Writes, Record::default());
         self.records.insert(Part::Reads, Record::default());
@@ -80,6 +81,7 @@ impl Recovery {
         completion: &Completion,
         sent: Duration,
     ) {
+        // A compare-and-set that has found another value has stored nothing, and does not count.
         if request.is_update && matches!(completion, Completion::Ok(_)) {
             self.first_write.get_or_insert(sent);
         }
@@ -97,6 +99,7 @@ impl Recovery {
     }
 
     fn record_part(&mut self, part: Part, completion: &Completion, sent: Duration) {
+        // Requests complete in another order than they were sent, so the later time is kept.
         let record = self.records.entry(part).or_default();
         match completion {
             Completion::Ok(_) | Completion::Mismatch { .. } => {
@@ -148,7 +151,8 @@ impl Recovery {
         }
     }
 
-    /// The parts that have only failed since the load ended.
+    /// The parts that have only failed since the load ended. A part that has got no request since
+    /// then is left out, because nothing shows that it is broken.
     fn failing(&self) -> impl Iterator<Item = (&Part, &Record)> {
         self.records
             .iter()

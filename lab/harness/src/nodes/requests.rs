@@ -30,7 +30,8 @@ use crate::workloads::{Origin, Reply, Request};
 
 /// The error codes of Maelstrom's protocol that promise that the request had no effect. In order:
 /// node not found, not supported, temporarily unavailable, malformed request, abort, no such key,
-/// key already exists, precondition failed, and transaction conflict.
+/// key already exists, precondition failed, and transaction conflict. Any other code, such as 0
+/// (timeout) or 13 (crash), leaves the outcome unknown.
 const DEFINITE_ERRORS: [i64; 9] = [1, 10, 11, 12, 14, NO_SUCH_KEY, 21, PRECONDITION_FAILED, 30];
 
 const NO_SUCH_KEY: i64 = 20;
@@ -119,8 +120,11 @@ impl ProgramRun<'_> {
         let is_update = client.has_pending_update();
         // A node may forward a request, and let another node reply to the client.
         let sender = if let Address::Node(sender) = envelope.from { sender } else { node };
+        // The node that was asked is alive, whichever node has replied.
         self.nodes[node].unanswered = None;
         let completion = self.interpret(position, &reply).map_err(|problem| {
+            // A reply of a service has no `endpoint`. The process that was asked has then forwarded
+            // the request, and is responsible for the answer.
             let culprit = envelope.endpoint.unwrap_or(endpoint);
             self.blame(culprit, "protocol", &format!("{problem}: {}", excerpt(body)))
         })?;
@@ -141,7 +145,7 @@ impl ProgramRun<'_> {
 
     /// Handles a reply to a request that its client has given up. That is normal, and shows that
     /// the node is alive. It still counts towards a flood, because a node may repeat such a reply
-    /// without end.
+    /// without end. A message without an `endpoint` comes from a service, and is ignored.
     fn on_late_reply(&mut self, envelope: &Envelope, body: &str) -> Step {
         let Some(sender) = envelope.endpoint else { return Ok(()) };
         let node = self.node_of_endpoint(sender);
@@ -151,7 +155,9 @@ impl ProgramRun<'_> {
 
     /// Handles a *stray*: a message that matches no request. It is kept, because it may explain a
     /// timeout. A message without an `endpoint` comes from a service, which replies to a client if
-    /// a node has named that client as `src`. No process is blamed for such a message.
+    /// a node has named that client as `src`. No process is blamed for such a message. Unlike a
+    /// late reply, a stray does not clear `unanswered`: a node whose replies never match must be
+    /// reported as hanging.
     fn on_stray(&mut self, envelope: &Envelope, body: &str) -> Step {
         let Some(sender) = envelope.endpoint else { return Ok(()) };
         self.endpoint_mut(sender).last_stray = excerpt(body);
@@ -177,6 +183,7 @@ impl ProgramRun<'_> {
     /// continues a sentence that starts with the node's name.
     fn interpret(&mut self, position: usize, body: &Object<'_>) -> Result<Completion, String> {
         let now = self.now();
+        // `on_reply` has checked that a request is pending.
         let Some(pending) = &self.clients.all[position].pending else {
             return Err("answered twice".into());
         };
@@ -214,7 +221,8 @@ impl ProgramRun<'_> {
             None => format!("error {code}"),
         };
         Ok(match (asked, code) {
-            // For a register this is a result: it was never written.
+            // For a register this is a result: it was never written. A read without a key asks for
+            // a set or a counter, which always exists, so for that read the code is a failure.
             ("read", NO_SUCH_KEY) if request.key.is_some() => Completion::Ok(Value::Null),
             ("cas", NO_SUCH_KEY | PRECONDITION_FAILED) => {
                 let observation = if code == NO_SUCH_KEY { "absent" } else { "mismatch" };
@@ -269,6 +277,7 @@ impl ProgramRun<'_> {
                 client.failed = Some((request, error))
             }
             Completion::Ok(value) => client.answer = Some(value),
+            // Neither field is needed, because the final reads send no compare-and-set.
             Completion::Mismatch { .. } => {}
         }
 
@@ -279,6 +288,8 @@ impl ProgramRun<'_> {
         if !is_load_client {
             return Ok(());
         }
+        // A follow-up is a request that the workload wants right after the last one. It is dropped
+        // if the process is not ready, because it would be taken for a part of the handshake.
         if let Some(follow_up) = self.workload.follow_up(position)
             && self.can_send(position)
         {
@@ -337,6 +348,8 @@ impl ProgramRun<'_> {
             }
             // The handshake is not in the history, and starts again with the next process.
             client.pending.take_if(|pending| pending.is_startup);
+            // With `--bin`, an endpoint is a node, and the node's own client has the node's
+            // position.
             let is_own_client = position == endpoint;
             if client.pending.is_some() {
                 interrupted += 1;
@@ -377,7 +390,8 @@ impl ProgramRun<'_> {
             pending.deadline = clock + self.program.init_timeout;
         }
         // Messages from peers are held during the start, but the node may be waiting for one before
-        // it answers. It gets them for the last quarter of its time.
+        // it answers. It gets them for the last quarter of its time. For any other request this
+        // changes nothing, because a ready node holds no messages.
         if pending.deadline < clock + self.program.init_timeout / 4 {
             self.endpoint_mut(endpoint).release_peer_messages();
         }

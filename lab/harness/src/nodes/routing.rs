@@ -61,6 +61,7 @@ impl<'a> ProgramRun<'a> {
             line.extend_from_slice(next);
             self.route(endpoint, &line)?;
         }
+        // The last line is kept for verdicts and warnings, which quote it.
         if !line.is_empty() {
             self.endpoint_mut(endpoint).last_line = line;
         }
@@ -89,7 +90,8 @@ impl<'a> ProgramRun<'a> {
         // Messages from peers are held back while a node starts. A node that writes to a peer gets
         // them now, because it may need the answer to finish its start.
         sender.release_peer_messages();
-        // A fault for a new leader starts before that leader's first message is sent.
+        // A fault for a new leader starts before that leader's first message is sent, so that a
+        // partition can drop even that message.
         if self.tracks_leader {
             let is_new_leader = self.leaders.observe(node, peer, body, now);
             if is_new_leader {
@@ -250,6 +252,7 @@ impl<'a> ProgramRun<'a> {
     /// The process that gets a message to a node: for a request, the process of its client.
     fn receiving_endpoint(&self, envelope: &Envelope, node: usize) -> usize {
         let Address::Client(number) = envelope.from else { return node };
+        // A request has no latency, so its client still has the name under which it has sent it.
         self.clients.by_number.get(&number).map_or(node, |&client| self.endpoint_of_client(client))
     }
 
@@ -265,6 +268,7 @@ impl<'a> ProgramRun<'a> {
         let node = self.endpoint(self.receiving_endpoint(envelope, to));
         // In the stage `Booting`, the server or its client process cannot take requests yet.
         if matches!(node.stage, Stage::Down | Stage::Booting) {
+            // Other faults keep a node down too, but only the report of a kill mentions messages.
             self.nemesis.count_message(FaultKind::Kill, to);
             return Some("the node is down");
         }
@@ -285,6 +289,7 @@ impl<'a> ProgramRun<'a> {
     /// longest queue if that node neither reads nor prints, and otherwise the one that has sent the
     /// most.
     pub(super) fn check_backlog(&self, now: Duration) -> Step {
+        // Extra client processes are left out, because they get only their clients' requests.
         let queued: usize = self.nodes.iter().map(NodeProcess::queued_bytes).sum();
         if queued + self.network.delayed_bytes <= BACKLOG_BYTES_MAX {
             return Ok(());
@@ -296,6 +301,7 @@ impl<'a> ProgramRun<'a> {
         let without_input = now.saturating_sub(node.last_input);
         let without_output = now.saturating_sub(node.last_output);
         let timeout = self.program.timeout;
+        // A node that still prints may only be slower than its senders. A paused node cannot read.
         let is_hung = without_input > timeout && without_output > timeout && !node.paused;
         if is_hung {
             let what = format!(

@@ -199,6 +199,7 @@ impl<'a> ProgramRun<'a> {
             load_figure: None,
             poll,
             tracks_leader,
+            // Events that do not fit are reported by the next poll.
             poll_events: Events::with_capacity(256),
             next_tick: Duration::ZERO,
             next_decay: Duration::ZERO,
@@ -230,6 +231,7 @@ impl<'a> ProgramRun<'a> {
         let process = &mut self.nodes[node];
         let mut command = std::process::Command::new(&self.program.path);
         command.args(&self.program.arguments).current_dir(&process.directory);
+        // `current_dir` does not update `PWD`, which would still name the test's own directory.
         command.env("PWD", &process.directory).env("SYNOD_DATA_DIR", &process.directory);
         let disk = process.disk.clone();
         process.start(command, disk.as_ref(), self.poll.registry(), node)?;
@@ -312,6 +314,7 @@ impl<'a> ProgramRun<'a> {
             earliest.saturating_sub(self.now())
         };
         let polled = self.poll.poll(&mut self.poll_events, Some(wait));
+        // A signal such as Ctrl-C only ends the wait early. The next turn checks for it.
         if let Err(error) = polled
             && error.kind() != ErrorKind::Interrupted
         {
@@ -344,6 +347,8 @@ impl<'a> ProgramRun<'a> {
         self.sample_cpu_wait(now);
         self.cut_power_at_startup()?;
         for node in 0..self.nodes.len() {
+            // The server comes first. If it has exited, its clients are killed with it, and their
+            // exits are not counted against them.
             if let Some(file) = &self.program.server {
                 self.supervise(file, node)?;
             }
@@ -395,9 +400,10 @@ impl<'a> ProgramRun<'a> {
             return self.on_client_process_exit(node, how);
         }
         // Read its last output first: a line that is not JSON may be the better explanation.
+        // The event for that output may not have been polled yet, so the read is forced.
         self.nodes[node].mark_ready(Channel::Stdout);
         self.read_messages(node)?;
-        // A program is right to stop when its disk fails.
+        // A program is right to stop when its disk fails. It is restarted when the fault ends.
         if self.had_disk_error(node) {
             self.kill_node(node)?;
             return Ok(());
@@ -420,7 +426,8 @@ impl<'a> ProgramRun<'a> {
         };
         let Some(file) = &program.server else { return self.nodes[node].read_log(limit, show) };
 
-        // With `--server` the node has the server's log, and one for each client process.
+        // With `--server` the node has the server's log, and one for each client process. Only the
+        // server is under test, so `fatal-log` applies only to its log.
         let mut fatal_line = None;
         self.servers[node].read_log(file, limit, |line| {
             if fatal_line.is_none() && file.is_fatal(line) {

@@ -187,7 +187,8 @@ impl Server {
     }
 
     /// Describes the first sign of readiness that is missing; `None` if the server is ready.
-    /// `probe` is `ready-command`, which is repeated until it succeeds.
+    /// `probe` is `ready-command`, which is repeated until it succeeds. It is tried last, because
+    /// it costs a process.
     pub(super) fn missing_sign(
         &mut self,
         file: &ServerFile,
@@ -230,6 +231,7 @@ impl Server {
 fn listens(pid: u32, address: Ipv4Addr, port: u16) -> bool {
     let endings = [address, Ipv4Addr::UNSPECIFIED].map(|address| table_entry(address, port));
     for table in ["tcp", "tcp6"] {
+        // A table is missing on a system without IPv6, or if the process has just exited.
         let sockets = fs::read_to_string(format!("/proc/{pid}/net/{table}")).unwrap_or_default();
         for local in sockets.lines().filter_map(listening_address) {
             // An IPv6 socket that takes IPv4 connections ends with the same digits.

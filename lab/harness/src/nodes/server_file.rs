@@ -114,6 +114,7 @@ impl ServerFile {
 
     fn parse(bytes: &[u8]) -> Result<ServerFile> {
         let text = clean_text(bytes)?;
+        // Without a snippet of the file, the message is one line, to which `explain` can append.
         let options = serde_saphyr::options! { with_snippet: false };
         let file: ServerFile = serde_saphyr::from_str_with_options(&text, options)
             .map_err(|error| explain(&error.to_string()))?;
@@ -164,6 +165,7 @@ fn clean_text(bytes: &[u8]) -> Result<String> {
     let limit = SERVER_FILE_BYTES_MAX;
     ensure!(bytes.len() as u64 <= limit, "it is larger than {} KiB; {EXPECTED}", limit >> 10);
     let text = match str::from_utf8(bytes) {
+        // Plain letters in UTF-16 pass as UTF-8, but have a zero byte beside each letter.
         Ok(text) if !text.contains('\0') => text,
         _ => bail!("it is not text in UTF-8; {EXPECTED}"),
     };
@@ -185,6 +187,7 @@ fn explain(message: &str) -> anyhow::Error {
     if message.contains("field") {
         return anyhow::anyhow!("{message}");
     }
+    // Any other message is probably about the syntax of YAML, which a shell command easily breaks.
     anyhow::anyhow!(
         "{message}; a command with quotes or colons goes on its own line below `start: |`, indented with spaces"
     )
